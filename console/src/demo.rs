@@ -24,11 +24,11 @@ use serde_json::{Value, json};
 use shared::http::Settings;
 use shared::text::{t, translate};
 
-use crate::configuration::Configuration;
-use crate::msg::DemoAction;
-use crate::options::Options;
-use crate::runtime::{self, DemoControl, Launch};
-use crate::{clock, terminal};
+use console::configuration::Configuration;
+use console::msg::DemoAction;
+use console::options::Options;
+use console::runtime::{self, DemoControl, Launch};
+use console::{clock, terminal};
 
 /// Environment of a node: the process ID of the demo that started it. The node ends with that process.
 const PARENT: &str = "QUORATE_DEMO_PARENT";
@@ -47,7 +47,7 @@ const CANNOT_ISOLATE: &str = "cannot be isolated: all nodes of this demo share o
 const LOG_LINES: usize = 12;
 
 /// Runs the built-in agent: `console agent …`.
-pub fn run_agent(arguments: Vec<OsString>) -> ExitCode {
+pub(crate) fn run_agent(arguments: Vec<OsString>) -> ExitCode {
     let parent = std::env::var(PARENT).ok().and_then(|pid| pid.parse().ok()).and_then(Pid::from_raw);
     // Only nodes of a demo take partitions from standard input.
     if parent.is_some() && (!end_with_parent(parent) || agent::partition::follow_orders(std::io::stdin()).is_err()) {
@@ -98,7 +98,7 @@ fn end_with_parent(parent: Option<Pid>) -> bool {
 
 /// Runs the demo until the screen is closed. Must be called on the main thread: the kernel ends the nodes with the
 /// thread that started them.
-pub fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(options: &Options) -> Result<()> {
     let conflicts = [
         ("addr", !options.addresses.is_empty()),
         ("token", options.token.is_some()),

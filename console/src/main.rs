@@ -1,4 +1,7 @@
-//! The `console` program; [`console::cli`] does its work.
+//! The `console` program: the library in `console/ui`, and the bundled agent.
+
+#[cfg(feature = "demo")]
+mod demo;
 
 use std::process::ExitCode;
 
@@ -6,5 +9,12 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    console::cli::main(std::env::args_os().skip(1).collect())
+    let arguments: Vec<_> = std::env::args_os().skip(1).collect();
+    #[cfg(feature = "demo")]
+    match arguments.first() {
+        Some(verb) if verb == "agent" => demo::run_agent(arguments),
+        _ => console::cli::main(arguments, Some(demo::run)),
+    }
+    #[cfg(not(feature = "demo"))]
+    console::cli::main(arguments, None)
 }

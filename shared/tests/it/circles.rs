@@ -92,9 +92,9 @@ fn import_cycles_are_found_at_every_level() {
     check(&[tcp, ("agent/src/dns/server.rs", in_a_test), ("agent/src/dns/server_tests.rs", "use super::tcp;")], &[]);
     check(
         &[
-            ("console/src/a/deep.rs", "use crate::b;"),
-            ("console/src/b/mod.rs", "use crate::c::C;"),
-            ("console/src/c.rs", "use crate::a::deep::D;"),
+            ("console/ui/src/a/deep.rs", "use crate::b;"),
+            ("console/ui/src/b/mod.rs", "use crate::c::C;"),
+            ("console/ui/src/c.rs", "use crate::a::deep::D;"),
         ],
         &["console: import cycle: a, b, c"],
     );

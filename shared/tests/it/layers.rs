@@ -459,7 +459,7 @@ pub(crate) fn module(file: &str) -> Option<(&str, Vec<String>)> {
     if module.last().is_some_and(|last| last == "mod") {
         module.pop();
     }
-    Some((krate, module))
+    Some((krate.trim_end_matches("/ui"), module))
 }
 
 pub(crate) fn is_test(file: &str) -> bool {

@@ -62,28 +62,28 @@ fn decisions_touch_no_world() {
 #[test]
 fn the_console_is_model_update_view() {
     check(
-        "console/src/model/mod.rs",
+        "console/ui/src/model/mod.rs",
         "use ratatui::text::Line;",
-        &["console/src/model/mod.rs:1: `model` must not name `ratatui::text::Line`"],
+        &["console/ui/src/model/mod.rs:1: `model` must not name `ratatui::text::Line`"],
     );
-    check("console/src/view/raft.rs", "use crate::model::Model;\nuse ratatui::Frame;", &[]);
+    check("console/ui/src/view/raft.rs", "use crate::model::Model;\nuse ratatui::Frame;", &[]);
     check(
-        "console/src/view/raft.rs",
+        "console/ui/src/view/raft.rs",
         "use crate::client::Client;",
-        &["console/src/view/raft.rs:1: `view::raft` must not name `crate::client::Client`"],
+        &["console/ui/src/view/raft.rs:1: `view::raft` must not name `crate::client::Client`"],
     );
     check(
-        "console/src/client/mod.rs",
+        "console/ui/src/client/mod.rs",
         "use crate::model::Model;",
-        &["console/src/client/mod.rs:1: `client` must not name `crate::model::Model`"],
+        &["console/ui/src/client/mod.rs:1: `client` must not name `crate::model::Model`"],
     );
     check("console/src/demo.rs", "fn f() { agent::run() }", &[]);
     check(
-        "console/src/runtime.rs",
+        "console/ui/src/runtime.rs",
         "fn f() { agent::run() }",
-        &["console/src/runtime.rs:1: `runtime` must not name `agent::run`"],
+        &["console/ui/src/runtime.rs:1: `runtime` must not name `agent::run`"],
     );
-    check("console/src/client/mod.rs", "use shared::api::{agent::AgentMember};", &[]);
+    check("console/ui/src/client/mod.rs", "use shared::api::{agent::AgentMember};", &[]);
 }
 
 #[test]

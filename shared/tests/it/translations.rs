@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Folders whose texts are translated.
-const FOLDERS: &[&str] = &["agent/src/web", "console/src", "shared/src"];
+const FOLDERS: &[&str] = &["agent/src/web", "console/src", "console/ui/src", "shared/src"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")

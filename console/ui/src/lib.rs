@@ -11,8 +11,6 @@ pub mod clock;
 pub mod completion;
 pub mod configuration;
 pub mod connection;
-#[cfg(feature = "demo")]
-pub mod demo;
 pub mod discover;
 mod editor;
 pub mod impact;

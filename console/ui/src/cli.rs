@@ -33,7 +33,7 @@ pub const VERBS: &[Verb] = &[
         arguments: "[flags]",
         help: "run a cluster of three servers and two clients on this machine\n\
                and show it; keys kill, pause, isolate and restart its nodes",
-        run: run_demo,
+        run: refuse_demo,
     },
     Verb {
         name: "status",
@@ -123,7 +123,7 @@ pub const VERBS: &[Verb] = &[
             Ok(ExitCode::SUCCESS)
         },
     },
-    Verb { name: "agent", arguments: "...", help: "run the built-in agent (see: console agent -help)", run: run_demo },
+    Verb { name: "agent", arguments: "...", help: "run the built-in agent (see: console agent -help)", run: refuse_demo },
 ];
 
 /// The verbs, each with the first line of its help.
@@ -158,14 +158,13 @@ fn help() -> String {
     text
 }
 
+/// Runs a cluster of the bundled agent, and the screen on it.
+pub type Demo = fn(&Options) -> Result<()>;
+
 /// Runs the program and returns its exit code. Errors go to standard error.
-pub fn main(arguments: Vec<std::ffi::OsString>) -> ExitCode {
-    #[cfg(feature = "demo")]
-    if arguments.first().is_some_and(|verb| verb == "agent") {
-        return crate::demo::run_agent(arguments);
-    }
+pub fn main(arguments: Vec<std::ffi::OsString>, demo: Option<Demo>) -> ExitCode {
     let arguments = arguments.into_iter().map(|argument| argument.to_string_lossy().into_owned()).collect();
-    match run(arguments) {
+    match run(arguments, demo) {
         Ok(code) => code,
         Err(error) => {
             let _ = writeln!(std::io::stderr(), "console: {error:#}");
@@ -174,7 +173,7 @@ pub fn main(arguments: Vec<std::ffi::OsString>) -> ExitCode {
     }
 }
 
-fn run(arguments: Vec<String>) -> Result<ExitCode> {
+fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
     let (name, arguments) = match arguments.split_first() {
         Some((verb, rest)) if !verb.starts_with('-') => (verb.clone(), rest.to_vec()),
         _ => (String::new(), arguments),
@@ -194,7 +193,10 @@ fn run(arguments: Vec<String>) -> Result<ExitCode> {
         print(&format!("console {}\n", env!("CARGO_PKG_VERSION")));
         return Ok(ExitCode::SUCCESS);
     }
-    (verb.run)(&options)
+    match demo {
+        Some(demo) if verb.name == "demo" => run_demo(demo, &options),
+        _ => (verb.run)(&options),
+    }
 }
 
 /// The agents of a verb without a screen.
@@ -243,15 +245,13 @@ fn run_screen(options: &Options) -> Result<ExitCode> {
     }
 }
 
-#[cfg(feature = "demo")]
-fn run_demo(options: &Options) -> Result<ExitCode> {
-    crate::demo::run(options)?;
+fn run_demo(demo: Demo, options: &Options) -> Result<ExitCode> {
+    demo(options)?;
     print("console closed; the demo has ended and its files are removed\n");
     Ok(ExitCode::SUCCESS)
 }
 
-#[cfg(not(feature = "demo"))]
-fn run_demo(_: &Options) -> Result<ExitCode> {
+fn refuse_demo(_: &Options) -> Result<ExitCode> {
     bail!("this console was built without the agent (feature `demo`)")
 }
 
