@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use axum::http::Uri;
+use axum::http::Request;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +27,8 @@ pub(super) struct Listener {
 /// The client of a connection, and the kind of its current request.
 pub(super) struct Client {
     pub(super) peer: SocketAddr,
+    /// Cancelled at shutdown. Each connection has its own, because to poll a token takes its lock.
+    pub(super) stop: CancellationToken,
     /// Ends blocking queries and streams.
     pub(super) cancel_waits: CancellationToken,
     /// A [`RequestKind`].
@@ -42,8 +44,8 @@ pub(super) enum RequestKind {
 }
 
 impl Client {
-    pub(super) fn new(peer: SocketAddr, cancel_waits: CancellationToken) -> Self {
-        Self { peer, cancel_waits, request: AtomicU8::new(RequestKind::Read as u8) }
+    pub(super) fn new(peer: SocketAddr, stop: CancellationToken) -> Self {
+        Self { peer, cancel_waits: stop.child_token(), stop, request: AtomicU8::new(RequestKind::Read as u8) }
     }
 
     /// Called at the start of each request.
@@ -57,9 +59,12 @@ impl Client {
 }
 
 impl RequestKind {
-    /// The kind of a GET request, by its query parameters.
-    pub(super) fn of_get(uri: &Uri) -> Self {
-        let is_blocking = uri.query().is_some_and(|query| query.contains("index=") || query.contains("hash="));
+    pub(super) fn of<B>(request: &Request<B>) -> Self {
+        if !request.method().is_safe() {
+            return Self::Write;
+        }
+        let is_blocking =
+            request.uri().query().is_some_and(|query| query.contains("index=") || query.contains("hash="));
         if is_blocking { Self::BlockingQuery } else { Self::Read }
     }
 }

@@ -1,6 +1,6 @@
 //! An HTTP/1.1 response as bytes, for the fast path: encoding, and writes that continue where the socket blocked.
 
-use std::io;
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use axum::http::header::CONTENT_LENGTH;
@@ -39,7 +39,7 @@ impl EncodedResponse {
             head.extend_from_slice(b": ");
             head.extend_from_slice(value.as_bytes());
         }
-        head.extend_from_slice(format!("\r\nContent-Length: {}\r\nDate: ", body.len()).as_bytes());
+        write!(head, "\r\nContent-Length: {}\r\nDate: ", body.len())?;
         write_date(&mut head);
         head.extend_from_slice(if keep_alive { b"\r\n\r\n" } else { b"\r\nConnection: close\r\n\r\n" });
         let body = if is_inline {
@@ -84,10 +84,10 @@ impl EncodedResponse {
 /// Writes a header name like `X-Consul-Index`, in the case that hyper uses on other connections.
 fn write_title_case(name: &str, out: &mut Vec<u8>) {
     let mut is_first = true;
-    for byte in name.bytes() {
-        out.push(if is_first { byte.to_ascii_uppercase() } else { byte });
-        is_first = byte == b'-';
-    }
+    out.extend(name.bytes().map(|byte| match std::mem::replace(&mut is_first, byte == b'-') {
+        true => byte.to_ascii_uppercase(),
+        false => byte,
+    }));
 }
 
 /// Writes the `Date` header's value, which is formatted once a second.

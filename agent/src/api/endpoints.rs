@@ -1,7 +1,5 @@
 //! The table of HTTP endpoints. `router` finds a request's endpoint here; `fast_path` asks which ones it may serve.
 
-use std::sync::LazyLock;
-
 use axum::http::Method;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
@@ -27,7 +25,7 @@ pub(super) struct Endpoint {
 /// Properties of an endpoint beyond path, methods and handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flag {
-    /// `fast_path` may serve GET requests. Not for streams: the response body must be complete.
+    /// `fast_path` may serve its requests. Not for streams: the response body must be complete.
     FastPath,
     /// Consul: the endpoint rejects `?ns=`, since namespaces are an Enterprise feature. Other endpoints ignore it.
     RejectsNs,
@@ -51,10 +49,16 @@ impl Endpoint {
 
 /// Whether `fast_path` may serve a GET request for this target.
 pub(super) fn allows_fast_path(target: &str) -> bool {
-    static PATHS: LazyLock<Vec<&str>> = LazyLock::new(|| {
-        ENDPOINTS.iter().filter(|endpoint| endpoint.has(Flag::FastPath)).map(|endpoint| endpoint.path).collect()
-    });
-    PATHS.iter().any(|path| target.starts_with(path))
+    candidates(target).any(|(_, endpoint)| endpoint.has(Flag::FastPath) && target.starts_with(endpoint.path))
+}
+
+/// The endpoints that may match a path, with their indexes in [`ENDPOINTS`]: those with the same two letters after
+/// `/v1/`.
+pub(super) fn candidates(path: &str) -> impl Iterator<Item = (usize, &'static Endpoint)> + use<> {
+    let initials = |path: &str| path.as_bytes().first_chunk().map(|[.., a, b]: &[u8; 6]| (*a, *b));
+    let wanted = initials(path);
+    let first = ENDPOINTS.partition_point(|endpoint| initials(endpoint.path) < wanted);
+    (first..).zip(&ENDPOINTS[first..]).take_while(move |(_, endpoint)| initials(endpoint.path) == wanted)
 }
 
 macro_rules! endpoints {
@@ -81,7 +85,8 @@ macro_rules! endpoints {
 /// method and path.
 ///
 /// A path that ends in `/` is a prefix, and [`ApiRequest::tail`] is the rest of the request's path. The first match
-/// wins, so that longer paths come before their prefixes.
+/// wins, so that longer paths come before their prefixes. Otherwise the order is alphabetical:
+/// [`candidates`] relies on it.
 pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/acl/auth-method"                      PUT                 : ByRequest     => acl::auth_method [AccessControl RejectsNs],
     "/v1/acl/auth-method/"                     GET PUT DELETE      : ByRequest     => acl::auth_method [AccessControl RejectsNs],
@@ -183,14 +188,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/operator/raft/transfer-leader"        POST                : OperatorWrite => operator::transfer_leader,
     "/v1/query"                                GET POST            : ByRequest     => prepared_query::queries,
     "/v1/query/"                               GET PUT DELETE      : ByRequest     => prepared_query::query_by_id [AnyMethod],
-    "/v1/session/create"                       PUT                 : ByRequest     => session::create [RejectsNs],
-    "/v1/session/destroy/"                     PUT                 : ByRequest     => session::destroy [RejectsNs],
-    "/v1/session/info/"                        GET                 : ByRequest     => session::info [RejectsNs],
-    "/v1/session/list"                         GET                 : ByRequest     => session::list [RejectsNs],
-    "/v1/session/node/"                        GET                 : ByRequest     => session::node [RejectsNs],
-    "/v1/session/renew/"                       PUT                 : ByRequest     => session::renew [RejectsNs],
+    "/v1/session/create"                       PUT                 : ByRequest     => session::create [FastPath RejectsNs],
+    "/v1/session/destroy/"                     PUT                 : ByRequest     => session::destroy [FastPath RejectsNs],
+    "/v1/session/info/"                        GET                 : ByRequest     => session::info [FastPath RejectsNs],
+    "/v1/session/list"                         GET                 : ByRequest     => session::list [FastPath RejectsNs],
+    "/v1/session/node/"                        GET                 : ByRequest     => session::node [FastPath RejectsNs],
+    "/v1/session/renew/"                       PUT                 : ByRequest     => session::renew [FastPath RejectsNs],
     "/v1/snapshot"                             GET PUT             : ByRequest     => snapshot::snapshot,
     "/v1/status/leader"                        GET                 : Nothing       => status::leader [FastPath],
     "/v1/status/peers"                         GET                 : Nothing       => status::peers [FastPath],
-    "/v1/txn"                                  PUT                 : ByRequest     => txn::txn,
+    "/v1/txn"                                  PUT                 : ByRequest     => txn::txn [FastPath],
 ];

@@ -29,6 +29,12 @@ const KNOWN_LEADER: HeaderName = HeaderName::from_static(query::KNOWN_LEADER);
 const LAST_CONTACT: HeaderName = HeaderName::from_static(query::LAST_CONTACT);
 const EFFECTIVE_CONSISTENCY: HeaderName = HeaderName::from_static(query::EFFECTIVE_CONSISTENCY);
 
+/// Bodies up to this size fit into one packet anyway, and are sent as a stored block of gzip: to set up a compressor
+/// takes longer than the rest of the request. Every client written in Go asks for gzip.
+const STORED_BYTES_MAX: u16 = 1_024;
+/// A header of gzip without a name or a time (RFC 1952), and that of a final stored block (RFC 1951).
+const STORED_HEADER: [u8; 11] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 1];
+
 /// Consul's `QueryMeta`: the `X-Consul-…` headers about the state from which a read was answered.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QueryMeta {
@@ -229,7 +235,13 @@ pub(super) async fn finish(response: Response, gzip: bool) -> Response {
     }
 }
 
+/// Encodes a body as gzip.
 pub(super) fn compress(bytes: &[u8]) -> Option<Bytes> {
+    if let Ok(len @ ..=STORED_BYTES_MAX) = u16::try_from(bytes.len()) {
+        let (block, trailer) =
+            ([len, !len].map(u16::to_le_bytes), [crc32fast::hash(bytes), len.into()].map(u32::to_le_bytes));
+        return Some([&STORED_HEADER, block.as_flattened(), bytes, trailer.as_flattened()].concat().into());
+    }
     let mut encoder = GzEncoder::new(Vec::with_capacity(bytes.len() / 4 + 32), Compression::fast());
     encoder.write_all(bytes).and_then(|()| encoder.finish()).ok().map(Bytes::from)
 }
@@ -244,4 +256,18 @@ pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
             is_gzip && weight.is_some_and(|weight: f64| weight > 0.0)
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bodies_of_any_size_are_valid_gzip() {
+        for len in [0, 1, 1_024, 1_025, 65_536, 70_000] {
+            let encoded = compress("a".repeat(len).as_bytes()).expect("encoded");
+            let decoded = std::io::read_to_string(flate2::read::GzDecoder::new(&*encoded)).expect("valid");
+            assert_eq!((decoded, encoded.len() < len), ("a".repeat(len), len > 1_024));
+        }
+    }
 }

@@ -4,6 +4,7 @@
 //! Behaves like Consul's wrapper around Go's HTTP mux: redirects to clean paths, method checks, OPTIONS, gzip, log
 //! lines.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -19,7 +20,7 @@ use shared::quote;
 use tokio_util::sync::CancellationToken;
 
 use super::access::Needs;
-use super::endpoints::{ENDPOINTS, Endpoint, Flag};
+use super::endpoints::{ENDPOINTS, Endpoint, Flag, candidates};
 use super::error::Error;
 use super::request::{ApiRequest, Params, unescape_path};
 use super::web_view::ClientApi;
@@ -47,13 +48,13 @@ fn route(path: &str) -> Route {
         // Go: one redirect both cleans the path and adds a missing slash at its end.
         return match route(&clean) {
             Route::Redirect(further) => Route::Redirect(further),
-            _ => Route::Redirect(clean),
+            _ => Route::Redirect(clean.into_owned()),
         };
     }
     if path == "/" {
         return Route::Root;
     }
-    for (at, endpoint) in ENDPOINTS.iter().enumerate() {
+    for (at, endpoint) in candidates(path) {
         let is_prefix = endpoint.path.ends_with('/');
         match path.strip_prefix(endpoint.path) {
             Some(tail) if is_prefix || tail.is_empty() => return Route::Endpoint(at, tail.to_owned()),
@@ -67,7 +68,10 @@ fn route(path: &str) -> Route {
 }
 
 /// Go's `path.Clean`, which here keeps a slash at the end.
-fn clean(path: &str) -> String {
+fn clean(path: &str) -> Cow<'_, str> {
+    if path.starts_with('/') && !path.contains("//") && !path.contains("/.") {
+        return path.into();
+    }
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
         match part {
@@ -82,7 +86,7 @@ fn clean(path: &str) -> String {
     if path.ends_with('/') && out != "/" {
         out.push('/');
     }
-    out
+    out.into()
 }
 
 /// Escapes a path as Go does in a URL.
@@ -382,6 +386,11 @@ mod tests {
         check("/v1/catalog/nodes", "/v1/catalog/nodes []");
         check("/v1/catalog/node/x/y", "/v1/catalog/node/ [x/y]");
         check("/../..", "301 /");
+    }
+
+    #[test]
+    fn every_endpoint_is_found_by_its_path() {
+        ENDPOINTS.iter().for_each(|endpoint| check(endpoint.path, &format!("{} []", endpoint.path)));
     }
 
     #[test]

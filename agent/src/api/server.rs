@@ -1,6 +1,6 @@
 //! HTTP/1 connections: limits, half-closed clients, graceful shutdown. The root calls [`serve`] for each listener.
 //!
-//! `fast_path` serves simple GET requests. At the first other request a connection moves to hyper for good.
+//! `fast_path` serves simple requests. At the first other request a connection moves to hyper for good.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -137,8 +137,8 @@ async fn serve_fast_path(
 ) -> Option<(Vec<u8>, Wire)> {
     let result = tokio::select! {
         result = fast_path::serve(&mut wire, client, listener) => result,
-        () = client_gone(stream, client, listener) => return None,
-        () = shutdown_timeout(&listener.stop) => return None,
+        () = abandoned(stream, client, listener) => return None,
+        () = shutdown_timeout(&client.stop) => return None,
     };
     if let Err(error) = &result {
         tracing::trace!(target: "agent.http", from = %client.peer, error = %error, "connection ended");
@@ -149,6 +149,15 @@ async fn serve_fast_path(
 async fn shutdown_timeout(stop: &CancellationToken) {
     stop.cancelled().await;
     tokio::time::sleep(SHUTDOWN_TIMEOUT).await;
+}
+
+/// Returns when the current request may be dropped. Consul: a write is executed even if its client is gone; the
+/// connection then ends at the response.
+async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener) {
+    client_gone(stream, client, listener).await;
+    if client.has_request(RequestKind::Write) {
+        std::future::pending::<()>().await;
+    }
 }
 
 /// Returns when the client is gone. A client that half-closed the connection still gets its response, but its blocking
@@ -183,8 +192,7 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
     listener: &Listener,
 ) {
     let service = service_fn(|request: hyper::Request<Incoming>| {
-        let is_read = request.method().is_safe();
-        client.set_request(if is_read { RequestKind::of_get(request.uri()) } else { RequestKind::Write });
+        client.set_request(RequestKind::of(&request));
         let response = Box::pin(respond(request, client, &listener.context));
         async move { Ok::<_, Infallible>(response.await) }
     });
@@ -197,15 +205,8 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
     let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(io), service));
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        // Consul: a write is executed even if its client is gone.
-        () = client_gone(stream, client, listener) => match client.has_request(RequestKind::Write) {
-            true => tokio::select! {
-                ended = connection => ended,
-                () = shutdown_timeout(&listener.stop) => return,
-            },
-            false => return,
-        },
-        () = listener.stop.cancelled() => {
+        () = abandoned(stream, client, listener) => return,
+        () = client.stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             match timeout(SHUTDOWN_TIMEOUT, connection).await {
                 Ok(ended) => ended,

@@ -6,19 +6,31 @@ use std::sync::Arc;
 use std::task::{Context as Cx, Poll, ready};
 
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 pub(super) struct SharedStream(pub(super) Arc<TcpStream>);
 
 impl AsyncRead for SharedStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Cx<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        loop {
-            ready!(self.0.poll_read_ready(cx))?;
-            match self.0.try_read_buf(buf) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                read => return Poll::Ready(read.map(drop)),
-            }
+        poll_read(&self.0, cx, buf)
+    }
+}
+
+/// A short read has emptied the socket, so it clears the readiness, as tokio does for a socket with one owner. That
+/// saves a system call for each request.
+pub(super) fn poll_read(stream: &TcpStream, cx: &mut Cx<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    loop {
+        ready!(stream.poll_read_ready(cx))?;
+        let mut is_short = false;
+        let read = stream.try_io(Interest::READABLE, || {
+            is_short = stream.try_read_buf(buf)? > 0 && buf.remaining() > 0;
+            if is_short { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+        });
+        match read {
+            _ if is_short => return Poll::Ready(Ok(())),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            read => return Poll::Ready(read),
         }
     }
 }
@@ -41,7 +53,11 @@ impl AsyncWrite for SharedStream {
     }
 
     fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Cx<'_>, bufs: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        self.poll_try(cx, |stream| stream.try_write_vectored(bufs))
+        match bufs {
+            // `send` is cheaper than `writev`, and most responses are one TLS record.
+            [one] => self.poll_write(cx, one),
+            _ => self.poll_try(cx, |stream| stream.try_write_vectored(bufs)),
+        }
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -2,18 +2,20 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 
+use bytes::Buf;
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
 use super::encoded_response::EncodedResponse;
-use super::shared_stream::SharedStream;
+use super::shared_stream::{self, SharedStream};
 
-const READ_BYTES_MAX: usize = 4 << 10;
+const READ_BYTES_MAX: usize = 16 << 10;
 
 pub(super) enum Wire {
     Plain(Arc<TcpStream>),
@@ -31,26 +33,18 @@ impl Wire {
 
     /// Waits for bytes and appends them to the buffer. Returns 0 at the end of the stream.
     pub(super) async fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
-        match self {
-            Self::Plain(stream) => loop {
-                stream.readable().await?;
-                match try_read(stream, buffer) {
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                    other => return other,
-                }
-            },
-            // The bytes are on the stack, so that idle connections take no memory for them.
-            Self::Tls(stream) => {
-                poll_fn(|cx| {
-                    let mut bytes = [0; READ_BYTES_MAX];
-                    let mut read = ReadBuf::new(&mut bytes);
-                    ready!(Pin::new(&mut *stream).poll_read(cx, &mut read))?;
-                    buffer.extend_from_slice(read.filled());
-                    Poll::Ready(Ok(read.filled().len()))
-                })
-                .await
-            }
-        }
+        poll_fn(|cx| {
+            // On the stack, so that idle connections take no memory for it.
+            let mut bytes = [MaybeUninit::uninit(); READ_BYTES_MAX];
+            let mut read = ReadBuf::uninit(&mut bytes);
+            ready!(match self {
+                Self::Plain(stream) => shared_stream::poll_read(stream, cx, &mut read),
+                Self::Tls(stream) => Pin::new(&mut *stream).poll_read(cx, &mut read),
+            })?;
+            buffer.extend_from_slice(read.filled());
+            Poll::Ready(Ok(read.filled().len()))
+        })
+        .await
     }
 
     /// Writes everything after the first `written` bytes.
@@ -65,19 +59,11 @@ impl Wire {
                 }
             }
             Self::Tls(stream) => {
-                for part in response.parts(written) {
-                    stream.write_all(part).await?;
-                }
+                let [head, body] = response.parts(written);
+                stream.write_all_buf(&mut head.chain(body)).await?;
                 stream.flush().await?;
             }
         }
         Ok(())
     }
-}
-
-fn try_read(stream: &TcpStream, buffer: &mut Vec<u8>) -> io::Result<usize> {
-    let mut bytes = [0; READ_BYTES_MAX];
-    let count = stream.try_read(&mut bytes)?;
-    buffer.extend_from_slice(&bytes[..count]);
-    Ok(count)
 }

@@ -235,7 +235,8 @@ impl Raft {
 
     /// Whether a majority acknowledged this leader so recently that no other server can lead.
     pub fn has_lease(&self) -> bool {
-        let metrics = self.inner.core.metrics().borrow_watched().clone();
+        let metrics = self.inner.core.metrics();
+        let metrics = metrics.borrow_watched();
         let is_only_voter = metrics.membership_config.voter_ids().eq([self.inner.id]);
         let is_recent = metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < self.inner.lease);
         metrics.state == ServerState::Leader && (is_only_voter || is_recent)
