@@ -3,7 +3,7 @@
 //! [`read`] verifies all of it in one pass. Files are limited in size, so that a small archive cannot unpack to a huge
 //! one. The texts of errors are Consul's.
 
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, BufRead, BufWriter, Read, Write};
 
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::state_file::StateError;
+use super::state_file::{BUFFER_BYTES, StateError};
 use crate::moment::WallTime;
 
 const METADATA: &str = "meta.json";
@@ -279,12 +279,13 @@ pub fn write(
     let mut text = serde_json::to_vec(&metadata)?;
     text.push(b'\n');
     let sums = format!("{}  {METADATA}\n{}  {STATE}\n", hex(&Sha256::digest(&text)), hex(&measured.hasher.finalize()));
-    let mut out = GzEncoder::new(out, Compression::fast());
+    // The encoder clears its whole output buffer at each write.
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, GzEncoder::new(out, Compression::fast()));
     write_file(&mut out, METADATA, text.len() as u64, at, |out| out.write_all(&text))?;
     write_file(&mut out, STATE, metadata.size, at, write_state)?;
     write_file(&mut out, SUMS, sums.len() as u64, at, |out| out.write_all(sums.as_bytes()))?;
     out.write_all(&[0; 2 * BLOCK_BYTES])?;
-    out.finish()?.flush()
+    out.into_inner()?.finish()?.flush()
 }
 
 fn write_file(

@@ -3,7 +3,7 @@
 //! [`StateReader`] first finds the end of each value, whatever its type, and decodes only the records that this version
 //! uses. The others stay bytes, which [`StateWriter`] writes back.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -17,6 +17,8 @@ use super::record::{
 const RECORD_BYTES_MAX: usize = 64 << 20;
 /// Lists and maps inside each other. Consul's own records have 8.
 const DEPTH_MAX: usize = 64;
+/// Records are small, and each call of gzip and of the checksums has a cost of its own.
+pub(super) const BUFFER_BYTES: usize = 64 << 10;
 
 /// Consul's numbers of the records that this version uses.
 pub(super) mod kind {
@@ -74,7 +76,7 @@ struct Header {
 }
 
 pub struct StateReader<R> {
-    input: R,
+    input: BufReader<R>,
     last_index: u64,
     /// The number of records so far.
     number: u64,
@@ -83,7 +85,8 @@ pub struct StateReader<R> {
 }
 
 impl<R: Read> StateReader<R> {
-    pub fn new(mut input: R) -> Result<Self, StateError> {
+    pub fn new(input: R) -> Result<Self, StateError> {
+        let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
         let mut value = Vec::new();
         read_value(&mut input, &mut value).map_err(|error| StateError::Header(error.to_string()))?;
         let header: Header = decode(&value).map_err(StateError::Header)?;
@@ -139,7 +142,7 @@ fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
 }
 
 /// Appends the bytes of one value to `out`. Memory grows as bytes arrive, so that a forged length allocates nothing.
-fn read_value(input: &mut impl Read, out: &mut Vec<u8>) -> io::Result<()> {
+fn read_value(input: &mut impl BufRead, out: &mut Vec<u8>) -> io::Result<()> {
     // The values that are missing in each open list or map.
     let mut open = vec![1_u64];
     while let Some(missing) = open.last_mut() {
@@ -183,21 +186,28 @@ fn read_value(input: &mut impl Read, out: &mut Vec<u8>) -> io::Result<()> {
 }
 
 /// Copies a big-endian number of `width` bytes and returns it.
-fn take(input: &mut impl Read, width: u64, out: &mut Vec<u8>) -> io::Result<u64> {
+fn take(input: &mut impl BufRead, width: u64, out: &mut Vec<u8>) -> io::Result<u64> {
     let start = out.len();
     copy(input, width, out)?;
     Ok(out[start..].iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
 }
 
-fn copy(input: &mut impl Read, count: u64, out: &mut Vec<u8>) -> io::Result<()> {
+fn copy(input: &mut impl BufRead, count: u64, out: &mut Vec<u8>) -> io::Result<()> {
     if out.len() as u64 + count > RECORD_BYTES_MAX as u64 {
         let text = format!("longer than {} MiB", RECORD_BYTES_MAX >> 20);
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
-    match input.take(count).read_to_end(out)? as u64 {
-        read if read < count => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it ends too early")),
-        _ => Ok(()),
+    let end = out.len() + count as usize;
+    while out.len() < end {
+        let buffered = input.fill_buf()?;
+        let len = buffered.len().min(end - out.len());
+        if len == 0 {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it ends too early"));
+        }
+        out.extend_from_slice(&buffered[..len]);
+        input.consume(len);
     }
+    Ok(())
 }
 
 pub struct StateWriter<W> {

@@ -65,7 +65,8 @@ impl Changes {
 
     /// Adds the changes of a later command.
     pub fn merge(&mut self, mut other: Self) {
-        self.topics.append(&mut other.topics);
+        // Not `append`, which rebuilds the whole set for each command of a batch.
+        self.topics.extend(other.topics);
         self.everything |= other.everything;
         self.notices.append(&mut other.notices);
         self.restores_dropped += other.restores_dropped;
