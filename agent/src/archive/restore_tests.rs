@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use shared::cluster::registration::UNREGISTERED_META;
 use uuid::Uuid;
 
 use super::record::{AclToken, Registration};
@@ -10,7 +11,7 @@ use super::tests::{GENUINE, STATE_BYTES_MAX, records};
 use super::{Contents, Export, Metadata, adoption, convert, read, write};
 use crate::moment::WallTime;
 use crate::store::Store;
-use crate::store::command::{AclCommand, Command, KvCommand, Outcome, RestoreCommand};
+use crate::store::command::{self, AclCommand, Command, KvCommand, Outcome, RestoreCommand};
 use crate::store::query::{AclQuery, Answer, Query};
 use crate::store::restore::PieceWriter;
 
@@ -126,6 +127,35 @@ fn the_restored_state_answers_and_a_snapshot_of_it_is_equal() {
     let mut dump = Vec::new();
     server.store.dump(&mut dump).expect("memory");
     assert_eq!(Store::load(&*dump).expect("valid"), server.store);
+}
+
+#[test]
+fn a_restored_node_is_unregistered_until_its_agent_writes_it() {
+    let unregistered = |store: &Store| {
+        let meta = [(UNREGISTERED_META.to_owned(), String::new())].into();
+        let (index, answer) = store.query(&Query::OnNodes { meta, of: Box::new(Query::Nodes) });
+        let Answer::Nodes(nodes) = answer else { panic!("nodes") };
+        (index, nodes)
+    };
+    let for_agent = |store: &Store, name: &str| match store.query(&Query::NodeHealth { node: Some(name.to_owned()) }).1
+    {
+        Answer::NodeHealth(mut found) => found.remove(0).node,
+        _ => panic!("a node"),
+    };
+    let (mut server, _) = restored();
+    let (index, all) = unregistered(&server.store);
+    let node = all.iter().find(|node| for_agent(&server.store, &node.fields.name) != **node).expect("an agent");
+    let register =
+        |skip_node_update| command::Registration { node: node.fields.clone(), skip_node_update, ..Default::default() };
+    server.apply(register(true).into());
+    assert_eq!(unregistered(&server.store), (index, all.clone()), "a write as the leader's");
+    server.apply(register(false).into());
+    let (later, rest) = unregistered(&server.store);
+    assert!(later > index && rest.len() == all.len() - 1 && !rest.contains(node));
+    assert_eq!(for_agent(&server.store, &node.fields.name), *node);
+    assert_eq!(server.store.query(&Query::Nodes).1, Answer::Nodes(all));
+    server.restore(GENUINE);
+    assert_eq!(unregistered(&server.store).1, rest, "a restore into a running cluster");
 }
 
 #[test]

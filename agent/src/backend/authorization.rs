@@ -212,14 +212,6 @@ fn may_write_keys(command: &KvCommand, token: &Authorizer) -> bool {
     }
 }
 
-/// A node with its services and checks.
-fn node(view: &Store, name: &str) -> Option<NodeHealth> {
-    match view.query(&Query::NodeHealth { node: Some(name.to_owned()) }).1 {
-        Answer::NodeHealth(mut found) => found.pop(),
-        _ => None,
-    }
-}
-
 fn name_of_service<'a>(node: Option<&'a NodeHealth>, id: &str) -> Option<&'a str> {
     let service = node?.services.iter().find(|service| service.fields.id == id)?;
     Some(&service.fields.name)
@@ -229,7 +221,7 @@ fn name_of_service<'a>(node: Option<&'a NodeHealth>, id: &str) -> Option<&'a str
 /// node by a token that may not change the node.
 fn register_decision(registration: &Registration, view: &Store, token: &Authorizer) -> Decision {
     let Registration { node: fields, skip_node_update, service, checks } = registration;
-    let found = node(view, &fields.name);
+    let found = view.node_health(&fields.name);
     let writes_service = |name: &str| token.allows(Resource::Service, name, Access::Write);
     let writes_node = || token.allows(Resource::Node, &fields.name, Access::Write);
     let is_node_changed = match &found {
@@ -270,7 +262,7 @@ fn deregister_decision(what: &Deregistration, view: &Store, token: &Authorizer) 
     if token.allows(Resource::Node, name, Access::Write) {
         return Decision::Allowed;
     }
-    let found = node(view, name);
+    let found = view.node_health(name);
     let service = match what {
         Deregistration::Node { .. } => "",
         Deregistration::Service { service_id, .. } => match name_of_service(found.as_ref(), service_id) {
@@ -327,14 +319,14 @@ fn may_operate(operation: &TxnOp, view: &Store, token: &Authorizer) -> bool {
         TxnOp::Kv(command) => may_write_keys(command, token),
         TxnOp::Node { node, .. } => token.allows(Resource::Node, &node.name, Access::Write),
         TxnOp::Service { node: name, service, .. } => {
-            let found = node(view, name);
+            let found = view.node_health(name);
             let replaced = name_of_service(found.as_ref(), &service.id);
             writes_service(&service.name) && replaced.is_none_or(writes_service)
         }
         TxnOp::Check { node: name, check, .. } => match &*check.service_id {
             "" => token.allows(Resource::Node, name, Access::Write),
             // The store refuses a check of an unknown service, unless an earlier operation registers it.
-            id => match name_of_service(node(view, name).as_ref(), id) {
+            id => match name_of_service(view.node_health(name).as_ref(), id) {
                 Some(service) => writes_service(service),
                 None => token.allows(Resource::Node, name, Access::Write),
             },

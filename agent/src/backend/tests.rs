@@ -240,3 +240,13 @@ async fn a_client_without_servers_fails_at_once() {
     assert!(matches!(client.write(set("a", "1")).await, Err(Error::NoServers)));
     assert!(client.status().raft.is_none());
 }
+
+#[test]
+fn deeply_nested_requests_are_refused() {
+    let decodes = |tokens: usize, filters: usize| {
+        // `WithToken` around a `Read`, and `OnNodes` around its query.
+        let bytes = [&[FORMAT, 0][..], &[10, 0, 0].repeat(tokens), &[0], &[13, 0].repeat(filters), &[0; 4]].concat();
+        payload::decode::<Envelope>(FORMAT, &bytes).is_ok()
+    };
+    assert_eq!([decodes(100_000, 0), decodes(0, 100_000), decodes(1, 1)], [false, false, true]);
+}

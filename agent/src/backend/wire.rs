@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::query_execution::{ExecutedQuery, QueryExecution};
 use super::{Consistency, Error, Operation, Peer, PeerSelector, RaftPeers, ReadOptions, Reply};
 use crate::store::command::{Command, Outcome, Secret};
-use crate::store::query::{Answer, Query, Session};
+use crate::store::query::{Answer, Query, Session, limit_nesting};
 
 /// The format number of [`Envelope`] and [`Response`].
 pub(super) const FORMAT: u8 = 1;
@@ -74,6 +74,7 @@ pub(super) enum Request {
         token: Secret,
         /// The prepared query that this is a part of.
         executes: Option<Uuid>,
+        #[serde(deserialize_with = "limit_nesting")]
         request: Box<Self>,
     },
     /// To HashiCorp's servers only.

@@ -23,7 +23,7 @@ use crate::filter::Filter;
 use crate::prepared_query::{self, Executed, Execution, PreparedQueries};
 use crate::rpc::document::{EMPTY, Json, decode, encode};
 use crate::store::command::{Command, Outcome, PreparedQueryCommand, SessionCommand, TxnOp, TxnRead};
-use crate::store::query::{Answer, Check, Query};
+use crate::store::query::{Answer, Check, NodeServices, Query};
 use crate::user_events;
 use crate::user_events::payload::serf_name;
 
@@ -46,7 +46,7 @@ const WAIT: Duration = Duration::from_secs(300);
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Answers a call. The error has the text that clients look for.
-pub(super) async fn call(context: &Context, method: &str, arguments: Bytes) -> Result<Vec<u8>, String> {
+pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Result<Vec<u8>, String> {
     let question: Question = decode(&arguments)?;
     match method {
         // These belong to no datacenter.
@@ -137,6 +137,12 @@ async fn read(
         selection.filter = Some(filter.map_err(failed)?);
     }
     let reply = Box::pin(backend.read(query, question.options())).await.map_err(text)?;
+    let reply = reply.map(|answer| match answer {
+        Answer::NodeHealth(mut found) if method == "Catalog.NodeServiceList" => {
+            Answer::Node(found.pop().map(|found| NodeServices { node: found.node, services: found.services }))
+        }
+        answer => answer,
+    });
     let mut meta = Meta::new(&reply);
     match &reply.answer {
         // From index 1 on, a blocking query waits until the node exists. One that the token may not read keeps its index.

@@ -19,6 +19,7 @@ mod transaction;
 
 use std::sync::Arc;
 
+pub use self::methods::call;
 use crate::backend::Backend;
 use crate::connection_limit::ConnectionLimit;
 use crate::gossip::Gossip;

@@ -11,6 +11,9 @@ use crate::filter::{self, Schema};
 use crate::store::command::{CheckStatus, Secret};
 use crate::store::query::Query;
 
+/// Consul: the `MaxStaleDuration` with which anti-entropy reads its node.
+const SYNC_STALE_NS: i64 = 2_000_000_000;
+
 /// The arguments of all reads. Each method uses some of them.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -21,6 +24,8 @@ pub(super) struct Question {
     /// Nanoseconds; 0 for the default.
     max_query_time: i64,
     allow_stale: bool,
+    /// Nanoseconds.
+    max_stale_duration: i64,
     require_consistent: bool,
     pub(super) filter: String,
     pub(super) source: Source,
@@ -93,6 +98,9 @@ impl Question {
         let query = match method {
             "Catalog.ListNodes" => Query::Nodes,
             "Catalog.ListServices" => Query::Services,
+            "Catalog.NodeServiceList" if self.max_stale_duration == SYNC_STALE_NS => {
+                Query::NodeHealth { node: Some(node()) }
+            }
             "Catalog.NodeServices" | "Catalog.NodeServiceList" => Query::Node { node: node() },
             // Consul: a reverse lookup over DNS asks so, when no node has the address.
             "Catalog.ServiceNodes" if self.service_name.is_empty() => match self.service_address.parse() {

@@ -160,6 +160,9 @@ impl WriteTxn<'_> {
         }
         if let Some(row) = self.catalog.nodes.get(&**name) {
             if row.node.fields == fields {
+                if row.awaits_agent() {
+                    self.touch_node_services(name);
+                }
                 return;
             }
             let old_id = fold(&row.node.fields.id);
@@ -345,6 +348,11 @@ impl WriteTxn<'_> {
 
     /// The node's record or one of its services changed.
     fn touch_node_services(&mut self, node: &Name) {
+        if self.catalog.nodes.get(&**node).is_some_and(|row| row.awaits_agent()) {
+            // It leaves the list of unregistered nodes.
+            self.catalog.indexes.nodes = self.index;
+            self.changes.touch(Topic::Nodes);
+        }
         self.catalog.indexes.catalog = self.index;
         if let Some(row) = self.catalog.nodes.get_mut(&**node) {
             let indexes = &mut Arc::make_mut(row).indexes;

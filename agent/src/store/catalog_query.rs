@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use shared::cluster::registration::UNREGISTERED_META;
+
 use super::catalog::{Catalog, NodeRow, ServiceRow};
 use super::changes::Topic;
 use super::command::CheckStatus;
@@ -37,7 +39,9 @@ impl Catalog {
                     .filter(|health| !passing_only || health.is_passing())
                     .collect(),
             ),
-            Query::NodeHealth { node: Some(node) } => Answer::NodeHealth(self.node_health(node).into_iter().collect()),
+            Query::NodeHealth { node: Some(node) } => {
+                Answer::NodeHealth(self.node(node).map(|row| row.for_agent()).into_iter().collect())
+            }
             Query::NodeHealth { node: None } => {
                 Answer::NodeHealth(self.nodes.values().map(|row| row.health()).collect())
             }
@@ -59,7 +63,13 @@ impl Catalog {
 
     /// Answers `query` for the nodes that have all of this metadata.
     fn on_nodes(&self, meta: &BTreeMap<String, String>, query: &Query) -> Answer {
-        let matches = |node: &Node| meta.iter().all(|(name, value)| node.fields.meta.get(name) == Some(value));
+        let has = |node: &Node, name: &String, value: &String| match query {
+            Query::Nodes if name == UNREGISTERED_META => {
+                self.node(&node.fields.name).is_some_and(|row| !row.is_registered())
+            }
+            _ => node.fields.meta.get(name) == Some(value),
+        };
+        let matches = |node: &Node| meta.iter().all(|(name, value)| has(node, name, value));
         if *query == Query::Services {
             return Answer::Services(self.service_names(matches));
         }
@@ -213,7 +223,7 @@ impl InstanceHealth {
 }
 
 impl NodeRow {
-    fn health(&self) -> NodeHealth {
+    pub(super) fn health(&self) -> NodeHealth {
         NodeHealth {
             node: Arc::<Node>::clone(&self.node),
             services: self.services.values().cloned().collect(),

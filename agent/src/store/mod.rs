@@ -19,10 +19,12 @@ mod locks;
 mod log_position;
 mod modify_index;
 mod name;
+mod nesting;
 pub mod notice;
 mod prepared_queries;
 pub mod query;
 mod record;
+mod registration;
 pub mod restore;
 mod sessions;
 mod snapshot;
@@ -42,7 +44,7 @@ pub use self::catalog::SERF_HEALTH;
 pub use self::changes::{Changes, Topic};
 use self::command::{Command, Outcome};
 use self::log_position::LogPosition;
-use self::query::{Answer, Query};
+use self::query::{Answer, NodeHealth, Query};
 use crate::moment::WallTime;
 
 /// The newest format of the replicated state that this version reads. 1 has nodes, services, checks, keys and the
@@ -201,6 +203,11 @@ impl Store {
             _ => (self.catalog.index_of(&query.into()), self.catalog.query(query)),
         };
         (index.max(self.index_min()), answer)
+    }
+
+    /// A node as it is stored. [`Query::NodeHealth`] shows it as its agent shall see it.
+    pub fn node_health(&self, name: &str) -> Option<NodeHealth> {
+        self.catalog.node_health(name)
     }
 
     /// The records of a restored archive that this version does not use.

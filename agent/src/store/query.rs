@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::command::{TxnOutcome, TxnRead};
 use super::list::{ListPage, ListQuery};
+pub use super::nesting::limit_nesting;
 pub use super::record::{
     AclGrants, AclIdentity, AclLink, AclPolicy, AclRole, AclRoleFields, AclRoleRow, AclToken, AclTokenFields,
     AclTokenRow, AutopilotEntry, Check, InstanceHealth, KvEntry, Node, NodeHealth, PreparedQuery, Service, Session,
@@ -50,7 +51,8 @@ pub enum Query {
         tag: Option<String>,
         passing_only: bool,
     },
-    /// One node or all, with their services and checks.
+    /// One node or all, with their services and checks. Anti-entropy reads one, which lacks the metadata of its agent
+    /// until that has registered it.
     NodeHealth {
         node: Option<String>,
     },
@@ -69,6 +71,7 @@ pub enum Query {
     /// Restricts another query to the nodes that have all of this metadata.
     OnNodes {
         meta: BTreeMap<String, String>,
+        #[serde(deserialize_with = "limit_nesting")]
         of: Box<Query>,
     },
     /// The first node with this address, or else the first service with it. The answer is a [`Answer::Node`] without

@@ -107,10 +107,11 @@ impl Store {
             return Err(replaced());
         }
         let Some(staged) = self.staged.take() else { return Err(replaced()) };
-        let Staged { progress, store } = *staged;
+        let Staged { progress, mut store } = *staged;
         if (progress.pieces, progress.checksum) != contents {
             return Err("the snapshot arrived damaged: restore it again".to_owned());
         }
+        store.catalog.keep_registrations(&self.catalog);
         let in_log = at.index - self.restored.offset;
         let offset = self.restored.offset.max((last_index + 1).saturating_sub(in_log));
         // Without a configuration of its own, the cluster would run without one until the next election.

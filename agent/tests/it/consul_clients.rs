@@ -3,8 +3,7 @@
 use std::thread;
 
 use serde_json::{Value, json};
-use shared::cluster::registration::UNREGISTERED;
-use shared::http::escape;
+use shared::cluster::registration::UNREGISTERED_META;
 
 use crate::support::real_consul::{RealConsul, program, run};
 use crate::support::{Agent, eventually, scratch};
@@ -46,8 +45,7 @@ fn nodes(server: &Agent) -> (Vec<String>, Vec<String>) {
         let names = rows.as_array().into_iter().flatten().filter_map(|row| row["Node"].as_str().map(str::to_owned));
         names.collect()
     };
-    let filter = escape::query(UNREGISTERED);
-    (names("/v1/catalog/nodes"), names(&format!("/v1/catalog/nodes?filter={filter}")))
+    (names("/v1/catalog/nodes"), names(&format!("/v1/catalog/nodes?node-meta={UNREGISTERED_META}")))
 }
 
 /// The overviews rely on this after a change of servers.
@@ -61,12 +59,21 @@ fn a_genuine_client_registers_again_with_new_servers() {
     let is_complete = |(all, missing): &(Vec<String>, Vec<String>)| all.len() == 2 && missing.is_empty();
     eventually("both agents register", || nodes(&server), is_complete);
 
+    let archive = dir.path().join("move.snap").display().to_string();
+    let snapshot = |verb: &str, at: &Agent| {
+        let words = ["snapshot", verb, &format!("-http-addr={}", at.http()), &archive].map(str::to_owned);
+        let output = run(&consul, &words, &[], "");
+        assert!(output.status.success(), "{output:?}");
+    };
+    snapshot("save", &server);
     assert_eq!(server.put("/v1/agent/leave", "").status, 200);
     server.ended();
 
     let data = format!("-data-dir={}", new.path().join("data").display());
     let server = Agent::start(new.path(), &["-server", "-bootstrap", "-node=two", &data]);
     server.wait_for_leader();
+    snapshot("restore", &server);
+    assert!(nodes(&server).1.contains(&"c1".to_owned()));
     assert_eq!(server.put(&format!("/v1/agent/join/{}", real.ip), "").status, 200);
     let is_back = |(all, missing): &(Vec<String>, Vec<String>)| {
         let c1 = "c1".to_owned();

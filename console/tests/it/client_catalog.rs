@@ -31,7 +31,7 @@ fn selecting(service: &str, counted: &[&str]) -> CatalogWatch {
         counted: counted.iter().map(|name| (*name).to_owned()).collect(),
         agent: None,
         keys: None,
-        registrations: false,
+        registrations_at: None,
     }
 }
 

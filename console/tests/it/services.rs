@@ -2,7 +2,7 @@
 
 use console::change_request::{AddressProbe, ChangeRequest, ProbeResult, Response};
 use console::connection::{Destination, Identity};
-use console::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, Source};
+use console::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, ServerKind, Source};
 use console::polled::Polled;
 use console::update::refresh_derived;
 use shared::event::*;
@@ -26,7 +26,7 @@ fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str
 
 fn service_interest(service: &str, counted: &[&str]) -> CatalogWatch {
     let counted = counted.iter().map(|name| (*name).to_owned()).collect();
-    CatalogWatch { service: Some(service.into()), counted, agent: None, keys: None, registrations: false }
+    CatalogWatch { service: Some(service.into()), counted, agent: None, keys: None, registrations_at: None }
 }
 
 /// The check by which Consul marks an instance in maintenance.
@@ -62,7 +62,10 @@ fn only_visible_services_are_requested() {
     scenario.press("j");
     assert_eq!(interest(&mut scenario), [service_interest("web", &[])]);
     scenario.press("1");
-    assert_eq!(interest(&mut scenario), [CatalogWatch { registrations: true, ..CatalogWatch::default() }]);
+    assert_eq!(
+        interest(&mut scenario),
+        [CatalogWatch { registrations_at: Some(ServerKind::Quorate), ..CatalogWatch::default() }]
+    );
 }
 
 #[test]

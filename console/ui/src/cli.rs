@@ -123,7 +123,12 @@ pub const VERBS: &[Verb] = &[
             Ok(ExitCode::SUCCESS)
         },
     },
-    Verb { name: "agent", arguments: "...", help: "run the built-in agent (see: console agent -help)", run: refuse_demo },
+    Verb {
+        name: "agent",
+        arguments: "...",
+        help: "run the built-in agent (see: console agent -help)",
+        run: refuse_demo,
+    },
 ];
 
 /// The verbs, each with the first line of its help.

@@ -479,9 +479,16 @@ pub struct CatalogWatch {
     /// Agent that knows the check definitions of the selected instance.
     pub agent: Option<NodeAgent>,
     pub keys: Option<KeyWatch>,
-    /// The clients that have not registered.
+    /// The clients that have not registered with these servers.
     #[serde(default)]
-    pub registrations: bool,
+    pub registrations_at: Option<ServerKind>,
+}
+
+/// The program that the servers of a datacenter run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServerKind {
+    Quorate,
+    HashiCorp,
 }
 
 /// The part of the key-value store on screen.

@@ -14,6 +14,9 @@ use crate::time::WallTime;
 pub const AGENT_METADATA: &str = "consul-network-segment";
 /// Selects the nodes without [`AGENT_METADATA`] in `/v1/catalog/nodes`.
 pub const UNREGISTERED: &str = r#""consul-network-segment" not in Meta"#;
+/// As `?node-meta` of `/v1/catalog/nodes`, selects these on Quorate's servers, and also restored nodes whose agent has
+/// not registered since. HashiCorp's clients pass it on. Consul: the prefix is reserved, so no agent has such metadata.
+pub const UNREGISTERED_META: &str = "consul-unregistered";
 
 /// The time that a new member has to register before it is reported. Consul: an agent waits for up to 3 s, in a pool of
 /// 10,000 for up to 24 s.

@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use shared::cluster::registration::AGENT_METADATA;
 use shared::event::MemberStatus;
 use shared::row_filter::RowFilter;
 
@@ -81,7 +80,9 @@ impl Row<'_> {
             Some("type") => kind(),
             // `Consul 1.8.7`: as a whole, the program or the version.
             Some("agent" | "build") => test(self.build) || self.build.split(' ').any(test),
-            Some("registered") => self.status.is_some() && test(if self.is_registered() { "yes" } else { "no" }),
+            Some("registered") => {
+                self.status.is_some() && test(if self.row.is_some_and(NodeRow::is_registered) { "yes" } else { "no" })
+            }
             Some("checks" | "health") => health(),
             Some("id") => self.row.is_some_and(|row| test(&row.node.fields.id)),
             Some("service") => {
@@ -93,11 +94,6 @@ impl Row<'_> {
                 value.is_some_and(test)
             }
         }
-    }
-
-    /// Whether the agent itself wrote the node, not only the leader.
-    fn is_registered(&self) -> bool {
-        self.row.is_some_and(|row| row.node.fields.meta.contains_key(AGENT_METADATA))
     }
 
     fn listed(self) -> ListedNode {

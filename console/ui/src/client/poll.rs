@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shared::api::agent::AgentMember;
-use shared::cluster::registration::UNREGISTERED;
+use shared::cluster::registration::{UNREGISTERED, UNREGISTERED_META};
 
 use super::agent_self::{parse_election_timeout, parse_identity, parse_raft_stats};
 use super::agent_session::{AgentSession, REQUEST_TIMEOUT};
@@ -19,7 +19,7 @@ use super::poll_timer::PollTimer;
 use super::request_error::{RequestError, poll_error};
 use super::{key_values, monitor, selection, services};
 use crate::connection::ConnectionError;
-use crate::msg::{PollError, Source};
+use crate::msg::{PollError, ServerKind, Source};
 use crate::polled::Polled;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -307,9 +307,12 @@ pub(super) async fn registrations(session: &AgentSession) -> ConnectionError {
     selection::follow(
         session,
         BlockingQuery::new(session, Source::Registrations).with_pause(SECOND),
-        |watch| watch.registrations.then_some(()),
-        |()| session.get("/v1/catalog/nodes").query("filter", UNREGISTERED),
-        |(), nodes| Polled::Unregistered(nodes),
+        |watch| watch.registrations_at,
+        |servers| match servers {
+            ServerKind::Quorate => session.get("/v1/catalog/nodes").query("node-meta", UNREGISTERED_META),
+            ServerKind::HashiCorp => session.get("/v1/catalog/nodes").query("filter", UNREGISTERED),
+        },
+        |_, nodes| Polled::Unregistered(nodes),
     )
     .await
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared::cluster::registration::Unregistered;
+use shared::consul_server::ConsulServer;
 use shared::event::{MemberState, MemberStatus, Pool};
 use shared::time::WallTime;
 
@@ -64,6 +65,8 @@ pub struct Members {
     /// The displayed pool has agents of several programs or versions.
     #[serde(default)]
     pub is_mixed: bool,
+    #[serde(default)]
+    pub has_quorate_servers: bool,
 }
 
 impl Default for Members {
@@ -80,6 +83,7 @@ impl Default for Members {
             unregistered: None,
             late: Unregistered::default(),
             is_mixed: false,
+            has_quorate_servers: false,
         }
     }
 }
@@ -285,6 +289,9 @@ impl Members {
         let first = self.of(self.pool).next().map(program_tags);
         let is_mixed = self.of(self.pool).any(|member| Some(program_tags(member)) != first);
         self.is_mixed = is_mixed;
+        let server =
+            self.lan().filter_map(|member| ConsulServer::from_member(&member.state)).find(ConsulServer::is_alive);
+        self.has_quorate_servers = server.is_some_and(|server| server.tags.is_quorate);
         for member in &self.rows {
             match member.state.pool {
                 Pool::Lan => self.counts.count(member.state.status),

@@ -18,7 +18,7 @@ use crate::model::checks::{Check, CheckDefinition};
 use crate::model::dialog::node_agent_address;
 use crate::model::event_log::{Kind, NewEntry};
 use crate::model::instances::{Instance, InstanceCheck};
-use crate::msg::{CatalogWatch, Effect, NodeAgent, PollError, Screen, Source};
+use crate::msg::{CatalogWatch, Effect, NodeAgent, PollError, Screen, ServerKind, Source};
 use crate::polled::InstanceEntry;
 
 pub(super) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<String>>) {
@@ -160,8 +160,9 @@ fn node_agent(model: &Model) -> Option<NodeAgent> {
 
 /// Requests the data that the screen needs beyond the regular polling, if that has changed.
 pub(super) fn watch(model: &mut Model) -> Vec<Effect> {
-    let registrations = matches!(model.screen, Screen::Overview | Screen::Members);
-    let mut watch = CatalogWatch { registrations, ..CatalogWatch::default() };
+    let servers = if model.members.has_quorate_servers { ServerKind::Quorate } else { ServerKind::HashiCorp };
+    let registrations_at = matches!(model.screen, Screen::Overview | Screen::Members).then_some(servers);
+    let mut watch = CatalogWatch { registrations_at, ..CatalogWatch::default() };
     if model.screen == Screen::Services {
         watch.service = Some(model.instances.service.clone()).filter(|name| !name.is_empty());
         // Do not repeat requests that the token forbids.
