@@ -1,7 +1,10 @@
 //! Servers that find each other by the API of a cloud, with the configuration that `install.md` recommends. All requests
 //! go to a server of the test.
 
+use std::process::Command;
+
 use crate::support::cloud::{CLOUDS, Cloud, Mock};
+use crate::support::lan::Lan;
 use crate::support::{Agent, did_not_run, eventually, own_address, scratch};
 
 const PAGE: &str = include_str!("../../../assets/docs/install.md");
@@ -13,7 +16,11 @@ fn setting(cloud: &Cloud<'_>) -> String {
 
 #[track_caller]
 fn elects(cloud: &Cloud<'_>) {
-    let addresses = [own_address(), own_address(), own_address()];
+    elects_at([own_address(), own_address(), own_address()], cloud);
+}
+
+#[track_caller]
+fn elects_at(addresses: [String; 3], cloud: &Cloud<'_>) {
     let (mock, dir) = (Mock::start(cloud, &addresses, &[]), scratch());
     let environment = mock.environment(cloud);
     let launch = |address: &String| {
@@ -34,7 +41,7 @@ fn elects(cloud: &Cloud<'_>) {
     let is_elected =
         |leaders: &[(String, String); 3]| leaders.iter().all(|(one, _)| one.contains(":8300") && *one == leaders[0].0);
     eventually("one leader for all", leaders, is_elected);
-    assert!(!mock.requests().is_empty());
+    assert_eq!(mock.requests().is_empty(), cloud.exchanges.is_empty());
     for server in &servers {
         // One may be asked to wait by the API, and be found by the others in the meantime.
         let log = eventually("the addresses", || server.log(), |log| log.contains("found=3 servers="));
@@ -60,12 +67,46 @@ fn servers_find_each_other_in_kubernetes() {
     elects(of("k8s"));
 }
 
+/// Runs a test in a network namespace with three addresses on a link that carries multicast. For the providers that
+/// leave loopback addresses out.
+fn on_own_link(name: &str, test: fn([String; 3])) {
+    let Some(lan) = Lan::new(name, 1) else { return };
+    lan.hosts[0].within(|| {
+        let ip =
+            |line: &str| assert!(Command::new("ip").args(line.split(' ')).status().expect("ip").success(), "{line}");
+        ["link add near type veth peer name far", "link set near up", "link set far up"].into_iter().for_each(ip);
+        let addresses = [1, 2, 3].map(|host| format!("10.0.0.{host}"));
+        addresses.iter().for_each(|address| ip(&format!("address add {address}/24 dev near")));
+        test(addresses);
+    });
+}
+
+#[test]
+fn servers_find_each_other_in_vsphere() {
+    on_own_link("servers_find_each_other_in_vsphere", |addresses| elects_at(addresses, of("vsphere")));
+}
+
+#[test]
+fn servers_find_each_other_by_multicast_dns() {
+    on_own_link("servers_find_each_other_by_multicast_dns", |addresses| {
+        let responder = mdns_sd::ServiceDaemon::new().expect("a responder");
+        for (name, address) in ["a", "b", "c"].into_iter().zip(&addresses) {
+            let service =
+                mdns_sd::ServiceInfo::new("_consul._tcp.local.", name, &format!("{name}.local."), address, 8301, None);
+            responder.register(service.expect("a service")).expect("announced");
+        }
+        let entry = "provider=mdns service=_consul._tcp";
+        elects_at(addresses, &Cloud { entry, environment: &[], file: "", exchanges: &[] });
+        responder.shutdown().expect("stopped");
+    });
+}
+
 #[test]
 fn servers_find_each_other_in_every_other_cloud() {
     if std::env::var_os("SLOW_TESTS").is_none() {
         return did_not_run("servers_find_each_other_in_every_other_cloud", "SLOW_TESTS is not set");
     }
-    // Tested above. A virtual machine of vSphere also reports its loopback addresses, which are left out.
+    // Tested above.
     let others = ["aws", "k8s", "vsphere"].map(|name| of(name).entry);
     CLOUDS.iter().filter(|cloud| !others.contains(&cloud.entry)).for_each(elects);
 }
