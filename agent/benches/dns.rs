@@ -6,20 +6,21 @@
 
 #![expect(clippy::print_stdout, reason = "its result is what it prints")]
 
+#[path = "../tests/it/support/in_memory.rs"]
+mod in_memory;
+
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command as Process;
 use std::time::Duration;
 
-use agent::backend::{AccessControl, Backend, Options, ServerPool, Watches};
+use agent::backend::Backend;
 use agent::dns::{self, Context, Sockets};
 use agent::prepared_query::PreparedQueries;
-use agent::raft::{Options as RaftOptions, Raft};
 use agent::store::command::{Command, NodeFields, Registration, ServiceFields};
 use agent::tasks::Tasks;
 use hickory_server::Server;
 use socket2::{Domain, Socket, Type};
 use tokio::net::UdpSocket;
-use tokio::sync::mpsc;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -31,22 +32,7 @@ const ROUNDS: usize = 3;
 const SECONDS: &str = "5";
 
 async fn backend(tasks: &Tasks) -> Backend {
-    let watches = Watches::new();
-    let options = RaftOptions {
-        dir: None,
-        node_id: uuid::Uuid::from_u128(1),
-        node_name: "bench".to_owned(),
-        address: "127.0.0.1:8300".to_owned(),
-        multiplier: 1,
-        bootstrap: true,
-        snapshot_threshold: 16_384,
-        snapshot_interval: Duration::from_secs(30),
-        trailing_logs: 10_240,
-    };
-    let (notices, _) = mpsc::channel(16);
-    let raft = Raft::open(options, tasks, notices, watches.on_applied()).await.expect("raft");
-    let access = AccessControl::off(tasks);
-    let backend = Backend::server(raft, watches, ServerPool::empty(tasks), Options::default(), access);
+    let backend = in_memory::server(tasks).await;
     for at in 1..=INSTANCES {
         let node = NodeFields {
             name: format!("node-{at}"),

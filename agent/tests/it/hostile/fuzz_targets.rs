@@ -3,16 +3,22 @@
 //!
 //! The tests of this module call them with damaged captures in every build, `.ci/fuzz` with libFuzzer's input.
 
+#[path = "../support/in_memory.rs"]
+mod in_memory;
+
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use agent::acl::{self, Access, Authorizer, DefaultPolicy, Resource, Rules};
 use agent::archive::{StateReader, StateWriter};
 use agent::backend::{AccessControl, Backend, Options, ServerPool};
 use agent::dns::{self, Context};
 use agent::gossip::seal::{Key, Seal};
-use agent::moment::Moment;
+use agent::gossip::{self, Gossip};
+use agent::moment::{Moment, WallTime};
 use agent::prepared_query::PreparedQueries;
 use agent::rpc::document;
 use agent::swim::codec::{Message, kind};
@@ -22,13 +28,21 @@ use agent::swim::stream::{Scan, StreamMessage, decompress_message, push_pull};
 use agent::swim::timing::Timing;
 use agent::swim::{Config, Input, Operation, Output, Swim};
 use agent::tasks::Tasks;
+use agent::tls::Certificates;
+use agent::tls::settings::{Tls, TlsInterface};
+use agent::{consul_rpc, pki};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::{FutureExt, StreamExt};
 use hickory_server::net::BufDnsStreamHandle;
 use hickory_server::net::runtime::TokioTime;
 use hickory_server::net::xfer::Protocol;
 use hickory_server::proto::op::Message as DnsMessage;
 use hickory_server::server::{Request, RequestHandler, ResponseHandle};
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use shared::event::Pool;
+use shared::http::verifier::Verifier;
+use tokio::sync::mpsc;
 
 pub(crate) fn packet(bytes: &[u8]) {
     let _ = unpack(bytes, &mut |bare| {
@@ -52,12 +66,105 @@ pub(crate) fn stream(bytes: &[u8]) {
     }
 }
 
-/// A call of one of HashiCorp's agents arrives in pieces, whatever they are, and ends at the same place.
+/// A server for HashiCorp's agents, alone in its pool. It keeps what earlier calls wrote.
+static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, consul_rpc::Context)> = LazyLock::new(|| {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let (tasks, Config { pool, name, tags, timing, coordinates, .. }) = (Tasks::new(), config());
+    let options = gossip::Options {
+        pool,
+        name,
+        tags,
+        timing,
+        coordinates,
+        seal: Seal::new(Vec::new(), true, true),
+        bind: ([127, 0, 0, 1], 0).into(),
+        advertise: [127, 0, 0, 1].into(),
+        advertise_port: 0,
+        server: true,
+        admission: None,
+        snapshot: None,
+        keyring_file: None,
+        serf_events: mpsc::channel(1).0,
+    };
+    let lan = runtime.block_on(Gossip::open(options, &tasks, mpsc::channel(1).0)).expect("a pool on loopback");
+    let backend = runtime.block_on(in_memory::server(&tasks));
+    runtime.block_on(backend.raft_peers(Default::default())).expect("a leader");
+    (runtime, tasks, consul_rpc::Context { backend, lan, wan: None, datacenter: "dc1".to_owned() })
+});
+
+/// Blocking queries are given up after this time.
+const CALL_TIME_MAX: Duration = Duration::from_millis(5);
+
+/// A call of one of HashiCorp's agents. Its header arrives in pieces, whatever they are, and ends at the same place.
+/// Its answer is one whole document.
 pub(crate) fn call(bytes: &[u8]) {
     let at_once = document::Scan::default().end(bytes);
     let mut scan = document::Scan::default();
     let in_pieces = (0..=bytes.len()).map(|end| scan.end(&bytes[..end])).find(|found| *found != Ok(None));
     assert_eq!(in_pieces.unwrap_or(Ok(None)), at_once);
+    let Ok(Some(end)) = at_once else { return };
+    let (header, rest) = bytes.split_at(end);
+    let Ok(document::Json(header)) = document::decode(header) else { return };
+    let (Some(method), Ok(Some(end))) = (header["ServiceMethod"].as_str(), document::Scan::default().end(rest)) else {
+        return;
+    };
+    let (runtime, tasks, context) = &*SERVER;
+    let call = consul_rpc::call(context, method, rest[..end].to_vec().into());
+    if let Ok(Ok(answer)) = runtime.block_on(async { tokio::time::timeout(CALL_TIME_MAX, call).await }) {
+        assert_eq!(document::Scan::default().end(&answer), Ok(Some(answer.len())), "{method}");
+    }
+    assert_eq!(tasks.failure(), None);
+}
+
+/// The rules of a policy. The shortcuts of the authorizer must never allow more than a question for one name does.
+pub(crate) fn rules(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    let _ = acl::translate(&text);
+    let Ok(rules) = Rules::parse(&text) else { return };
+    let names: Vec<_> = text.split('"').skip(1).step_by(2).take(24).collect();
+    for default in [DefaultPolicy::Allow, DefaultPolicy::Deny] {
+        let token = Authorizer::new([&rules], default);
+        for resource in [Resource::Key, Resource::Node, Resource::Service] {
+            for name in names.iter().filter(|name| !token.allows(resource, name, Access::Read)) {
+                assert!(!token.reads_all(resource) && !token.allows(resource, name, Access::Write), "{name}");
+                let mut prefixes = names.iter().filter(|prefix| name.starts_with(**prefix));
+                assert!(!prefixes.any(|prefix| token.allows_all_below(resource, prefix, Access::Read)), "{name}");
+            }
+        }
+    }
+}
+
+/// A certificate in DER that a peer shows or a file has, or a whole file. An error about a file names it.
+pub(crate) fn certificate(bytes: &[u8]) {
+    const KEY: &str = include_str!("../../../../shared/tests/certificates/authority.key");
+    const NOW_SECONDS: u32 = 1_800_000_000;
+    let (shown, name) = (CertificateDer::from(bytes.to_vec()), "localhost".try_into().expect("a name"));
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW_SECONDS.into()));
+    let _ = Verifier::with_roots([shown.clone()]).verify_server_cert(&shown, &[], &name, &[], now);
+    assert!(Verifier::with_roots([]).for_any_name().verify_server_cert(&shown, &[], &name, &[], now).is_err());
+
+    let pem =
+        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n{KEY}", BASE64_STANDARD.encode(bytes));
+    let request =
+        pki::Request { role: pki::Role::Cli, name: "cli".to_owned(), dns_names: Vec::new(), addresses: Vec::new() };
+    let validity = pki::Validity { now: WallTime::from_micros(i64::from(NOW_SECONDS) * 1_000_000), days: 1 };
+    for content in [bytes, pem.as_bytes()] {
+        let _ = pki::sign(content, content, &request, validity);
+        let mut file = tempfile::NamedTempFile::new().expect("a file");
+        file.write_all(content).expect("written");
+        let path = || Some(file.path().to_owned());
+        let rpc = TlsInterface {
+            ca_file: path(),
+            cert_file: path(),
+            key_file: path(),
+            verify_incoming: true,
+            ..TlsInterface::default()
+        };
+        match Certificates::open(&Tls { rpc, server_name: "server.dc1.consul".to_owned(), ..Tls::default() }) {
+            Ok(certificates) => drop(certificates.expiries()),
+            Err(error) => assert!(error.to_string().contains(&*file.path().to_string_lossy()), "{error}"),
+        }
+    }
 }
 
 /// The state in a snapshot archive. Each record that is read must be written back as it was.

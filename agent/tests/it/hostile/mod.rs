@@ -17,8 +17,14 @@ fn captured() -> Vec<Vec<u8>> {
     lines.filter(|(on, _)| *on != "key").map(|(_, hex)| bytes(hex)).collect()
 }
 
-/// The state of a Consul 1.8.7 cluster, as its snapshot archive has it.
-const ARCHIVED: &[u8] = include_bytes!("../../../../.ci/fuzz/seeds/archive/consul");
+/// The valid inputs with which libFuzzer starts a target.
+fn seeds(target: &str) -> Vec<Vec<u8>> {
+    let folder = std::fs::read_dir(format!("{}/../.ci/fuzz/seeds/{target}", env!("CARGO_MANIFEST_DIR")));
+    let files = folder.expect("the seeds").flatten();
+    let mut seeds: Vec<_> = files.map(|file| std::fs::read(file.path()).expect("a seed")).collect();
+    seeds.sort();
+    seeds
+}
 
 fn queries() -> Vec<Vec<u8>> {
     let names = "web.service.consul A; _web._tcp.service.consul SRV 4096; 0a000001.addr.dc1.consul A noedns
@@ -74,8 +80,23 @@ proptest! {
     }
 
     #[test]
-    fn damaged_archives_are_decoded_without_a_panic(bytes in damaged(vec![ARCHIVED.to_vec()])) {
+    fn damaged_archives_are_decoded_without_a_panic(bytes in damaged(seeds("archive"))) {
         fuzz_targets::archive(&bytes);
+    }
+
+    #[test]
+    fn damaged_calls_are_answered_without_a_panic(bytes in damaged(seeds("call"))) {
+        fuzz_targets::call(&bytes);
+    }
+
+    #[test]
+    fn damaged_rules_are_parsed_without_a_panic(bytes in damaged(seeds("rules"))) {
+        fuzz_targets::rules(&bytes);
+    }
+
+    #[test]
+    fn damaged_certificates_are_read_without_a_panic(bytes in damaged(seeds("certificate"))) {
+        fuzz_targets::certificate(&bytes);
     }
 
     #[test]

@@ -1,0 +1,27 @@
+//! A single server in this process, without sockets or files. Fuzz targets and benchmarks include this file.
+
+use std::time::Duration;
+
+use agent::backend::{AccessControl, Backend, Options, ServerPool, Watches};
+use agent::raft::{Options as RaftOptions, Raft};
+use agent::tasks::Tasks;
+use tokio::sync::mpsc;
+
+pub(crate) async fn server(tasks: &Tasks) -> Backend {
+    let watches = Watches::new();
+    let options = RaftOptions {
+        dir: None,
+        node_id: uuid::Uuid::from_u128(1),
+        node_name: "one".to_owned(),
+        address: "127.0.0.1:8300".to_owned(),
+        multiplier: 1,
+        bootstrap: true,
+        snapshot_threshold: 16_384,
+        snapshot_interval: Duration::from_secs(30),
+        trailing_logs: 10_240,
+    };
+    let (notices, _) = mpsc::channel(16);
+    let raft = Raft::open(options, tasks, notices, watches.on_applied()).await.expect("raft");
+    let access = AccessControl::off(tasks);
+    Backend::server(raft, watches, ServerPool::empty(tasks), Options::default(), access)
+}
