@@ -128,7 +128,10 @@ impl Parser<'_> {
                 }
                 Some('{') if !names.is_empty() => {
                     self.bump();
+                    // Each label is a level of the value.
+                    self.depth += names.len() - 1;
                     let mut value = Value::Object(self.items(Some('}'))?);
+                    self.depth -= names.len() - 1;
                     while names.len() > 1 {
                         let label = names.pop().expect("longer than one");
                         value = Value::Object(Map::from_iter([(label, value)]));
@@ -390,7 +393,9 @@ fn is_name_start(c: char) -> bool {
 /// Collects repeated blocks in a list. Any other repeated value replaces the earlier one.
 fn put(object: &mut Map<String, Value>, name: String, value: Value) {
     match (object.get_mut(&name), value) {
-        (Some(Value::Array(list)), value @ Value::Object(_)) if list.iter().all(Value::is_object) => list.push(value),
+        (Some(Value::Array(list)), value @ Value::Object(_)) if list.last().is_none_or(Value::is_object) => {
+            list.push(value)
+        }
         (Some(before @ Value::Object(_)), value @ Value::Object(_)) => {
             *before = Value::Array(vec![before.take(), value])
         }
@@ -453,5 +458,6 @@ mod tests {
         refused("a = <<E", "At 1:8: heredoc not terminated");
         refused("a = \"\\q\"", "At 1:7: illegal char escape");
         refused(&"a {".repeat(100), "At 1:193: nested too deeply");
+        refused(&("a ".repeat(100_000) + "{}"), "At 1:200002: nested too deeply");
     }
 }
