@@ -28,6 +28,7 @@ impl fmt::Display for Quoted<'_> {
 }
 
 /// Go's `strconv.IsPrint`: of all spaces, the ASCII space alone is printable.
+#[inline]
 pub fn is_printable(one: char) -> bool {
     match one {
         ' '..='~' => true,

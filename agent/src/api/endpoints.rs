@@ -47,7 +47,7 @@ impl Endpoint {
     }
 }
 
-/// Whether `fast_path` may serve a GET request for this target.
+/// Whether `fast_path` may serve a request for this target.
 pub(super) fn allows_fast_path(target: &str) -> bool {
     candidates(target).any(|(_, endpoint)| endpoint.has(Flag::FastPath) && target.starts_with(endpoint.path))
 }

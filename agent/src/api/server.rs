@@ -135,7 +135,9 @@ async fn serve_fast_path(
     client: &Client,
     listener: &Listener,
 ) -> Option<(Vec<u8>, Wire)> {
+    // Biased: a write that arrives together with the end of its connection is read first.
     let result = tokio::select! {
+        biased;
         result = fast_path::serve(&mut wire, client, listener) => result,
         () = abandoned(stream, client, listener) => return None,
         () = shutdown_timeout(&client.stop) => return None,
@@ -204,6 +206,7 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
     http.half_close(true).title_case_headers(true);
     let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(io), service));
     let ended = tokio::select! {
+        biased;
         ended = connection.as_mut() => ended,
         () = abandoned(stream, client, listener) => return,
         () = client.stop.cancelled() => {
