@@ -204,6 +204,7 @@ pub(super) fn visible_state(view: &Store, of: &ListOf, token: &Authorizer) -> St
             }
         }
     }
+    visible.copy_registrations(view);
     visible
 }
 
@@ -254,6 +255,30 @@ mod tests {
             let mut answer = Answer::AclIdentity(Some(Arc::new(identity)));
             drop_expired(&query, &mut answer, WallTime::from_micros(10));
             assert_eq!(matches!(answer, Answer::AclIdentity(Some(_))), is_valid, "{expires_at:?}");
+        }
+    }
+
+    #[test]
+    fn a_client_stays_registered_in_the_states_that_lists_are_made_of() {
+        use shared::cluster::registration::{AGENT_METADATA, UNREGISTERED_META};
+
+        use crate::acl::{DefaultPolicy, Rules};
+        use crate::store::command::{NodeFields, Registration, ServiceFields};
+        use crate::store::restore::PieceWriter;
+
+        let meta = |name: &str| [(name.to_owned(), String::new())].into();
+        let node = NodeFields { name: "n".to_owned(), meta: meta(AGENT_METADATA), ..NodeFields::default() };
+        let service = Some(ServiceFields { id: "db".to_owned(), name: "db".to_owned(), ..ServiceFields::default() });
+        let mut whole = Store::default();
+        whole.apply(5, WallTime::from_micros(0), Registration { node, service, ..Registration::default() }.into());
+        let token =
+            Authorizer::new([&Rules::parse(r#"node "n" { policy = "read" }"#).expect("rules")], DefaultPolicy::Deny);
+        let visible = visible_state(&whole, &ListOf::Node { node: "n".to_owned() }, &token);
+        let mut answered = PieceWriter::default();
+        answered.node(&visible.node_health("n").expect("visible").node);
+        for state in [visible, Store::of(answered).expect("a state")] {
+            let unregistered = Query::OnNodes { meta: meta(UNREGISTERED_META), of: Box::new(Query::Nodes) };
+            assert_eq!(state.query(&unregistered).1, Answer::Nodes(Vec::new()));
         }
     }
 }

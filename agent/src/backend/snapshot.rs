@@ -146,6 +146,11 @@ impl Backend {
         restored.map(|()| Unused { switched_off, ..contents.unused })
     }
 
+    /// The index of the last restore that this server has applied. 0 without one, and on a client.
+    pub fn restore_index(&self) -> u64 {
+        self.local.as_ref().map_or(0, |server| server.store().restore_index())
+    }
+
     async fn restore_pieces(&self, id: Uuid, archive: File, contents: Contents) -> Result<(), RestoreError> {
         let (sender, mut pieces) = mpsc::channel::<Bytes>(1);
         let (handle, last_index) = (Handle::current(), contents.last_index);

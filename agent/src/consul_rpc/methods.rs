@@ -23,7 +23,7 @@ use crate::filter::Filter;
 use crate::prepared_query::{self, Executed, Execution, PreparedQueries};
 use crate::rpc::document::{EMPTY, Json, decode, encode};
 use crate::store::command::{Command, Outcome, PreparedQueryCommand, SessionCommand, TxnOp, TxnRead};
-use crate::store::query::{Answer, Check, NodeServices, Query};
+use crate::store::query::{Answer, Check, Query};
 use crate::user_events;
 use crate::user_events::payload::serf_name;
 
@@ -136,15 +136,19 @@ async fn read(
         let failed = |error| format!("Failed to create boolean expression evaluator: {error}");
         selection.filter = Some(filter.map_err(failed)?);
     }
-    let reply = Box::pin(backend.read(query, question.options())).await.map_err(text)?;
-    let reply = reply.map(|answer| match answer {
-        Answer::NodeHealth(mut found) if method == "Catalog.NodeServiceList" => {
-            Answer::Node(found.pop().map(|found| NodeServices { node: found.node, services: found.services }))
-        }
-        answer => answer,
-    });
+    let mut reply = Box::pin(backend.read(query, question.options())).await.map_err(text)?;
     let mut meta = Meta::new(&reply);
-    match &reply.answer {
+    let options = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
+    match &mut reply.answer {
+        // The node as our own anti-entropy reads it, so that a restored one is registered again.
+        Answer::Node(Some(found)) if question.is_sync(method) => {
+            let node = Query::NodeHealth { node: Some(question.node.clone()) };
+            if let Answer::NodeHealth(mut nodes) = context.backend.read(node, options).await.map_err(text)?.answer
+                && let Some(for_agent) = nodes.pop()
+            {
+                found.node = for_agent.node;
+            }
+        }
         // From index 1 on, a blocking query waits until the node exists. One that the token may not read keeps its index.
         Answer::Node(None) if require(backend, Resource::Node, &question.node, Access::Read).await.is_ok() => {
             meta.index = 1;
@@ -152,7 +156,6 @@ async fn read(
         // Only the services know whether their tags are absent or empty.
         Answer::Checks(checks) if method == "Health.NodeChecks" && checks.iter().any(is_untagged) => {
             let node = Query::Node { node: question.node.clone() };
-            let options = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
             if let Answer::Node(Some(found)) = context.backend.read(node, options).await.map_err(text)?.answer {
                 selection.services = found.services;
             }

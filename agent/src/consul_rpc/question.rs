@@ -86,6 +86,11 @@ impl Question {
         }
     }
 
+    /// Whether a client's anti-entropy reads its own node.
+    pub(super) fn is_sync(&self, method: &str) -> bool {
+        method == "Catalog.NodeServiceList" && self.max_stale_duration == SYNC_STALE_NS
+    }
+
     /// Only services of the mesh are wanted, and there is none.
     pub(super) fn wants_mesh(&self) -> bool {
         self.connect || self.ingress
@@ -98,9 +103,6 @@ impl Question {
         let query = match method {
             "Catalog.ListNodes" => Query::Nodes,
             "Catalog.ListServices" => Query::Services,
-            "Catalog.NodeServiceList" if self.max_stale_duration == SYNC_STALE_NS => {
-                Query::NodeHealth { node: Some(node()) }
-            }
             "Catalog.NodeServices" | "Catalog.NodeServiceList" => Query::Node { node: node() },
             // Consul: a reverse lookup over DNS asks so, when no node has the address.
             "Catalog.ServiceNodes" if self.service_name.is_empty() => match self.service_address.parse() {

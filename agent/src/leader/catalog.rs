@@ -24,7 +24,7 @@ pub struct PlanContext {
     pub node_name: String,
     /// The names, in lower case, of members that this leader has seen. If one is missing now, it is gone.
     pub seen_members: BTreeSet<String>,
-    /// This server has led for long enough to know all members: any other node of the catalog is gone.
+    /// All agents had the time to join: any other node of the catalog is gone.
     pub knows_all_members: bool,
 }
 

@@ -162,13 +162,12 @@ impl Duties {
             seen_members: BTreeSet::new(),
             knows_all_members: false,
         };
-        let started = clock::now();
+        let mut join_period = reconcile::JoinPeriod::new(clock::now());
         let mut members = self.members.clone();
         loop {
             let present = Arc::clone(&members.borrow_and_update());
             let pass = clock::now();
-            context.knows_all_members = pass.since(started) >= RECONCILE_INTERVAL;
-            let reconciled = reconcile::reconcile(&self.backend, &context, &present).await;
+            let reconciled = reconcile::reconcile(&self.backend, &mut context, &mut join_period, &present).await;
             let took = clock::now().since(pass);
             metrics::histogram!("consul.leader.reconcile").record(took.as_secs_f64() * 1_000.0);
             let pause = match reconciled {

@@ -72,7 +72,13 @@ impl Store {
     pub fn of(mut records: PieceWriter) -> Result<Self, String> {
         let mut staged = Staged { progress: Progress::default(), store: Self::default() };
         staged.add(&records.take(), 0)?;
+        staged.store.await_no_agents();
         Ok(staged.store)
+    }
+
+    /// The index of the last restore; 0 without one.
+    pub fn restore_index(&self) -> u64 {
+        self.restored.index
     }
 
     fn is_staged(&self, id: Uuid) -> bool {
@@ -111,7 +117,7 @@ impl Store {
         if (progress.pieces, progress.checksum) != contents {
             return Err("the snapshot arrived damaged: restore it again".to_owned());
         }
-        store.catalog.keep_registrations(&self.catalog);
+        store.keep_registrations(self);
         let in_log = at.index - self.restored.offset;
         let offset = self.restored.offset.max((last_index + 1).saturating_sub(in_log));
         // Without a configuration of its own, the cluster would run without one until the next election.
