@@ -239,18 +239,16 @@ async fn join(config: &Config, running: &Running, logs: &Logs) -> Result<(), Sta
 
 /// Starts joining previously known members and those of `retry_join` and `retry_join_wan`.
 fn start_retry_join(config: &Config, running: &Running) {
-    let pools = [
-        (Pool::Lan, Some(&running.lan), &config.join_lan, config.node_name.clone()),
-        (Pool::Wan, running.wan.as_ref(), &config.join_wan, format!("{}.{}", config.node_name, config.datacenter)),
-    ];
-    for (pool, gossip, join, name) in pools {
+    let pools =
+        [(Pool::Lan, Some(&running.lan), &config.join_lan), (Pool::Wan, running.wan.as_ref(), &config.join_wan)];
+    for (pool, gossip, join) in pools {
         let Some(gossip) = gossip else { continue };
         discovery::rejoin(gossip.clone(), &running.workers);
         if join.retry.is_empty() {
             continue;
         }
         let (entries, interval_max, attempts_max) = (join.retry.clone(), join.retry_interval, join.retry_max);
-        let retry_join = RetryJoin { pool, name, entries, interval_max, attempts_max };
+        let retry_join = RetryJoin { pool, entries, interval_max, attempts_max };
         retry_join.start(gossip.clone(), &running.workers);
     }
 }

@@ -1,4 +1,4 @@
-//! Joins a gossip pool after the start: `start_join` once, `retry_join` until another member is known, and the
+//! Joins a gossip pool after the start: `start_join` once, `retry_join` until it succeeds, and the
 //! members from before a restart. The root starts it for each pool.
 
 mod backoff;
@@ -7,7 +7,7 @@ mod rejoin;
 
 use std::time::Duration;
 
-use shared::event::{MemberState, MemberStatus, Pool};
+use shared::event::Pool;
 
 use self::backoff::{Backoff, NextAttempt};
 use self::providers::Finder;
@@ -20,8 +20,6 @@ use crate::tasks::Tasks;
 #[derive(Clone, Debug)]
 pub struct RetryJoin {
     pub pool: Pool,
-    /// The agent's own name in that pool.
-    pub name: String,
     pub entries: Vec<JoinTarget>,
     /// Longest pause between two attempts.
     pub interval_max: Duration,
@@ -53,7 +51,8 @@ impl RetryJoin {
         });
     }
 
-    /// Returns as soon as another member is known.
+    /// Returns when an address has answered and another member is known. Neither is enough: this agent may be in its own
+    /// list, and a member that joined it may not know the pool either.
     async fn run(self, gossip: &Gossip) -> Result<(), String> {
         let cluster = cluster(self.pool);
         tracing::info!(
@@ -79,10 +78,11 @@ impl RetryJoin {
                     "Join cluster completed. Synced with initial agents"
                 );
             }
-            if self.has_live_peers(&gossip.members().borrow()) {
+            if completed && gossip.has_live_peers() {
                 return Ok(());
             }
             match backoff.next() {
+                NextAttempt::GiveUp if gossip.has_live_peers() => return Ok(()),
                 NextAttempt::GiveUp => return Err(format!("agent: max join {cluster} retry exhausted, exiting")),
                 NextAttempt::Pause(pause) => {
                     // Warn once only: for a while the list may contain only this server.
@@ -95,15 +95,10 @@ impl RetryJoin {
                 }
             }
             // Another member may have joined this agent during the pause.
-            if self.has_live_peers(&gossip.members().borrow()) {
+            if completed && gossip.has_live_peers() {
                 return Ok(());
             }
         }
-    }
-
-    /// This agent may be in its own list, so an answer alone does not end the attempts.
-    fn has_live_peers(&self, members: &[MemberState]) -> bool {
-        members.iter().any(|m| m.name != self.name && matches!(m.status, MemberStatus::Alive | MemberStatus::Suspect))
     }
 }
 

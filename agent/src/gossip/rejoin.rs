@@ -3,6 +3,7 @@
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{SeedableRng, TryRngCore};
+use shared::addr::host_port;
 use shared::event::MemberStatus;
 
 use super::preflight::JoinError;
@@ -32,7 +33,11 @@ impl Gossip {
     /// Tries the members in random order until one answers, and returns whether one did. The order is random because
     /// after a power cut all members do this at the same time.
     pub async fn rejoin(&self) -> Result<bool, ForeignServerError> {
-        let mut order: Vec<&PreviousNode> = self.previous_nodes.iter().collect();
+        // This agent may have got the address of one of them, and would answer itself.
+        let own =
+            self.members.borrow().iter().find(|it| it.name == self.name).map(|it| host_port(&it.address, it.port));
+        let mut order: Vec<&PreviousNode> =
+            self.previous_nodes.iter().filter(|node| Some(&node.address) != own.as_ref()).collect();
         let mut rng = SmallRng::from_rng(&mut rand::rngs::OsRng.unwrap_err());
         order.shuffle(&mut rng);
         for node in order.into_iter().take(ATTEMPTS_MAX) {

@@ -111,3 +111,27 @@ fn our_own_address_counts_and_is_not_the_success_that_ends_the_search() {
         assert!(ended.output.contains(words), "{words}: {}", ended.output);
     }
 }
+
+#[test]
+fn an_agent_at_the_former_address_of_another_does_not_rejoin_itself() {
+    let (dir, other, own, late) = (scratch(), scratch(), own_address(), own_address());
+    std::fs::create_dir(dir.path().join("serf")).expect("a directory");
+    let known = format!("alive: n2 {own}:8301\nalive: n3 {late}:8301\n");
+    std::fs::write(dir.path().join("serf/local.snapshot"), known).expect("written");
+    let moved = client_at(own, dir.path(), &["-node=n1"]);
+    eventually("the first attempt", || moved.log(), |log| log.contains("Failed to re-join any"));
+    sees(&client_at(late, other.path(), &["-node=n3"]), 2);
+}
+
+#[test]
+fn retry_join_goes_on_when_another_agent_has_joined_this_one() {
+    let (dirs, late) = ([scratch(), scratch(), scratch()], own_address());
+    let middle = client_at(own_address(), dirs[0].path(), &["-node=n1", "-retry-join", &late, "-retry-interval=100ms"]);
+    let _last = client_at(own_address(), dirs[1].path(), &["-node=n2", "-retry-join", &middle.address]);
+    sees(&middle, 2);
+    sees(&client_at(late, dirs[2].path(), &["-node=n3"]), 3);
+}
+
+fn client_at(address: String, dir: &Path, more: &[&str]) -> Agent {
+    Agent::launch_at(address, None, dir, &[&["-data-dir", &*dir.to_string_lossy()], more].concat())
+}
