@@ -10,7 +10,8 @@ use std::time::Instant;
 
 use server::{Load, ROOT_TOKEN, Sample, Server};
 
-const ROUNDS: usize = 5;
+/// Single rounds on a shared machine differ by a third.
+const ROUNDS: usize = 21;
 const SESSIONS: usize = 10_000;
 const SNAPSHOT_KEYS: usize = 100_000;
 const POLICIES: usize = 1_000;
