@@ -70,7 +70,8 @@ fn refused_console_asks_for_a_token_and_does_not_show_it() {
     console.wait_for_text("srv-1");
     // Another one can be given later.
     console.press("p");
-    console.wait_for_text("Token (not shown; enter alone: as before):");
+    // The first prompt is still on the normal screen, and keys before the second one are discarded.
+    console.wait_until("the second prompt", |screen| screen.contents().matches("Token (not shown").count() == 2);
     assert!(!console.contents().contains("secret"), "{}", console.contents());
     console.press("\r");
     console.wait_for_text("srv-1");
