@@ -18,6 +18,8 @@ const FORMAT: u32 = 1;
 /// Limit for the files that are read here. They hold an ID or a number.
 const SMALL_FILE_BYTES_MAX: u64 = 256;
 const NODE_ID: &str = "node-id";
+/// Marks the directory of a server as a copy of another's. Its original may be down at the next start.
+const COPY: &str = "copy";
 
 /// Why the directory cannot be used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +58,12 @@ pub enum Error {
          which cannot be read here: give another -data-dir"
     )]
     HashiCorp { path: PathBuf },
+    #[error(
+        "data directory {path} is a copy of that of another server, and lacks what that one has acknowledged since: \
+         delete everything in it and start again, then this agent joins as a new server. Only if the other server is \
+         lost for good, delete the file {COPY} alone"
+    )]
+    Copy { path: PathBuf },
 }
 
 /// An open data directory. It stays locked until this is dropped.
@@ -82,6 +90,9 @@ impl DataDir {
         if path.join("raft/raft.db").exists() {
             return Err(Error::HashiCorp { path });
         }
+        if path.join(COPY).exists() {
+            return Err(Error::Copy { path });
+        }
         let lock = lock(&path)?;
         check_format(&path)?;
         let node_id = node_id(&path, configured)?;
@@ -106,6 +117,15 @@ impl DataDir {
     pub fn serf(&self) -> PathBuf {
         self.path.join("serf")
     }
+}
+
+/// Keeps later starts from opening the directory, and returns their error.
+pub fn mark_as_copy(path: &Path) -> Error {
+    let error = Error::Copy { path: path.to_path_buf() };
+    if let Err(cause) = atomic_file::replace(&path.join(COPY), format!("{error}\n").as_bytes()) {
+        tracing::error!(target: "agent", %cause, "cannot mark the data directory as a copy");
+    }
+    error
 }
 
 fn unusable(path: &Path, what: &'static str, source: io::Error) -> Error {

@@ -6,6 +6,7 @@ mod auto_reload;
 mod build;
 mod certificates;
 mod coordinate_updates;
+mod copied_server;
 mod descriptors;
 mod edges;
 mod host;
@@ -196,6 +197,9 @@ async fn try_serve(start: StartContext, arguments: &[String]) -> Result<u8, Star
     }
     if let Some(bootstrap) = &running.bootstrap {
         bootstrap.clone().start(&running.workers);
+    }
+    if let (Some(raft), Some(data_dir)) = (&running.raft, &start.config.data_dir) {
+        copied_server::stop_when_found(raft.clone(), data_dir.into(), &running.workers);
     }
     start.systemd.start(&running.lan, running.raft.as_ref().map(Raft::state), &running.workers);
     let mut config = start.config.clone();

@@ -32,9 +32,9 @@ use super::storage::log::LogStore;
 use super::storage::snapshot::Snapshots;
 use super::storage::state_machine::{PublishedStore, StateMachine};
 use super::transport::client::ClientFactory;
-use super::transport::forward;
 use super::transport::incoming_snapshot::IncomingSnapshot;
 use super::transport::server::Server;
+use super::transport::{copy_probe, forward};
 use super::types::{LogId, Membership, Peer, Proposal, ServerId, StoredMembership, consul_index};
 use super::{GossipServer, Notice, OnApplied, OpenError, Options, WriteError, command_size, full_disk, recovery};
 use crate::clock;
@@ -141,6 +141,7 @@ impl Raft {
         let context = observer::Context { maintenance, observed: observed.clone(), notices };
         let lease = Duration::from_millis(ELECTION_MS_MAX * multiplier(&options));
         let state = observer::start(ObservedServer { id, peer: own, lease }, context, &membership, term, tasks);
+        copy_probe::start(id, pool.clone(), observed.clone(), tasks);
         PeerMonitor { core: core.clone(), id, pool: pool.clone(), observed: observed.clone() }
             .start(state.clone(), tasks);
         let interval = Duration::from_millis(HEARTBEAT_MS * multiplier(&options));
@@ -314,6 +315,12 @@ impl Raft {
     /// How many connections to each other server have opened: changes when a server is reached again.
     pub fn connections(&self) -> watch::Receiver<BTreeMap<uuid::Uuid, u64>> {
         self.inner.observed.peers.connections()
+    }
+
+    /// Returns once this server's data directory is known to be a copy of another live server's. From then on it takes
+    /// no part in Raft.
+    pub async fn until_copy(&self) {
+        self.inner.observed.elections.until_copy().await;
     }
 
     #[cfg(test)]

@@ -114,19 +114,19 @@ fn a_copied_server_is_refused_with_what_to_delete_and_the_first_keeps_its_seat()
     let before = configured(&cluster, leader);
     let data = format!("-data-dir={}", dir.path().join("data").display());
     let join = format!("-retry-join={}", cluster.servers[leader].address);
-    let second = Agent::launch(dir.path(), &["-server", "-node=copy", &data, &join]);
-    let what_to_do = "delete everything in its data directory";
-    eventually(
-        "the copy is told",
-        || second.log(),
-        |log| log.contains(what_to_do) && log.contains("data directory is a copy"),
-    );
-    let told = || cluster.servers[leader].log();
-    let log = eventually("the leader tells of it", told, |log| log.contains("the data directory of copy is a copy"));
+    let mut second = Agent::launch(dir.path(), &["-server", "-node=copy", &data, &join]);
+    let what_to_do = "is a copy of that of another server, and lacks what that one has acknowledged since: delete";
+    assert_eq!(second.ended().code, Some(1));
+    assert!(second.log().contains(what_to_do), "{}", second.log());
+    let log = cluster.servers[leader].log();
     assert!(!log.contains("updating the address or name of a server"), "{log}");
     assert_eq!(configured(&cluster, leader), before);
     write(&cluster.servers[first], "after", 5);
     has(&cluster.servers[first], "after", 5, "&stale");
+    // Without its original it could elect a leader that lacks these writes.
+    kill(&mut cluster, &[first]);
+    let again = second.refused_again();
+    assert!(again.code == Some(1) && again.output.contains(what_to_do), "{again:?}");
 }
 
 #[test]

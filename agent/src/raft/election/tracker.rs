@@ -10,6 +10,7 @@ use openraft::raft::VoteRequest;
 use parking_lot::{Mutex, MutexGuard};
 use shared::event::{ElectionEvent, ElectionRecord, ElectionResult, VoteAnswer};
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::vote_reason::{Objection, VoteReason};
 use crate::clock;
@@ -25,8 +26,9 @@ const CANDIDATES_MAX: usize = 64;
 const EXCLUDED_FOR: Duration = Duration::from_secs(30);
 /// Between two log lines about one voter that cannot be reached.
 const UNREACHABLE_LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// A server considers its data directory a copy when its node ID has had a live duplicate for this long. A server that
-/// was killed and restarted elsewhere under another name has a duplicate too, but only until its death is noticed.
+/// A server that cannot ask its original considers its data directory a copy when its node ID has had a live duplicate
+/// for this long. A server that was killed and restarted elsewhere under another name has a duplicate too, but only
+/// until its death is noticed.
 const COPY_AFTER: Duration = Duration::from_secs(30);
 /// Longer than any election takes, also in a debug build.
 const ELECTION_TIME_MAX: Duration = Duration::from_millis(100);
@@ -37,6 +39,8 @@ pub(crate) struct ElectionTracker {
     inner: Arc<Mutex<Inner>>,
     peers: PeerDirectory,
     notices: mpsc::Sender<Notice>,
+    /// Cancelled once this server is known to be a copy.
+    copy: CancellationToken,
 }
 
 struct Inner {
@@ -63,7 +67,6 @@ struct Inner {
     unreachable_logged_at: BTreeMap<ServerId, Moment>,
     /// Since when voters have refused this server for a live duplicate of its node ID.
     duplicate_since: Option<Moment>,
-    is_copy: bool,
     /// The last answer to each candidate: term, whether it was granted, whether it was a pre-vote. The same answer
     /// again is not reported: removed servers ask for as long as they run.
     last_answers: BTreeMap<ServerId, (u64, bool, bool)>,
@@ -98,10 +101,9 @@ impl ElectionTracker {
             refused_at: None,
             unreachable_logged_at: BTreeMap::new(),
             duplicate_since: None,
-            is_copy: false,
             last_answers: BTreeMap::new(),
         };
-        Self { inner: Arc::new(Mutex::new(inner)), peers, notices }
+        Self { inner: Arc::new(Mutex::new(inner)), peers, notices, copy: CancellationToken::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -263,7 +265,19 @@ impl ElectionTracker {
     /// Whether this server's data directory is a copy of another server's. A copy neither votes nor becomes a
     /// candidate, because its votes would count as those of the original.
     pub(crate) fn is_copy(&self) -> bool {
-        self.lock().is_copy
+        self.copy.is_cancelled()
+    }
+
+    pub(crate) fn mark_as_copy(&self) {
+        self.copy.cancel();
+    }
+
+    pub(crate) async fn until_copy(&self) {
+        self.copy.cancelled().await;
+    }
+
+    pub(crate) fn own_address(&self) -> String {
+        self.lock().own.address.clone()
     }
 
     /// `voter` answered this server's request.
@@ -284,7 +298,9 @@ impl ElectionTracker {
                 inner.excluded_at = Some(clock::now());
             }
         }
-        inner.observe_duplicate(reason.objection == Some(Objection::DuplicateId), clock::now());
+        if inner.observe_duplicate(reason.objection == Some(Objection::DuplicateId), clock::now()) >= COPY_AFTER {
+            self.mark_as_copy();
+        }
         let candidate = inner.own.name.clone();
         let Some(election) = inner.election.as_mut().filter(|e| e.term == term && e.is_pre_vote == is_pre_vote) else {
             return;
@@ -369,20 +385,12 @@ impl ElectionTracker {
 }
 
 impl Inner {
-    /// One voter's objection is enough: if it sees two live servers with one ID, they exist.
-    fn observe_duplicate(&mut self, is_duplicate: bool, now: Moment) {
+    /// Returns for how long there has been a duplicate. One voter's objection is enough: if it sees two live servers
+    /// with one ID, they exist.
+    fn observe_duplicate(&mut self, is_duplicate: bool, now: Moment) -> Duration {
         let since = self.duplicate_since.filter(|_| is_duplicate).unwrap_or(now);
         self.duplicate_since = is_duplicate.then_some(since);
-        if !self.is_copy && now.since(since) >= COPY_AFTER {
-            self.is_copy = true;
-            tracing::error!(
-                target: "agent.server.raft",
-                { id = %self.id },
-                "another server with this server's node ID is alive and in the Raft configuration: this data directory \
-                 is a copy of that server's. Stop this agent, delete everything in its data directory and start it \
-                 again: it then joins as a new server"
-            );
-        }
+        now.since(since)
     }
 
     fn record(&self, election: &Election, result: ElectionResult) -> ElectionRecord {

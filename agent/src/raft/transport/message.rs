@@ -40,6 +40,8 @@ pub(crate) enum Message {
         request: VoteRequestRecord,
         is_pre_vote: bool,
     },
+    /// Asks for the address that the server advertises. Earlier versions refuse it as malformed.
+    Address,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,6 +59,7 @@ pub(crate) enum Response {
         response: VoteResponseRecord,
         objection: Option<Objection>,
     },
+    Address(String),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -330,6 +333,7 @@ mod tests {
         check_golden(Message::Operate(Operation::Transfer(Some(5))), "05010105");
         check_golden(Message::AdmitLearner((&vote).into()), &format!("0605{id}00"));
         check_golden(Message::HasSpace, "07");
+        check_golden(Message::Address, "09");
         let typed = |is_pre_vote| Message::RequestVote { request: (&request).into(), is_pre_vote };
         check_golden(typed(false), &format!("0805{id}000104070000"));
         check_golden(typed(true), &format!("0805{id}000104070001"));

@@ -3,6 +3,7 @@
 pub(super) mod client;
 #[cfg(test)]
 mod client_tests;
+pub(super) mod copy_probe;
 pub(super) mod forward;
 pub(super) mod incoming_snapshot;
 pub(super) mod message;

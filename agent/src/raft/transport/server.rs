@@ -113,6 +113,7 @@ impl Server {
                 Response::Admitted
             }
             Message::HasSpace => Response::HasSpace(self.log.no_space().borrow().is_none()),
+            Message::Address => Response::Address(self.observed.elections.own_address()),
         };
         Ok::<Bytes, Refusal>(payload::encode(FORMAT, &response))
     }

@@ -1,0 +1,18 @@
+//! Stops a server whose data directory is a copy of another server's, for good: once the original is down, the copy
+//! could elect a leader that lacks acknowledged writes.
+
+use std::path::PathBuf;
+
+use crate::datadir;
+use crate::raft::Raft;
+use crate::tasks::Tasks;
+
+pub(super) fn stop_when_found(raft: Raft, data_dir: PathBuf, tasks: &Tasks) {
+    let (end, group) = (tasks.token(), tasks.clone());
+    tasks.spawn("copied-server", async move {
+        if end.run_until_cancelled(raft.until_copy()).await.is_some() {
+            let marked = tokio::task::spawn_blocking(move || datadir::mark_as_copy(&data_dir).to_string()).await;
+            group.fail(marked.unwrap_or_else(|error| error.to_string()));
+        }
+    });
+}
