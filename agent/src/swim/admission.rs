@@ -41,8 +41,6 @@ pub enum Rejection {
          of the other's, stop the copy, delete everything in its data directory and start it again"
     )]
     OwnNodeId { name: String, id: String },
-    #[error("Member '{name}' has conflicting node ID '{id}' with member '{other}'")]
-    DuplicateNodeId { name: String, id: String, other: String },
     #[error("Member '{name}' part of wrong datacenter '{datacenter}'")]
     WrongDatacenter { name: String, datacenter: String },
     #[error("Member '{name}' part of wrong segment '{segment}' (expected '')")]
@@ -90,20 +88,15 @@ impl AdmissionPolicy {
         }
     }
 
-    /// Checks the whole state of a push/pull. One inadmissible member rejects all of it.
+    /// Checks the whole state of a push/pull. One inadmissible member rejects all of it. Two other members with one
+    /// node ID do not, unlike in Consul: the pool has admitted both, and nobody could join it any more.
     fn check_all(&self, members: &[(Alive<'_>, State)]) -> Result<(), Rejection> {
-        let mut ids: BTreeMap<String, &str> = BTreeMap::new();
         for (alive, state) in members.iter().filter(|(_, state)| *state != State::Left) {
-            let tags = to_tags(alive.meta);
-            match self.check(alive.node, &tags) {
-                // The servers of this agent may replace it. It is not added to the members, and refused if it returns.
-                Err(Rejection::ForeignServer { .. }) if *state == State::Dead => continue,
+            match self.check(alive.node, &to_tags(alive.meta)) {
+                // A server that this agent's servers may replace, this agent's earlier name, or a stopped copy. It is
+                // not added to the members, and refused if it returns.
+                Err(Rejection::ForeignServer { .. } | Rejection::OwnNodeId { .. }) if *state == State::Dead => {}
                 outcome => outcome?,
-            }
-            let Some(id) = tags.get("id").filter(|id| self.pool == Pool::Lan && !id.is_empty()) else { continue };
-            if let Some(other) = ids.insert(id.clone(), alive.node) {
-                let (name, other) = (alive.node.to_owned(), other.to_owned());
-                return Err(Rejection::DuplicateNodeId { name, id: id.clone(), other });
             }
         }
         Ok(())
@@ -203,7 +196,6 @@ impl Rejection {
     pub fn name(&self) -> &str {
         match self {
             Self::OwnNodeId { name, .. }
-            | Self::DuplicateNodeId { name, .. }
             | Self::WrongDatacenter { name, .. }
             | Self::WrongSegment { name, .. }
             | Self::NotAServer { name }
@@ -257,6 +249,19 @@ mod tests {
             let (mut swim, mut out) = (swim(&[]), Output::default());
             assert_eq!(swim.check_merge(START, &[(theirs, state)], &mut out).is_err(), is_refused, "{state:?}");
         }
+    }
+
+    #[test]
+    fn only_a_living_member_with_the_own_node_id_prevents_a_join() {
+        let meta = super::super::member::to_meta(&tags("role=node dc=dc1 id=id-1"));
+        let address = ([10, 0, 0, 2], 8301).into();
+        let named = |node| Alive { incarnation: 1, node, address, meta: &meta, versions: VERSIONS };
+        let joins = |id: &str, state| {
+            let (name, node_id, datacenter) = ("me".to_owned(), id.to_owned(), "dc1".to_owned());
+            let policy = AdmissionPolicy { pool: Pool::Lan, name, node_id, datacenter, server: false, allowed: vec![] };
+            policy.check_all(&[(named("a"), state), (named("b"), state)]).is_ok()
+        };
+        assert!(joins("id-2", State::Alive) && joins("id-1", State::Dead) && !joins("id-1", State::Alive));
     }
 
     #[test]
