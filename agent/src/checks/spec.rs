@@ -138,8 +138,6 @@ impl Check {
             Some("TTL must be > 0 for TTL checks")
         } else if self.output_max_size < 0 {
             Some("MaxOutputMaxSize must be positive")
-        } else if !self.alias_node.is_empty() && self.alias_service.is_empty() {
-            Some("an alias of a whole node needs AliasService too: name the service on that node")
         } else {
             None
         }

@@ -55,7 +55,8 @@ pub(super) const WEIGHTS: &[Key] = &[
 
 #[rustfmt::skip]
 pub(super) const CHECK: &[Key] = &[
-    works("alias_node", Text, "(this node)", "Node of the service in alias_service."),
+    works("alias_node", Text, "(this node)",
+        "Node of the service in alias_service; without that, the node whose state this check copies."),
     works("alias_service", Text, "", "ID of a service whose state this check copies."),
     works("args", TextList, "", "Command to run, with its arguments."),
     works("body", Text, "", "Body of the HTTP request."),

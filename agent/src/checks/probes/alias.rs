@@ -18,13 +18,17 @@ pub struct NodeChecks {
 }
 
 /// The status and output of the alias `alias_id` of `service` on `node`, which is empty for this node.
+/// Without a `service`, the checks of the node alone count.
 pub(in crate::checks) fn status(
     alias_id: &str,
     node: &str,
     service: &str,
     checks: &NodeChecks,
 ) -> (CheckStatus, String) {
-    if !checks.services.iter().any(|id| id == service) {
+    if service.is_empty() && checks.services.is_empty() && checks.checks.is_empty() {
+        return (CheckStatus::Critical, format!("Node {node} could not be found, or has no services and no checks"));
+    }
+    if !service.is_empty() && !checks.services.iter().any(|id| id == service) {
         let output = format!("Service {service} could not be found on node {node}");
         return (CheckStatus::Critical, output);
     }
@@ -86,5 +90,14 @@ mod tests {
         check(&[("a", "other", Critical), ("own", "", Critical)], (Passing, "No checks found."));
         let (status, output) = status("own", "two", "w", &NodeChecks::default());
         assert_eq!((status, output.as_str()), (Critical, "Service w could not be found on node two"));
+    }
+
+    #[test]
+    fn an_alias_without_a_service_has_the_status_of_the_node() {
+        let made = |service: &str, status| CheckFields { service_id: service.to_owned(), status, ..Default::default() };
+        let of = |checks| status("own", "two", "", &NodeChecks { services: Vec::new(), checks }).0;
+        assert_eq!(of(vec![made("", Passing), made("w", Critical)]), Passing);
+        assert_eq!(of(vec![made("", Passing), made("", Critical)]), Critical);
+        assert_eq!(of(Vec::new()), Critical);
     }
 }
