@@ -63,8 +63,10 @@ pub(super) fn read(v: &mut Values<'_>) -> Acl {
             .unwrap_or_else(|| v.bool("acl_enable_key_list_policy")),
         enable_token_persistence: v.bool("acl.enable_token_persistence"),
         tokens: AclTokens {
-            master: text(v, "acl.tokens.master", "acl_master_token"),
-            agent_master: text(v, "acl.tokens.agent_master", "acl_agent_master_token"),
+            master: (v.text_if_set("acl.tokens.initial_management"))
+                .unwrap_or_else(|| text(v, "acl.tokens.master", "acl_master_token")),
+            agent_master: (v.text_if_set("acl.tokens.agent_recovery"))
+                .unwrap_or_else(|| text(v, "acl.tokens.agent_master", "acl_agent_master_token")),
             agent: text(v, "acl.tokens.agent", "acl_agent_token"),
             default: text(v, "acl.tokens.default", "acl_token"),
             replication: text(v, "acl.tokens.replication", "acl_replication_token"),

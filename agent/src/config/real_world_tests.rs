@@ -188,6 +188,13 @@ fn checks_of_a_service_have_its_token_unless_they_have_their_own() {
 }
 
 #[test]
+fn tokens_have_the_names_of_later_releases_too() {
+    let tokens = "master = \"old\" initial_management = \"m\" agent_recovery = \"r\"";
+    let acl = loads(&format!("{BIND} acl {{ tokens {{ {tokens} }} }}"), &[]).acl;
+    assert_eq!((&*acl.tokens.master, &*acl.tokens.agent_master), ("m", "r"));
+}
+
+#[test]
 fn access_control_has_old_names_and_the_new_ones_count_before_them() {
     let old = "acl_master_token = \"m\" acl_token = \"d\" acl_ttl = \"15s\" acl_default_policy = \"deny\"";
     let acl = loads(&format!("{BIND} acl_datacenter = \"dc1\" {old}"), &[]).acl;
