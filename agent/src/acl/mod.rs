@@ -88,7 +88,7 @@ impl Scope {
 
 impl Access {
     fn of(text: &str) -> Option<Self> {
-        Some(match text {
+        Some(match text.to_ascii_lowercase().as_str() {
             "deny" => Self::Deny,
             "read" => Self::Read,
             "list" => Self::List,

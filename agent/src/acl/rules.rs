@@ -1,5 +1,6 @@
 //! The rules of a policy, in Consul's HCL or as the same JSON.
 
+use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
 use super::{Access, Resource, Scope};
@@ -37,16 +38,29 @@ pub enum RulesError {
 }
 
 impl Rules {
-    /// Parses the rules of a policy.
+    /// Parses the rules of a new policy.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
+        Self::parse_with(text, Err)
+    }
+
+    /// Parses the rules of a stored policy. Consul stores rules of unknown kinds, and ignores them.
+    pub fn parse_stored(text: &str) -> Result<Self, RulesError> {
+        Self::parse_with(text, |_| Ok(()))
+    }
+
+    fn parse_with(text: &str, on_unknown: fn(RulesError) -> Result<(), RulesError>) -> Result<Self, RulesError> {
         let object = match text.trim_start_matches('\u{feff}').trim_start().starts_with('{') {
-            true => serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string()),
+            true => parse_json(text.trim_start_matches('\u{feff}')),
             false => crate::hcl::parse(text).map_err(|error| error.to_string()),
         };
         let object: Map<String, Value> = object.map_err(RulesError::Syntax)?;
         let mut rules = Self::default();
         for (kind, value) in &object {
-            rules.add(kind, value)?;
+            // Consul: the case of keywords does not matter.
+            match rules.add(&kind.to_ascii_lowercase(), value) {
+                Err(unknown @ RulesError::UnknownRule(_)) => on_unknown(unknown)?,
+                added => added?,
+            }
         }
         Ok(rules)
     }
@@ -110,7 +124,9 @@ impl Rules {
             };
             for (name, bodies) in block {
                 for body in one_or_many(bodies) {
-                    let policy = body.get("policy").and_then(Value::as_str).unwrap_or_default();
+                    let mut fields = body.as_object().into_iter().flatten();
+                    let policy = fields.rfind(|(name, _)| name.eq_ignore_ascii_case("policy"));
+                    let policy = policy.and_then(|(_, policy)| policy.as_str()).unwrap_or_default();
                     let is_known = |access: &Access| *access != Access::List || resource == Resource::Key;
                     let Some(access) = Access::of(policy).filter(is_known) else {
                         let (name, policy) = (name.clone(), policy.to_owned());
@@ -132,6 +148,82 @@ impl NamedRule {
 
 fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+}
+
+/// Parses a JSON object. Blocks with the same name become a list, as in HCL: a lost one may have denied something.
+pub(super) fn parse_json(text: &str) -> Result<Map<String, Value>, String> {
+    match serde_json::from_str::<AllBlocks>(text).map_err(|error| error.to_string())?.0 {
+        Value::Object(object) => Ok(object),
+        _ => Err("expected an object".to_owned()),
+    }
+}
+
+/// A JSON value that keeps the blocks of a repeated name.
+struct AllBlocks(Value);
+
+impl<'de> Deserialize<'de> for AllBlocks {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(AllBlocksVisitor).map(Self)
+    }
+}
+
+struct AllBlocksVisitor;
+
+impl<'de> Visitor<'de> for AllBlocksVisitor {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("rules")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
+        let mut list = Vec::new();
+        while let Some(AllBlocks(item)) = items.next_element()? {
+            list.push(item);
+        }
+        Ok(Value::Array(list))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
+        let into_list = |value| match value {
+            Value::Array(list) => list,
+            one => vec![one],
+        };
+        let mut object = Map::new();
+        while let Some((name, AllBlocks(mut value))) = entries.next_entry::<String, AllBlocks>()? {
+            if let Some(before) = object.get_mut(&name).filter(|before| before.is_object() || before.is_array()) {
+                let mut all = into_list(before.take());
+                all.extend(into_list(value));
+                value = Value::Array(all);
+            }
+            object.insert(name, value);
+        }
+        Ok(Value::Object(object))
+    }
 }
 
 #[cfg(test)]
@@ -177,6 +269,29 @@ mod tests {
             &expected,
         );
         check("mesh = \"write\"", &[]);
+    }
+
+    #[test]
+    fn a_repeated_name_in_json_loses_no_rule() {
+        check(
+            r#"{"key_prefix": {"a": {"policy": "deny"}}, "key_prefix": {"": {"policy": "write"}}}"#,
+            &[("key_prefix", "a", Access::Deny), ("key_prefix", "", Access::Write)],
+        );
+        check(
+            r#"{"key": {"a": {"policy": "deny"}, "a": {"policy": "write"}}}"#,
+            &[("key", "a", Access::Deny), ("key", "a", Access::Write)],
+        );
+    }
+
+    #[test]
+    fn a_stored_policy_keeps_its_rights_beside_a_rule_of_an_unknown_kind() {
+        let known = r#"key "a" { policy = "read" }"#;
+        assert_eq!(Rules::parse_stored(&format!(r#"keys "b" {{ policy = "write" }} {known}"#)), Rules::parse(known));
+    }
+
+    #[test]
+    fn the_case_of_keywords_does_not_matter() {
+        check(r#"Key "A" { Policy = "WRITE" }"#, &[("key", "A", Access::Write)]);
     }
 
     #[test]

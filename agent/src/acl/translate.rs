@@ -9,7 +9,7 @@ use crate::hcl;
 pub fn translate(text: &str) -> Result<String, String> {
     let text = text.trim_start_matches('\u{feff}');
     let rules: Map<String, Value> = match text.trim_start().starts_with('{') {
-        true => serde_json::from_str(text).map_err(|error| error.to_string())?,
+        true => super::rules::parse_json(text)?,
         false => hcl::parse(text).map_err(|error| error.to_string())?,
     };
     let mut blocks = Vec::new();

@@ -105,7 +105,7 @@ impl Known {
 
 /// Combines the rules of a token. Rules that cannot be read deny everything, since they may have denied something.
 fn compile(identity: &AclIdentity, default: DefaultPolicy) -> Authorizer {
-    let policies: Result<Vec<_>, _> = identity.rules.iter().map(|text| Rules::parse(text)).collect();
+    let policies: Result<Vec<_>, _> = identity.rules.iter().map(|text| Rules::parse_stored(text)).collect();
     let Ok(mut rules) = policies else {
         tracing::error!(target: "agent.acl", accessor = %identity.accessor, "the rules of a token are invalid: it may do nothing");
         return Authorizer::new([], DefaultPolicy::Deny);
