@@ -193,7 +193,9 @@ impl AccessControl {
             Answer::AclIdentity(found) => found,
             _ => None,
         };
-        let identity = found.or_else(|| anonymous_without_policies(secret)).ok_or(Error::AclNotFound)?;
+        // A server without the state does not know what the anonymous token is denied. Consul refuses too.
+        let fallback = || anonymous_without_policies(secret).filter(|_| !view.is_new());
+        let identity = found.or_else(fallback).ok_or(Error::AclNotFound)?;
         let known = Known::new(identity, before, settings.default_policy, valid);
         let authorizer = known.authorizer(now);
         self.0.remembered.lock().tokens.put(key, known);
@@ -220,6 +222,9 @@ impl AccessControl {
             }
         }
         match (self.ask(servers, options, secret).await, settings.down_policy, known) {
+            (Some(Err(Error::RateExceeded)), DownPolicy::ExtendCache | DownPolicy::Allow, Some(known)) => {
+                known.authorizer(clock::wall())
+            }
             (Some(answer), ..) => answer,
             (None, DownPolicy::Allow, _) => Ok(self.unrestricted()),
             (None, DownPolicy::Deny, _) => Err(Error::PermissionDenied),
@@ -259,9 +264,14 @@ impl AccessControl {
         }
         let read = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
         let request = Request::read(self.query(secret), read);
-        let Ok(Some(identity)) = timeout(ANSWER_TIME_MAX, ask_each(servers, &request, options)).await else {
-            self.0.remembered.lock().retry_at = Some(clock::now() + RETRY_AFTER);
-            return None;
+        let identity = match timeout(ANSWER_TIME_MAX, ask_each(servers, &request, options)).await {
+            Ok(Ok(identity)) => identity,
+            // The client's own limit does not mean that the servers are down.
+            Ok(Err(Error::RateExceeded)) => return Some(Err(Error::RateExceeded)),
+            Ok(Err(_)) | Err(_) => {
+                self.0.remembered.lock().retry_at = Some(clock::now() + RETRY_AFTER);
+                return None;
+            }
         };
         let until = Valid::Until(clock::now() + settings.ttl);
         let before = self.0.remembered.lock().tokens.peek(&digest(secret)).cloned();
@@ -278,17 +288,22 @@ impl AccessControl {
     }
 }
 
-/// Asks one server after the other. None when none answers.
-async fn ask_each(servers: &ServerPool, request: &Request, options: &Options) -> Option<Option<Arc<AclIdentity>>> {
+/// Asks one server after the other.
+async fn ask_each(
+    servers: &ServerPool,
+    request: &Request,
+    options: &Options,
+) -> Result<Option<Arc<AclIdentity>>, Error> {
     servers.first_known().await;
     for _ in 0..servers.count().min(ATTEMPTS_MAX) {
         match servers.send_to_any(request, None, options).await {
-            Ok(Response::Read { answer: Answer::AclIdentity(identity), .. }) => return Some(identity),
-            Ok(_) | Err(AttemptError::Permanent(_)) => return None,
+            Ok(Response::Read { answer: Answer::AclIdentity(identity), .. }) => return Ok(identity),
+            Ok(_) => break,
+            Err(AttemptError::Permanent(error)) => return Err(error),
             Err(AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_)) => {}
         }
     }
-    None
+    Err(Error::NoServers)
 }
 
 #[cfg(test)]
@@ -318,7 +333,9 @@ mod tests {
             };
             let tokens = AgentTokens::new(&acl::AclTokens::default());
             let access = AccessControl::new(Some(settings), tokens, "one", "dc1", &Tasks::new());
-            let state = Store::default();
+            let mut state = Store::default();
+            assert!(matches!(access.resolve(&state, ""), Err(Error::AclNotFound)), "a server without the state");
+            state.apply(1, WallTime::from_micros(1), crate::backend::testing::set("a", "b"));
             let token = access.resolve(&state, "").expect("no token").expect("access control");
             assert_eq!(token.allows(Resource::Key, "a", Access::Write), expected, "{default:?}");
             assert!(matches!(access.resolve(&state, "unknown"), Err(Error::AclNotFound)));

@@ -111,6 +111,19 @@ async fn decision(client: &Backend, token: &str) -> String {
 }
 
 #[tokio::test]
+async fn the_rate_limit_does_not_bring_in_the_down_policy() {
+    let cluster = Cluster::open().await;
+    for policy in [DownPolicy::ExtendCache, DownPolicy::Deny, DownPolicy::Allow] {
+        let client = cluster.client(policy);
+        cluster.set_reachable(true, &client).await;
+        client.set_rate_limit(RateLimit { per_second: Some(0.001), burst: 1 });
+        assert_eq!(decision(&client, "nobody").await, "ACL not found", "{policy:?}");
+        assert_eq!(decision(&client, TOKEN).await, "RPC rate limit exceeded", "{policy:?}");
+    }
+    cluster.server.end().await;
+}
+
+#[tokio::test]
 async fn a_client_without_servers_goes_by_its_down_policy() {
     let cluster = Cluster::open().await;
     let unknown = "ACL not found";

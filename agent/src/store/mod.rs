@@ -231,6 +231,11 @@ impl Store {
         self.format.0
     }
 
+    /// Whether no entry was applied yet.
+    pub fn is_new(&self) -> bool {
+        self.time == 0
+    }
+
     /// The index of the last change of access control.
     pub fn acl_index(&self) -> u64 {
         self.acl.index().max(self.index_min())
