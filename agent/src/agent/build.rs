@@ -122,7 +122,7 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
             .map_err(StartError)?;
     local.start(backend.clone(), lan.members(), &workers);
     send_first_events(start, &lan, &agent_events);
-    certificates::report(&start.certificates, &agent_events);
+    certificates::report(&start.certificates, start.config.server, &agent_events);
     certificates::watch(start.certificates.clone(), &workers);
     Ok(Running {
         watches: watch_api::watches(api, start.descriptors, &watchers),

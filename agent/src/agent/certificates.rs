@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 use crate::clock;
 use crate::tasks::Tasks;
-use crate::tls::Certificates;
+use crate::tls::{Certificates, Flaw};
 
 /// The metric is updated this often. Consul does the same.
 const INTERVAL: Duration = Duration::from_secs(3_600);
@@ -33,7 +33,10 @@ pub(super) fn watch(certificates: Certificates, tasks: &Tasks) {
 }
 
 /// Reports new certificates, after the start and after each reload.
-pub(super) fn report(certificates: &Certificates, events: &mpsc::Sender<AgentEvent>) {
+pub(super) fn report(certificates: &Certificates, is_server: bool, events: &mpsc::Sender<AgentEvent>) {
+    if let Some(Flaw { file, cause }) = certificates.flaw(is_server) {
+        tracing::warn!(target: "agent.tls", file, "other agents will refuse this certificate: it {cause}");
+    }
     measure(certificates);
     warn(certificates);
     let all = certificates.expiries().into_iter().map(|one| CertificateEnd { file: one.file, until: one.until });

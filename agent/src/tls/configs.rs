@@ -1,18 +1,22 @@
 //! Makes rustls configurations from loaded certificates: one for each [`Purpose`], and one for calls to other agents.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::{NoClientAuth, WebPkiClientVerifier, danger::ClientCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::{NoClientAuth, NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
-use shared::http::verifier::{Verifier, crypto_provider};
+use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use shared::http::explain_certificate;
+use shared::http::verifier::{Verifier, crypto_provider, valid_until};
 
 use super::identity::Identity;
 use super::settings::TlsInterface;
-use super::{LoadError, Purpose, authorities};
+use super::{Expiry, Flaw, LoadError, Purpose, authorities};
+use crate::clock;
 
 /// The files of one interface, with its rules.
 pub(super) struct Interface {
@@ -41,6 +45,35 @@ impl Interface {
         Err(LoadError(missing.to_owned()))
     }
 
+    /// The ends of the certificate and of the authorities. Of several authorities the last one counts: the others are
+    /// being replaced.
+    pub(super) fn expiries(&self) -> impl Iterator<Item = Expiry> {
+        let file = self.rules.ca_file.as_ref().or(self.rules.ca_path.as_ref()).map(|path| path.display().to_string());
+        let until = self.authorities.iter().filter_map(|certificate| valid_until(certificate)).max();
+        let authority = file.zip(until).map(|(file, until)| Expiry { file, until });
+        self.identity.iter().filter_map(Identity::expiry).chain(authority)
+    }
+
+    /// Verifies the certificate as another agent with these rules would.
+    pub(super) fn flaw(&self, server_name: &ServerName<'_>, is_server: bool) -> Option<Flaw> {
+        let identity = self.identity.as_ref().filter(|_| self.rules.verify_incoming || self.rules.verify_outgoing)?;
+        let (certificate, intermediates) = identity.key.cert.split_first()?;
+        let verifier = Verifier::with_roots(self.authorities.iter().cloned());
+        let verifier = if is_server && self.rules.verify_server_hostname { verifier } else { verifier.for_any_name() };
+        let now = UnixTime::since_unix_epoch(Duration::from_micros(clock::wall().micros().unsigned_abs()));
+        let Err(Error::InvalidCertificate(error)) =
+            verifier.verify_server_cert(certificate, intermediates, server_name, &[], now)
+        else {
+            return None;
+        };
+        match error {
+            CertificateError::Expired | CertificateError::ExpiredContext { .. } => None,
+            // A client's certificate need not be one for servers.
+            CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } if !is_server => None,
+            error => Some(Flaw { file: identity.file.clone(), cause: explain_certificate(&error) }),
+        }
+    }
+
     fn versions(&self) -> Vec<&'static SupportedProtocolVersion> {
         if self.rules.only_tls13 { vec![&TLS13] } else { vec![&TLS13, &TLS12] }
     }
@@ -62,6 +95,11 @@ impl Interface {
             .map_err(|error| refused(&error))?
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))));
+        if verifies {
+            // A resumed session shows no certificate, and so would outlast the end of the first one.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+        }
         config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         Ok(Some(Arc::new(config)))
     }

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
+use rustls::{Error, InvalidMessage, PeerIncompatible};
+use shared::http::{explain_alert, explain_certificate};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -88,42 +89,12 @@ pub fn explain(error: &io::Error) -> String {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => "the peer does not speak TLS".to_owned(),
         Error::NoCertificatesPresented => "the peer showed no certificate".to_owned(),
         Error::InvalidCertificate(error) => format!("the peer's certificate {}", explain_certificate(error)),
-        Error::AlertReceived(alert) => format!("the peer refused: {}", explain_alert(*alert)),
+        Error::AlertReceived(alert) => {
+            format!("the peer refused: {}", explain_alert(*alert, "this agent's certificate"))
+        }
         Error::PeerIncompatible(PeerIncompatible::Tls12NotOffered | PeerIncompatible::Tls12NotOfferedOrEnabled) => {
             "the peer only speaks TLS 1.0 or 1.1".to_owned()
         }
         other => other.to_string(),
     }
-}
-
-fn explain_certificate(error: &CertificateError) -> String {
-    use CertificateError as Cause;
-    match error {
-        Cause::Expired | Cause::ExpiredContext { .. } => "has expired".to_owned(),
-        Cause::NotValidYet | Cause::NotValidYetContext { .. } => "is not valid yet: compare the clocks".to_owned(),
-        Cause::UnknownIssuer | Cause::BadSignature => "is signed by another authority than those in ca_file".to_owned(),
-        Cause::NotValidForName => "has another name".to_owned(),
-        Cause::NotValidForNameContext { expected, presented } => {
-            format!("is valid for {}, not for {}", presented.join(", "), expected.to_str())
-        }
-        Cause::InvalidPurpose | Cause::InvalidPurposeContext { .. } => "is for another use".to_owned(),
-        other => format!("is refused: {other}"),
-    }
-}
-
-fn explain_alert(alert: AlertDescription) -> String {
-    let cause = match alert {
-        AlertDescription::UnrecognisedName => "it has no certificate for this port",
-        AlertDescription::CertificateRequired => "it demands a client certificate",
-        AlertDescription::BadCertificate => "it does not accept this agent's certificate, or demands one",
-        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            "it does not know the authority of this agent's certificate"
-        }
-        AlertDescription::CertificateExpired => "this agent's certificate has expired or is not valid yet",
-        AlertDescription::UnsupportedCertificate => "this agent's certificate is for another use",
-        AlertDescription::ProtocolVersion => "no common version of TLS",
-        AlertDescription::HandshakeFailure => "no common cipher suite",
-        other => return format!("{other:?}"),
-    };
-    cause.to_owned()
 }

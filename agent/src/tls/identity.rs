@@ -14,7 +14,7 @@ use super::{Expiry, LoadError, missing, read};
 #[derive(Clone)]
 pub(super) struct Identity {
     pub(super) key: Arc<CertifiedKey>,
-    file: String,
+    pub(super) file: String,
 }
 
 impl Identity {

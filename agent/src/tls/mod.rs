@@ -12,6 +12,7 @@ pub mod settings;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -22,7 +23,6 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 
 pub use self::configs::{Outgoing, RpcClient};
-use self::identity::Identity;
 use self::settings::Tls;
 use crate::moment::WallTime;
 
@@ -61,9 +61,9 @@ pub struct Certificates {
 #[derive(Default)]
 struct Set {
     servers: configs::Servers,
-    /// For HTTPS and DNS.
-    https: Option<Identity>,
-    rpc: Option<Identity>,
+    expiries: Vec<Expiry>,
+    /// Why other agents would refuse this one as a client, and as a server.
+    flaws: [Option<Flaw>; 2],
     outgoing: Outgoing,
     /// `verify_incoming` of the RPC port.
     demands_tls: bool,
@@ -77,6 +77,15 @@ pub struct Expiry {
     /// The configured path of the certificate.
     pub file: String,
     pub until: WallTime,
+}
+
+/// A certificate that loads, but that agents with the same settings would refuse.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Flaw {
+    /// The configured path of the certificate.
+    pub file: String,
+    /// Continues "the certificate …".
+    pub cause: String,
 }
 
 /// Why the certificates were not loaded, with Consul's text where it has one. Names the file, never its content.
@@ -130,12 +139,14 @@ impl Certificates {
         matches!(self.current.load().outgoing, Outgoing::Always(_))
     }
 
-    /// When the certificates end, each file once.
+    /// When the certificates and their authorities end, each file once.
     pub fn expiries(&self) -> Vec<Expiry> {
-        let set = self.current.load();
-        let mut all: Vec<Expiry> = set.rpc.iter().chain(&set.https).filter_map(Identity::expiry).collect();
-        all.dedup_by(|one, other| one.file == other.file);
-        all
+        self.current.load().expiries.clone()
+    }
+
+    /// Why other agents would have refused the certificate when it was loaded, apart from its end.
+    pub fn flaw(&self, is_server: bool) -> Option<Flaw> {
+        self.current.load().flaws[usize::from(is_server)].clone()
     }
 }
 
@@ -148,12 +159,16 @@ impl Set {
             return Err(LoadError(text.to_owned()));
         }
         let demands_name = settings.rpc.verify_incoming && settings.rpc.verify_server_hostname;
+        let mut expiries: Vec<_> = rpc.expiries().chain(https.expiries()).collect();
+        let mut files = HashSet::new();
+        expiries.retain(|expiry| files.insert(expiry.file.clone()));
+        let server_name = ServerName::try_from(settings.server_name.clone()).ok();
         Ok(Self {
-            server_name: ServerName::try_from(settings.server_name.clone()).ok().filter(|_| demands_name),
+            expiries,
+            flaws: [false, true].map(|is_server| rpc.flaw(server_name.as_ref()?, is_server)),
+            server_name: server_name.filter(|_| demands_name),
             servers: configs::Servers::new(&rpc, &https)?,
             outgoing: Outgoing::new(&rpc, &settings.server_name)?,
-            https: https.identity,
-            rpc: rpc.identity,
             demands_tls: settings.rpc.verify_incoming,
         })
     }

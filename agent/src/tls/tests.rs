@@ -233,6 +233,41 @@ async fn a_failed_handshake_names_its_cause() {
 }
 
 #[test]
+fn a_port_that_demands_certificates_resumes_no_session() {
+    let files = Files::new();
+    let interface = TlsInterface { verify_incoming: true, ..files.interface("server.dc1.consul", 0) };
+    let certificates = open(&interface).expect("loaded");
+    for purpose in [Purpose::Https, Purpose::Rpc] {
+        assert!(!certificates.server(purpose).expect("a certificate").session_storage.can_cache());
+    }
+}
+
+#[test]
+fn the_end_of_the_authority_is_reported_too() {
+    let files = Files::new();
+    let interface = files.interface("server.dc1.consul", 0);
+    let found = open(&interface).expect("loaded").expiries().into_iter().map(|expiry| Some(expiry.file.into()));
+    assert_eq!(found.collect::<Vec<_>>(), [interface.cert_file, interface.ca_file]);
+}
+
+#[test]
+fn an_agent_finds_why_others_would_refuse_its_certificate() {
+    let (files, foreign) = (Files::new(), Files::new());
+    let check = |interface: TlsInterface, is_server, expected: Option<&str>| {
+        let ca_file = Some(files.path("ca.pem"));
+        let interface = TlsInterface { verify_outgoing: true, verify_server_hostname: true, ca_file, ..interface };
+        let flaw = open(&interface).expect("loaded").flaw(is_server).map(|flaw| flaw.cause);
+        assert_eq!(flaw.is_some(), expected.is_some(), "{flaw:?}");
+        assert!(flaw.as_deref().unwrap_or_default().contains(expected.unwrap_or_default()), "{flaw:?}");
+    };
+    check(files.interface("server.dc1.consul", 0), true, None);
+    check(files.interface("client.dc1.consul", 0), false, None);
+    check(files.interface("client.dc1.consul", 0), true, Some("is valid for client.dc1.consul, "));
+    check(files.interface("server.dc1.consul", 3), true, Some("is not valid yet"));
+    check(foreign.interface("client.dc1.consul", 0), false, Some("another authority"));
+}
+
+#[test]
 fn a_failed_reload_keeps_the_certificates() {
     let files = Files::new();
     let mut config = Config::for_tests("one");

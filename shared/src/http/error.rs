@@ -5,6 +5,8 @@
 use std::error::Error as StdError;
 use std::fmt;
 
+use super::tls_failure::{explain_alert, explain_certificate};
+
 /// A failed request, or invalid settings.
 ///
 /// After a failed write the outcome is unknown, except with [`Failure::Refused`], [`Failure::NoSuchHost`] and
@@ -176,7 +178,10 @@ impl Failure {
             Tls::InvalidCertificate(CertificateError::BadSignature) => Self::Certificate(
                 "certificate signed by unknown authority, or with an RSA key below 2,048 bits".to_owned(),
             ),
-            Tls::InvalidCertificate(other) => Self::Certificate(other.to_string()),
+            Tls::InvalidCertificate(other) => Self::Certificate(format!("certificate {}", explain_certificate(other))),
+            Tls::AlertReceived(alert) => {
+                Self::Broken(format!("remote error: tls: {}", explain_alert(*alert, "the client certificate")))
+            }
             other => Self::Broken(other.to_string()),
         }
     }

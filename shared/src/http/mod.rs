@@ -10,6 +10,7 @@ mod settings;
 pub mod sse;
 #[cfg(test)]
 mod tests;
+mod tls_failure;
 pub mod verifier;
 
 use std::net::SocketAddr;
@@ -29,6 +30,7 @@ use crate::api::query;
 use crate::encoding;
 pub use error::{Error, Failure, system_text};
 pub use settings::{ADDRESS_DEFAULT, Settings, open_text};
+pub use tls_failure::{explain_alert, explain_certificate};
 use verifier::Verifier;
 
 /// Longer than an agent takes for a write that waits for a leader, or for a join with several addresses.
@@ -167,7 +169,14 @@ fn tls(settings: &Settings, is_tls: bool) -> Result<rustls::ClientConfig, Error>
             }
             let key = PrivateKeyDer::from_pem_slice(&pem)
                 .map_err(|_| fault(format!("no private key in PEM in: {}", path(&settings.client_key).display())))?;
-            builder.with_client_auth_cert(certificates, key).map_err(|e| fault(e.to_string()))?
+            builder.with_client_auth_cert(certificates, key).map_err(|error| {
+                let [key, certificate] = [&settings.client_key, &settings.client_cert].map(path);
+                let (key, certificate) = (key.display(), certificate.display());
+                fault(match error {
+                    rustls::Error::InconsistentKeys(_) => format!("{key} is not the key of {certificate}"),
+                    error => format!("{certificate} with the key {key}: {error}"),
+                })
+            })?
         }
     };
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
