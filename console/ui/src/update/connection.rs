@@ -6,7 +6,7 @@ use shared::text::t;
 use shared::time::WallTime;
 
 use super::log_entries;
-use crate::connection::{AgentId, ConnectionState};
+use crate::connection::{AgentId, AgentKind, ConnectionState};
 use crate::model::Model;
 use crate::model::event_log::{Kind, NewEntry};
 
@@ -20,6 +20,10 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
     match &state {
         ConnectionState::Live { kind } => {
             agent.kind = Some(*kind);
+            if *kind == AgentKind::HashiCorp {
+                // Only the event stream reports these, and a polled agent may have changed them.
+                (agent.protection, agent.certificates) = (None, Vec::new());
+            }
             agent.last_contact = Some(at);
             agent.lost_at = None;
         }
