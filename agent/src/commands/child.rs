@@ -3,7 +3,9 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process, set_child_subreaper, set_parent_process_death_signal};
+use rustix::process::{
+    Pid, Signal, WaitOptions, kill_process, set_child_subreaper, set_parent_process_death_signal, waitpid,
+};
 use tokio::process::Command;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{sleep, timeout};
@@ -11,10 +13,12 @@ use tokio::time::{sleep, timeout};
 use super::Output;
 use crate::subprocess::{failure, shell_words, start_error};
 
-/// How long processes that the child left behind have to end. Then they are killed.
+/// The least time for processes that the child left behind to end. Then they are killed.
 const REST_TIME: Duration = Duration::from_secs(1);
 const REST_PAUSE: Duration = Duration::from_millis(20);
 const KILL_ROUNDS_MAX: u32 = 100;
+/// The state in `/proc` of a process that has ended and was not waited for.
+const ZOMBIE: &str = "Z";
 
 /// Receives SIGINT and SIGTERM, which no longer end the command.
 pub(super) struct Signals {
@@ -105,20 +109,41 @@ impl Orphans {
     pub(super) fn adopt() -> Self {
         // Where this fails, they go on, as with Consul.
         let _ = set_child_subreaper(Some(rustix::process::getpid()));
-        Self { others: children() }
+        Self { others: children(|state| state != ZOMBIE) }
     }
 
-    /// Ends them all. To be called when the child has ended.
-    pub(super) async fn end(&self) {
-        if self.signal(Signal::TERM) == 0 {
-            return;
+    /// Waits for those that end, so that they do not stay as zombies. Leaves the status of `child` to its owner.
+    pub(super) async fn reap(&self, child: Option<u32>) -> std::convert::Infallible {
+        let child = child.and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
+        if let Ok(mut ended) = unix::signal(SignalKind::child()) {
+            while ended.recv().await.is_some() {
+                for pid in children(|state| state == ZOMBIE).into_iter().filter(|pid| Some(*pid) != child) {
+                    let _ = waitpid(Some(pid), WaitOptions::NOHANG);
+                }
+            }
         }
+        std::future::pending().await
+    }
+
+    /// Ends them all, and kills those that take longer than `time`. To be called when the child has ended.
+    pub(super) async fn end(&self, time: Duration) {
         let ended = async {
-            while !self.running().is_empty() {
+            let mut asked = Vec::new();
+            loop {
+                // Each round finds the children of those that have ended.
+                let running = self.running();
+                if running.is_empty() {
+                    return;
+                }
+                for pid in running.iter().filter(|pid| !asked.contains(*pid)) {
+                    // It may have ended already.
+                    let _ = kill_process(*pid, Signal::TERM);
+                }
+                asked = running;
                 sleep(REST_PAUSE).await;
             }
         };
-        if timeout(REST_TIME, ended).await.is_err() {
+        if timeout(time.max(REST_TIME), ended).await.is_err() {
             // Each round finds the children of those killed before.
             for _ in 0..KILL_ROUNDS_MAX {
                 if self.signal(Signal::KILL) == 0 {
@@ -130,7 +155,7 @@ impl Orphans {
     }
 
     fn running(&self) -> Vec<Pid> {
-        let mut running = children();
+        let mut running = children(|state| state != ZOMBIE);
         running.retain(|pid| !self.others.contains(pid));
         running
     }
@@ -146,8 +171,8 @@ impl Orphans {
     }
 }
 
-/// The children of this process that still run.
-fn children() -> Vec<Pid> {
+/// The children of this process in the wanted states.
+fn children(is_wanted: fn(&str) -> bool) -> Vec<Pid> {
     let own = rustix::process::getpid().as_raw_nonzero().get().to_string();
     let Ok(processes) = std::fs::read_dir("/proc") else { return Vec::new() };
     let child = |entry: std::fs::DirEntry| {
@@ -156,7 +181,7 @@ fn children() -> Vec<Pid> {
         // The name in parentheses may contain anything. State and parent follow it.
         let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
         let (state, parent) = (fields.next()?, fields.next()?);
-        (parent == own && state != "Z").then(|| Pid::from_raw(pid))?
+        (parent == own && is_wanted(state)).then(|| Pid::from_raw(pid))?
     };
     processes.flatten().filter_map(child).collect()
 }

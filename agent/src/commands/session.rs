@@ -16,7 +16,10 @@ use crate::moment::Moment;
 const TTL: Duration = Duration::from_secs(15);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 /// Agents end a session twice its TTL after its last renewal. A child that is asked to end now is gone by then.
-const LEASE: Duration = Duration::from_secs(2 * TTL.as_secs() - 7);
+pub(super) const TTL_LEASE: Duration = Duration::from_secs(2 * TTL.as_secs() - 7);
+/// A session also ends when its node fails, at any time after a renewal. Then only the lock delay of 15 seconds keeps
+/// others out.
+pub(super) const DELAY_LEASE: Duration = Duration::from_secs(13);
 const DESTRUCTION_TIME: Duration = Duration::from_secs(3);
 
 pub(super) struct Session<'a> {
@@ -36,14 +39,14 @@ impl<'a> Session<'a> {
         Ok(Self { requests, id: created.id, renewed })
     }
 
-    /// Renews the session until it has ended, or may have ended unnoticed.
-    pub(super) async fn lost(&self) {
+    /// Renews the session until it has ended, or may have ended unnoticed: `lease` after its last renewal.
+    pub(super) async fn lost(&self, lease: Duration) {
         let mut pause = RENEWAL_INTERVAL;
         loop {
             sleep(pause).await;
             let now = clock::now();
             // After a pause of this process, such as SIGSTOP, this is the first thing it does.
-            let rest = LEASE.saturating_sub(now.since(self.renewed.get()));
+            let rest = lease.saturating_sub(now.since(self.renewed.get()));
             match timeout(rest, self.renew()).await {
                 Ok(Ok(())) => {
                     self.renewed.set(now);

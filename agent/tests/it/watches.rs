@@ -151,6 +151,17 @@ fn a_command_runs_on_the_nodes_that_permit_it() {
     assert_eq!(agent.get("/v1/kv/_rexec?recurse").status, 404);
 }
 
+#[test]
+fn a_free_lock_is_acquired_however_short_the_timeout_is() {
+    let dir = scratch();
+    let agent = Agent::server(dir.path());
+    let ours = Path::new(env!("CARGO_BIN_EXE_agent"));
+    for holders in ["-n=1", "-n=2"] {
+        let arguments = [holders, "-timeout=1ns", "l/one", "true"];
+        assert_eq!(Contender::start(ours, &agent.http(), dir.path(), "holder", &arguments).code(), 0);
+    }
+}
+
 /// `lock` with its child, which is a shell script.
 struct Contender {
     process: Child,
@@ -195,6 +206,37 @@ impl Drop for Contender {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+#[test]
+fn processes_below_the_child_of_lock_get_sigterm_and_the_grace_time() {
+    let dir = scratch();
+    let agent = Agent::server(dir.path());
+    let script = dir.path().join("job.sh");
+    let text = "trap 'sleep 2; echo flushed; exit' TERM; echo in; while :; do sleep 0.1; done";
+    std::fs::write(&script, text).expect("a script");
+    let line = format!("sh -c 'sh {}; :'; :", script.display());
+    let ours = Path::new(env!("CARGO_BIN_EXE_agent"));
+    let mut holder = Contender::start(ours, &agent.http(), dir.path(), "holder", &["l/one", &line]);
+    holder.says("in\n");
+    holder.signal(Signal::TERM);
+    assert_eq!(holder.code(), 0);
+    holder.says("flushed\n");
+}
+
+#[test]
+fn the_real_command_takes_turns_at_our_agent() {
+    let Some(theirs) = real_consul::program("the_real_command_takes_turns_at_our_agent") else { return };
+    let dir = scratch();
+    let agent = Agent::server(dir.path());
+    let start = |name: &str, arguments: &[&str]| Contender::start(&theirs, &agent.http(), dir.path(), name, arguments);
+    let mut holder = start("holder", &["l/one", "echo in; exec sleep 100"]);
+    holder.says("in\n");
+    assert_eq!(start("late", &["-timeout=100ms", "l/one", "true"]).code(), 1);
+    let mut next = start("next", &["l/one", "echo next"]);
+    holder.signal(Signal::TERM);
+    assert_eq!((holder.code(), next.code()), (0, 0));
+    next.says("next\n");
 }
 
 /// The agent is Consul's, and so is one of the contenders.

@@ -20,7 +20,7 @@ use self::answers::Answers;
 use super::child::Signals;
 use super::event::{check_filters, fire};
 use super::requests::{Requests, is_done};
-use super::session::Session;
+use super::session::{Session, TTL_LEASE};
 use super::{Call, Command, Output, Target, failure, print};
 use crate::clock;
 use crate::flags::{Flag, Kind};
@@ -63,7 +63,7 @@ async fn exec(call: &Call) -> Result<Output, Output> {
     say(call, &format!("Created remote execution session: {}", session.id));
     let result = tokio::select! {
         result = run(call, &requests, &session, &job) => result,
-        () = session.lost() => Err(Output::failure("The session has ended")),
+        () = session.lost(TTL_LEASE) => Err(Output::failure("The session has ended")),
         _ = signals.next() => Err(Output { code: 1, ..Output::default() }),
     };
     // First, so that no agent can write any more.

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use self::mutex::Mutex;
 use self::semaphore::Semaphore;
 use super::child::{Child, Orphans, Signals};
 use super::requests::Requests;
-use super::session::Session;
+use super::session::{DELAY_LEASE, Session, TTL_LEASE};
 use super::stdout::print_error;
 use super::{Call, Command, Output, Target, failure, print};
 use crate::flags::{Flag, Kind};
@@ -54,6 +55,8 @@ pub(super) const LOCK: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(lock(call).await) }),
 };
 
+/// Time for the first attempt to acquire the lock, if `-timeout` is shorter.
+const FIRST_ATTEMPT_TIME: Duration = Duration::from_secs(5);
 /// How long the child has to end after SIGTERM. Same as in Consul.
 const GRACE_TIME: Duration = Duration::from_secs(5);
 /// Time for the agent to release the lock, and to remove its key.
@@ -71,10 +74,11 @@ enum Lock<'a> {
 }
 
 impl Lock<'_> {
-    async fn acquire(&self, session: &str) -> Result<(), String> {
+    /// Notifies `taken` whenever it has to wait for others.
+    async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), String> {
         match self {
-            Self::Mutex(mutex) => mutex.acquire(session).await,
-            Self::Semaphore(semaphore) => semaphore.acquire(session).await,
+            Self::Mutex(mutex) => mutex.acquire(session, taken).await,
+            Self::Semaphore(semaphore) => semaphore.acquire(session, taken).await,
         }
     }
 
@@ -194,10 +198,14 @@ async fn acquire<'a>(
 ) -> Result<Session<'a>, Output> {
     let failed = |error: String| Output::failure(format!("Lock acquisition failed: {error}"));
     let stopped = || Output::failure("Shutdown triggered or timeout during lock acquisition");
+    let taken = Notify::new();
     let mut stop = std::pin::pin!(async {
         let limit = async {
             match options.timeout {
-                Some(limit) => sleep(limit).await,
+                // Consul: a free lock is acquired however short the limit is.
+                Some(limit) => {
+                    let _ = tokio::join!(sleep(limit), timeout(FIRST_ATTEMPT_TIME, taken.notified()));
+                }
                 None => std::future::pending().await,
             }
         };
@@ -213,11 +221,11 @@ async fn acquire<'a>(
             () = &mut stop => return Err(stopped()),
         };
         let error = tokio::select! {
-            acquired = lock.acquire(&session.id) => match acquired {
+            acquired = lock.acquire(&session.id, &taken) => match acquired {
                 Ok(()) => return Ok(session),
                 Err(error) => Some(failed(error)),
             },
-            () = session.lost() => None,
+            () = session.lost(TTL_LEASE) => None,
             () = &mut stop => Some(stopped()),
         };
         // A request that was interrupted may have acquired it. Without a release, others would have to wait for the
@@ -255,21 +263,29 @@ async fn run_child(
             return true;
         }
     };
+    let reaping = orphans.reap(child.id());
     let reason = tokio::select! {
+        never = reaping => match never {},
         ended = child.ended() => {
             report(&ended);
             options.say("Child terminated, releasing lock");
             return ended.is_err();
         }
         () = lock.lost(&session.id, options.retries) => "Lock lost, killing child",
-        () = session.lost() => "Lock lost, killing child",
+        () = session.lost(lease(options.retries)) => "Lock lost, killing child",
         _ = signals.next() => "Shutdown triggered, killing child",
     };
     options.say(reason);
+    let start = crate::clock::now();
     end_child(options, child).await;
-    orphans.end().await;
+    orphans.end(GRACE_TIME.saturating_sub(crate::clock::now().since(start))).await;
     options.say("Child terminated");
     false
+}
+
+/// How long the child runs after the last renewal. With many retries, the user prefers to outlast a pause.
+fn lease(retries: u64) -> Duration {
+    Duration::from_secs(retries).clamp(DELAY_LEASE, TTL_LEASE)
 }
 
 /// Ends the child. Processes that it has started may go on.
@@ -309,4 +325,15 @@ async fn finish(options: &Options<'_>, lock: &Lock<'_>, session: &str) -> Result
         Err(CleanUpError::Failed(error)) => return Err(failed("cleanup", error)),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_child_is_ended_within_the_lock_delay_unless_retries_ask_for_more() {
+        assert!(lease(3) < Duration::from_secs(15));
+        assert_eq!(lease(60), TTL_LEASE);
+    }
 }

@@ -2,6 +2,7 @@
 
 use shared::api::kv::KvPair;
 use shared::http::Error;
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::CleanUpError;
@@ -21,7 +22,7 @@ impl<'a> Mutex<'a> {
         Self { requests, key: join(prefix, ".lock") }
     }
 
-    pub(super) async fn acquire(&self, session: &str) -> Result<(), String> {
+    pub(super) async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), String> {
         let mut watch = Requests::watch();
         let mut was_refused = false;
         loop {
@@ -32,12 +33,14 @@ impl<'a> Mutex<'a> {
                 Some(KvPair { session: Some(holder), .. }) if holder == session => return Ok(()),
                 Some(KvPair { session: Some(_), .. }) => {
                     was_refused = false;
+                    taken.notify_one();
                     continue;
                 }
                 _ => {}
             }
             // Refused although it is free: the lock delay is not over.
             if was_refused {
+                taken.notify_one();
                 sleep(RETRY_PAUSE).await;
             }
             match self.write("acquire", session).await {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use shared::api::kv::KvPair;
 use shared::http::Error;
+use tokio::sync::Notify;
 
 use super::CleanUpError;
 use crate::commands::requests::{Requests, Scope, is_done, is_temporary, join, value};
@@ -70,7 +71,7 @@ impl<'a> Semaphore<'a> {
         Slots::read(entries, &self.key(), self.limit)
     }
 
-    pub(super) async fn acquire(&self, session: &str) -> Result<(), String> {
+    pub(super) async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), String> {
         let own_key = self.requests.put(&format!("/v1/kv/{}{session}", self.prefix));
         let made = is_done(own_key.query("acquire", session).query("flags", FLAGS)).await;
         if !made.map_err(|error| format!("failed to make contender entry: {error}"))? {
@@ -85,6 +86,7 @@ impl<'a> Semaphore<'a> {
                 return Ok(());
             }
             if slots.is_full() {
+                taken.notify_one();
                 continue;
             }
             slots.holders.insert(session.to_owned(), true);
