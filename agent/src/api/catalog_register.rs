@@ -16,6 +16,7 @@ use super::request::ApiRequest;
 use super::response;
 use crate::acl::{Access, Authorizer, Resource};
 use crate::backend;
+use crate::config::metadata_error;
 use crate::service_definition::validate_weights;
 use crate::store::command::{
     CheckFields, CheckStatus, Command, Deregistration, NodeFields, Outcome, Registration, ServiceFields,
@@ -199,6 +200,9 @@ pub(super) fn registration(fields: &Fields, datacenter: &str) -> Result<Registra
         return reject("Must provide address if SkipNodeUpdate is not set");
     }
     let service = fields.object("Service").as_ref().map(service).transpose()?;
+    if let Some(reason) = service.as_ref().and_then(|service| service_meta_error(&node.name, service)) {
+        return reject_in_state(format!("failed inserting service: {reason}"));
+    }
     let checks = fields.objects("Checks").into_iter().chain(fields.object("Check"));
     let checks = checks.map(|fields| check(&fields, &node.name)).collect::<Result<_, _>>()?;
     Ok(Registration { node, skip_node_update, service, checks })
@@ -260,6 +264,12 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, Error> {
         Some(fault) => reject(fault),
         None => Ok(service),
     }
+}
+
+/// Validates the metadata of a service. Consul: a server panics when it restores a snapshot with invalid metadata.
+pub(super) fn service_meta_error(node: &str, service: &ServiceFields) -> Option<String> {
+    let reason = metadata_error(&service.meta)?;
+    Some(format!("Invalid Service Meta for node {node} and serviceID {}: {reason}", service.id))
 }
 
 pub(super) fn check(fields: &Fields, node: &str) -> Result<CheckFields, Error> {

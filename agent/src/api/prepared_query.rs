@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::catalog::insert_cache_header;
 use super::error::{Error, ErrorResponse};
 use super::go_json::decode::{self, Decoding, Fields, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
-use super::request::{ApiRequest, ReadParams};
+use super::request::{ApiRequest, ReadParams, parse_bool};
 use super::response::{self, QueryMeta};
 use super::{convert, uuid_param};
 use crate::acl::{Access, Authorizer, Resource};
@@ -281,7 +281,8 @@ async fn explain(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
 }
 
 async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> Result<Response, ErrorResponse> {
-    let limit = limit(request)?;
+    // There is no service mesh, so that no instance is part of it.
+    let limit = limit(request).map(|limit| if wants_mesh(request) { 0 } else { limit })?;
     request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
     let execution = Execution {
         id_or_name,
@@ -304,6 +305,10 @@ async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
     let mut response = response::json_with_meta(request, meta, &body)?;
     insert_cache_header(request, &mut response);
     Ok(response)
+}
+
+fn wants_mesh(request: &ApiRequest) -> bool {
+    request.params.get("connect").and_then(parse_bool) == Some(true)
 }
 
 /// The most instances in the answer. Consul: 0 and negative numbers mean no limit.

@@ -147,7 +147,7 @@ fn is_kv_write(verb: &str) -> bool {
 pub(super) fn parse_kv(fields: &Fields, verb: &str, value: Bytes) -> Parsed {
     let (key, session) = (fields.text("Key"), fields.text("Session"));
     let (flags, index) = (fields.number("Flags"), fields.number("Index"));
-    if key.is_empty() {
+    if key.is_empty() && verb != "delete-tree" {
         return Err("Must provide key".to_owned());
     }
     let command = match verb {
@@ -224,7 +224,10 @@ fn parse_service(fields: &Fields) -> Parsed {
         Some(Write::Set) if name.is_empty() => invalid("failed inserting service: object missing primary index"),
         Some(Write::Set) => {
             let service = Box::new(catalog_register::service(&fields).map_err(reason)?);
-            TxnOp::Service { node, service, index }
+            match catalog_register::service_meta_error(&node, &service) {
+                Some(reason) => invalid(reason),
+                None => TxnOp::Service { node, service, index },
+            }
         }
         Some(Write::Delete) => {
             let service_id = if id.is_empty() { name } else { id };

@@ -309,6 +309,7 @@ async fn execute(
     let execution = Execution { id_or_name: &id_or_name, near: &question.source.node, client, options };
     let executed = queries.execute(execution).await.map_err(failed)?;
     let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+    let limit = if question.wants_mesh() { 0 } else { limit };
     let nodes: Vec<_> = executed.instances.iter().take(limit).map(Instance::new).collect();
     let fields = &executed.query.fields;
     let answer = meta(&executed).write().field("Service", &fields.service.service).field("Nodes", &nodes);

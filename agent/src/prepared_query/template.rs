@@ -9,12 +9,18 @@ use crate::store::command::{PreparedQueryFields, QueriedService, QueryTemplate};
 
 /// The only type of template.
 const NAME_PREFIX_MATCH: &str = "name_prefix_match";
+/// Replaces the token of a query for readers without `acl = "write"`.
+const HIDDEN_TOKEN: &str = "<hidden>";
 
 /// Returns the reason why a query cannot be stored, in Consul's words and order.
 pub fn validate(query: &PreparedQueryFields) -> Result<(), String> {
     let invalid = |reason: String| Err(format!("Invalid prepared query: {reason}"));
     if query.name.is_empty() && query.session.is_none() && !query.is_template() {
         return invalid("Must be bound to a session".to_owned());
+    }
+    if query.token == HIDDEN_TOKEN {
+        let reason = "it looks like a query definition with a redacted token was submitted";
+        return invalid(format!("Bad Token '{HIDDEN_TOKEN}', {reason}"));
     }
     if query.service.service.is_empty() {
         return invalid("Must provide a Service name to query".to_owned());
@@ -165,6 +171,10 @@ mod tests {
         assert_eq!(validate(&query("web", "web")), Ok(()));
         assert_eq!(validate(&template("", "", "web")), Ok(()));
         check(&|query| query.name.clear(), "Invalid prepared query: Must be bound to a session");
+        check(
+            &|query| query.token = HIDDEN_TOKEN.to_owned(),
+            "Invalid prepared query: Bad Token '<hidden>', it looks like a query definition with a redacted token was submitted",
+        );
         check(&|query| query.service.service.clear(), "Invalid prepared query: Must provide a Service name to query");
         check(&|query| query.service.nearest_n = -1, "Invalid prepared query: Bad NearestN '-1', must be >= 0");
         for (ttl, reason) in [

@@ -59,6 +59,7 @@ async fn queries_and_templates_are_executed() {
     }
     let limited = server.ask("GET /v1/query/web/execute?limit=1&near=w1", &Value::Null).await.1;
     assert_eq!(names(&limited), ["w1"]);
+    assert_eq!(server.ask("GET /v1/query/web/execute?connect=true", &Value::Null).await.1["Nodes"], json!([]));
     create(
         &server,
         json!({"Name": "", "Template": {"Type": "name_prefix_match", "Regexp": "^([^.]+)"},

@@ -38,6 +38,15 @@ async fn operations_take_effect_together() {
 }
 
 #[tokio::test]
+async fn an_empty_prefix_deletes_all_keys() {
+    let server = TestServer::new().await;
+    let (status, _) = txn(&server, &json!([kv("set", "a", ""), kv("delete-tree", "", "")])).await;
+    assert_eq!(status, 200);
+    server.check("GET /v1/kv/a", 404, "").await;
+    server.shut_down().await;
+}
+
+#[tokio::test]
 async fn services_are_shown_as_they_were_registered() {
     let server = TestServer::new().await;
     let set = |service: Value| json!([{"Service": {"Verb": "set", "Node": "one", "Service": service}}]);
@@ -55,6 +64,21 @@ async fn services_are_shown_as_they_were_registered() {
         let tags = if tags.is_null() { json!([]) } else { tags };
         assert_eq!((&service["Tags"], &service["Meta"]), (&tags, &meta), "{given}");
     }
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn invalid_metadata_of_a_service_is_refused() {
+    let server = TestServer::new().await;
+    let service = json!({"Service": "s", "Meta": {"a.b": "c"}});
+    let reason = "Invalid Service Meta for node one and serviceID s: Couldn't load metadata pair ('a.b', 'c'): Key \
+                  contains invalid characters";
+    let set = json!([{"Service": {"Verb": "set", "Node": "one", "Service": service}}]);
+    let (status, body) = server.ask("PUT /v1/txn", &set).await;
+    assert_eq!((status, &body["Errors"][0]["What"]), (409, &json!(reason)));
+    let registration = json!({"Node": "one", "SkipNodeUpdate": true, "Service": service});
+    let response = server.send("PUT /v1/catalog/register", &registration.to_string(), &[]).await;
+    assert_eq!((response.status, response.body), (500, format!("failed inserting service: {reason}")));
     server.shut_down().await;
 }
 
