@@ -294,9 +294,13 @@ impl ApiRequest {
         if self.tail.is_empty() { Err(Error::Missing(what)) } else { Ok(self.tail.clone()) }
     }
 
+    pub(super) fn content_length(&self) -> Option<u64> {
+        self.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok())
+    }
+
     /// Receives the body. If its `Content-Length` exceeds the limit, fails without reading it.
     pub(super) async fn take_body(&mut self, limit: usize) -> Result<Bytes, Error> {
-        let length = self.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+        let length = self.content_length();
         let body = std::mem::take(self.body.get_mut());
         if let Some(length) = length.filter(|length| *length > limit as u64) {
             return Err(Error::ValueTooLarge { length, limit });

@@ -69,6 +69,9 @@ async fn restore(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
 
 /// Writes the body to a temporary file without a name, so that nothing is left of it.
 async fn receive(request: &mut ApiRequest) -> Result<File, Error> {
+    if request.content_length().is_some_and(|length| length > ARCHIVE_BYTES_MAX as u64) {
+        return Err(Error::DefinitionTooLarge(ARCHIVE_BYTES_MAX));
+    }
     let temporary = |error: io::Error| Error::TemporaryFile(std::env::temp_dir().display().to_string(), error);
     let mut file = tokio::fs::File::from_std(tempfile::tempfile().map_err(temporary)?);
     let mut body = std::mem::take(request.body.get_mut());

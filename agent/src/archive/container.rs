@@ -89,12 +89,12 @@ impl Metadata {
 /// Why an archive is not valid.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("failed to decompress snapshot: {0}")]
+    #[error("failed to decompress snapshot: {}", cause(.0))]
     Decompress(io::Error),
-    #[error("failed to read snapshot file: failed reading snapshot: {0}")]
+    #[error("failed to read snapshot file: failed reading snapshot: {}", cause(.0))]
     Tar(io::Error),
     /// The part of the archive that ends early or is damaged.
-    #[error("failed to read snapshot file: failed to read {0}: {1}")]
+    #[error("failed to read snapshot file: failed to read {}: {}", .0, cause(.1))]
     File(&'static str, io::Error),
     #[error("failed to read snapshot file: failed to decode snapshot metadata: {0}")]
     DecodeMetadata(serde_json::Error),
@@ -113,6 +113,11 @@ pub enum Error {
     /// The archive is intact, but its state is not one.
     #[error("state.bin of the snapshot is invalid: {0}")]
     State(#[from] StateError),
+}
+
+/// Consul: an archive that was cut has Go's text, wherever it ends.
+fn cause(error: &io::Error) -> String {
+    if error.kind() == io::ErrorKind::UnexpectedEof { "unexpected EOF".to_owned() } else { error.to_string() }
 }
 
 /// Reads and verifies an archive. `read_state` gets the contents of `state.bin`, up to `state_bytes_max`; its result

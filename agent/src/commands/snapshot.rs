@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufReader, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use shared::api::query;
@@ -9,6 +10,7 @@ use shared::http::{Answer, open_text, system_text};
 
 use super::{Call, Command, Entry, Group, Output, Target, failure};
 use crate::archive::{self, Contents, Metadata};
+use crate::atomic_file::PRIVATE;
 
 pub(super) const GROUP: Group = Group {
     path: "snapshot",
@@ -120,7 +122,9 @@ impl Unverified {
         let mut name = path.as_os_str().to_owned();
         name.push(format!(".unverified.tmp{}", std::process::id()));
         let unverified = PathBuf::from(name);
-        File::create(&unverified).map_err(|error| write_error(&open_text(&unverified, &error)))?;
+        // An archive has the secrets of all tokens.
+        let created = File::options().write(true).create(true).truncate(true).mode(PRIVATE).open(&unverified);
+        created.map_err(|error| write_error(&open_text(&unverified, &error)))?;
         Ok(Self(unverified))
     }
 
