@@ -20,7 +20,7 @@ use super::Context;
 use super::methods;
 use crate::connection_limit::ConnectionLimit;
 use crate::rpc::document::{EMPTY, Malformed, Scan, StructWriter, decode};
-use crate::rpc::{self, ConsulConnection, FRAME_BYTES_MAX};
+use crate::rpc::{self, ConsulConnection, FRAME_BYTES_MAX, YamuxStream};
 use crate::tasks::Tasks;
 
 /// The stream is closed when a call that has begun does not go on for this long.
@@ -51,7 +51,7 @@ pub(super) async fn serve(
     let mut session = Session::new_server(stream, Config::default());
     while let Some(stream) = session.next().await {
         let stream = match stream {
-            Ok(stream) => stream,
+            Ok(stream) => YamuxStream(stream),
             Err(error) => {
                 tracing::debug!(target: "agent.server.rpc", %peer, %error, "connection closed");
                 return match error.kind() {

@@ -18,13 +18,13 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tokio_yamux::{Config, Control, Session, StreamHandle};
+use tokio_yamux::{Config, Control, Session};
 
 use super::connection::{dial_error, flush, open_stream};
 use super::document::{Scan, StructWriter, decode};
 use super::server::CONSUL_TLS;
 use super::stream::Stream;
-use super::{ByteStream, ConsulProtocol, DialError, Error, FRAME_BYTES_MAX, Pool, Unsent};
+use super::{ByteStream, ConsulProtocol, DialError, Error, FRAME_BYTES_MAX, Pool, Unsent, YamuxStream};
 use crate::clock;
 use crate::moment::Moment;
 
@@ -153,12 +153,12 @@ impl Pool {
         self.consul_connection(address).await.map(drop)
     }
 
-    async fn open_consul_stream(&self, address: SocketAddr) -> Result<(StreamHandle, Connection), Unsent> {
+    async fn open_consul_stream(&self, address: SocketAddr) -> Result<(YamuxStream, Connection), Unsent> {
         let mut is_retry = false;
         loop {
             let mut connection = self.consul_connection(address).await.map_err(Unsent::Dial)?;
             match connection.control.open_stream().await {
-                Ok(stream) => return Ok((stream, connection)),
+                Ok(stream) => return Ok((YamuxStream(stream), connection)),
                 // An idle connection had ended: retries once on a new one.
                 Err(_) if !is_retry => is_retry = true,
                 Err(_) => return Err(Unsent::Closed),
@@ -231,7 +231,7 @@ impl Pool {
 }
 
 /// Sends a call and returns its answer. None: the connection ended, or what arrived is no answer.
-async fn exchange(stream: &mut StreamHandle, method: &str, arguments: Vec<u8>) -> Option<ConsulAnswer> {
+async fn exchange(stream: &mut YamuxStream, method: &str, arguments: Vec<u8>) -> Option<ConsulAnswer> {
     let header = StructWriter::default().field("ServiceMethod", method).field("Seq", &1).finish();
     let mut request = BytesMut::from(&*header);
     request.extend_from_slice(&arguments);

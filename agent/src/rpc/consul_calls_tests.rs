@@ -114,3 +114,14 @@ async fn a_call_that_is_given_up_does_not_reset_its_stream() {
     assert_eq!(timeout(PATIENCE, streams.recv()).await, Ok(Some(true)));
     assert!(tasks.end(PATIENCE).await, "a task did not end");
 }
+
+#[tokio::test]
+async fn a_call_of_several_windows_does_not_wait_for_a_timer() {
+    let tasks = Tasks::new();
+    let (address, _streams) = serve(&tasks).await;
+    let pool = Pool::new(None, &tasks);
+    let arguments = StructWriter::default().field("Value", &"x".repeat(1 << 20)).finish();
+    let answer = pool.call_consul(address, "Test.Answer", arguments, PATIENCE).await;
+    assert!(answer.is_ok(), "{answer:?}");
+    assert!(tasks.end(PATIENCE).await, "a task did not end");
+}

@@ -18,6 +18,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod wire;
+mod yamux_stream;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ pub use self::pool::{LONG_CALLS_MAX, Pool};
 pub use self::server::serve;
 pub use self::stream::Bytes as ByteStream;
 pub use self::wire::FRAME_BYTES_MAX;
+pub use self::yamux_stream::YamuxStream;
 
 /// The services that an agent offers to others. The numbers are part of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
