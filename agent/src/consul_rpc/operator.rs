@@ -7,9 +7,10 @@ use shared::api::operator::{OperatorHealth, ServerHealth};
 
 use super::question::Question;
 use super::request::{text, write, wrong_answer};
+use crate::acl::{Access, Scope};
 use crate::api::server_methods;
 use crate::archive::{from_autopilot, from_micros, record, to_autopilot};
-use crate::backend::{Backend, Consistency, PeerSelector, ReadOptions};
+use crate::backend::{Backend, Consistency, Error, PeerSelector, ReadOptions};
 use crate::rpc::document::{EMPTY, StructWriter, decode, encode};
 use crate::store::command::{AutopilotCommand, Outcome};
 use crate::store::query::{Answer, Query};
@@ -36,6 +37,10 @@ pub(super) async fn call(
 ) -> Result<Vec<u8>, String> {
     match method {
         "RaftGetConfiguration" => {
+            // The backend names the peers to anybody, for `Status.Peers`.
+            if !backend.authorizer().await.map_err(text)?.allows_scope(Scope::Operator, Access::Read) {
+                return Err(Error::PermissionDenied.to_string());
+            }
             let consistency = match question.consistency() {
                 Consistency::Stale => Consistency::Stale,
                 Consistency::Default | Consistency::Consistent => Consistency::Default,

@@ -60,6 +60,23 @@ impl Fixture {
         Self { server, context }
     }
 
+    fn enable_access_control(&mut self, default_policy: DefaultPolicy) {
+        let settings = AccessSettings {
+            default_policy,
+            down_policy: DownPolicy::ExtendCache,
+            ttl: Duration::from_secs(30),
+            needs_list: false,
+        };
+        let (server, tokens) = (&self.server, AgentTokens::new(&AclTokens::default()));
+        self.context.backend = Backend::server(
+            server.raft.clone(),
+            server.watches.clone(),
+            ServerPool::empty(&server.tasks),
+            Options::default(),
+            AccessControl::new(Some(settings), tokens, "one", "dc1", &server.tasks),
+        );
+    }
+
     async fn call(&self, method: &str, arguments: Value) -> Result<Value, String> {
         let mut all = json!({"Datacenter": "dc1"});
         all.as_object_mut().expect("an object").extend(arguments.as_object().expect("an object").clone());
@@ -167,20 +184,7 @@ const RECORDED: &str = include_str!("golden/consul-1.8.7.txt");
 #[tokio::test]
 async fn recorded_requests_are_understood() {
     let mut fixture = Fixture::new().await;
-    let settings = AccessSettings {
-        default_policy: DefaultPolicy::Allow,
-        down_policy: DownPolicy::ExtendCache,
-        ttl: Duration::from_secs(30),
-        needs_list: false,
-    };
-    let (server, tokens) = (&fixture.server, AgentTokens::new(&AclTokens::default()));
-    fixture.context.backend = Backend::server(
-        server.raft.clone(),
-        server.watches.clone(),
-        ServerPool::empty(&server.tasks),
-        Options::default(),
-        AccessControl::new(Some(settings), tokens, "one", "dc1", &server.tasks),
-    );
+    fixture.enable_access_control(DefaultPolicy::Allow);
     for line in RECORDED.lines() {
         let (method, arguments) = line.split_once(' ').expect("a method and its arguments");
         // A blocking query waits in vain.
@@ -336,4 +340,16 @@ async fn incomplete_and_too_large_calls_end_the_stream() {
     let large = encode(&"x".repeat(100_000));
     assert_eq!(read(&large, true).await, Ok(Some(large.len())));
     assert_eq!(read(&encode(&"x".repeat(300_000)), true).await, Err(ReadError::TooLarge));
+}
+
+#[tokio::test]
+async fn the_raft_configuration_needs_the_right_to_read_as_operator() {
+    let mut fixture = Fixture::new().await;
+    fixture.enable_access_control(DefaultPolicy::Deny);
+    for token in ["", "unknown"] {
+        let answer = fixture.call("Operator.RaftGetConfiguration", json!({"Token": token})).await;
+        assert!(answer.is_err(), "{token}: {answer:?}");
+    }
+    assert!(fixture.call("Status.Peers", json!({})).await.is_ok());
+    fixture.server.end().await;
 }
