@@ -18,6 +18,9 @@ use crate::moment::Moment;
 /// Consul looks every ten seconds and removes what is dead by then. As it notices deaths and elections late, that
 /// leaves a killed server 5 to 27 seconds. Here both are noticed at once.
 const DEAD_TIME_BEFORE_REMOVAL: Duration = Duration::from_secs(30);
+/// A server that has left by gossip and still answers Raft keeps its place for this long. The rumour may be about its
+/// predecessor, as when new servers join the clients of the old ones, and is refuted then.
+const REFUTATION_TIME_MAX: Duration = Duration::from_secs(5);
 /// A server that something else removed and that goes on running is not added again for this long. Consul compares once
 /// a minute, and then adds servers that are still there.
 const READD_DELAY: Duration = Duration::from_secs(60);
@@ -205,7 +208,10 @@ impl VoterPlanner {
             // A server that is in the configuration itself has only moved to that address.
             let is_new = |s: &Server<'_>| s.is_alive && !leader.peers.iter().any(|other| other.id == s.id);
             let replaces_peer = |s: &Server<'_>| is_new(s) && (s.address == peer.address || s.name == peer.node);
+            let since = self.dead_since.get(&peer.id).copied().unwrap_or(now);
+            let may_refute = answers(leader, peer) && now.since(since) < REFUTATION_TIME_MAX;
             let reason = match server {
+                Some(server) if server.has_left && may_refute => continue,
                 Some(server) if server.has_left => RemovalReason::Left,
                 Some(server) if server.is_alive => continue,
                 _ if servers.iter().any(replaces_peer) => RemovalReason::Replaced,
@@ -220,7 +226,6 @@ impl VoterPlanner {
                     }
                 }
                 RemovalReason::Dead | RemovalReason::Unknown => {
-                    let since = self.dead_since.get(&peer.id).copied().unwrap_or(now);
                     dead.push((peer, reason, now.since(since) >= DEAD_TIME_BEFORE_REMOVAL));
                 }
             }
@@ -351,12 +356,16 @@ fn has_majority<'a>(leader: &LeaderView<'_>, peers: impl Iterator<Item = &'a Raf
     let (mut voters, mut answering) = (0, 0);
     for peer in peers.filter(|peer| peer.voter) {
         voters += 1;
-        let last_contact = leader.followers.get(&peer.id).and_then(|follower| follower.last_contact);
-        if peer.id == leader.server_id || last_contact.is_some_and(|age| age < CONTACT_AGE_MAX) {
+        if answers(leader, peer) {
             answering += 1;
         }
     }
     answering > voters / 2
+}
+
+fn answers(leader: &LeaderView<'_>, peer: &RaftPeer) -> bool {
+    let last_contact = leader.followers.get(&peer.id).and_then(|follower| follower.last_contact);
+    peer.id == leader.server_id || last_contact.is_some_and(|age| age < CONTACT_AGE_MAX)
 }
 
 #[cfg(test)]

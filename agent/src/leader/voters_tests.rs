@@ -339,3 +339,14 @@ fn a_voter_that_lost_its_log_stays_if_too_few_others_answer() {
         assert_eq!(world.plan(1).warnings, Vec::<String>::new(), "not repeated");
     }
 }
+
+#[test]
+fn a_server_that_answers_has_time_to_refute_that_it_left() {
+    let mut world = World::of(&[1, 2, 3]);
+    world.status(3, MemberStatus::Left);
+    world.followers.insert(id(3), UP_TO_DATE);
+    let plan = world.plan(0);
+    assert_eq!((plan.change, plan.retry_in), (None, Some(RETRY_INTERVAL)));
+    world.check(4, None);
+    world.check(5, remove(3, RemovalReason::Left));
+}
