@@ -42,8 +42,8 @@ async fn entries(request: &ApiRequest, params: ReadParams) -> (QueryMeta, Vec<Co
         }
     }
     let (index, entries) = of_nodes(lan, &request.backend).await;
-    let status = request.backend.status();
-    (QueryMeta::of_gossip(index, !status.leader.is_empty()), entries)
+    let has_leader = request.backend.raft_peers(Consistency::Stale).await.is_ok_and(|raft| !raft.leader.is_empty());
+    (QueryMeta::of_gossip(index, has_leader), entries)
 }
 
 /// The coordinates of all nodes, and their index.

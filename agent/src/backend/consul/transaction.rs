@@ -85,8 +85,9 @@ fn named_node(name: &str, id: &str) -> NodeFields {
     NodeFields { name: name.to_owned(), id: id.to_owned(), ..NodeFields::default() }
 }
 
+/// Consul: a server refuses an ID without a name, and finds the service by the ID alone.
 fn service_with(id: &str) -> ServiceFields {
-    ServiceFields { id: id.to_owned(), ..ServiceFields::default() }
+    ServiceFields { id: id.to_owned(), name: id.to_owned(), ..ServiceFields::default() }
 }
 
 fn check_with(id: &str) -> CheckFields {
