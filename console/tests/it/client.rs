@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use console::client::QUEUE_CAPACITY;
 use console::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
@@ -237,6 +238,28 @@ async fn hashicorp_agent_is_polled() {
             missing.is_empty().then_some(())
         })
         .await;
+}
+
+#[tokio::test]
+async fn raft_configuration_is_read_when_a_server_leaves() {
+    let member_status = Arc::new(AtomicU8::new(1));
+    let served = Arc::clone(&member_status);
+    let fake = FakeAgent::new(move |request| match request.path() {
+        "/v1/operator/raft/configuration" => json(r#"{"Servers":[],"Index":1}"#),
+        "/v1/agent/members" => json(&format!(
+            r#"[{{"Name":"a","Addr":"10.0.0.1","Port":8301,"Status":{},
+                "Tags":{{"role":"consul","port":"8300","vsn":"2","build":"1.8.7:"}},
+                "ProtocolMin":1,"ProtocolMax":5,"ProtocolCur":2,"DelegateMin":2,"DelegateMax":5,"DelegateCur":4}}]"#,
+            served.load(Ordering::Relaxed)
+        )),
+        _ => hashicorp(request),
+    });
+    let mut client = TestClient::with_periods(&[&fake.address], [(Source::RaftConfiguration, 100 * PATIENCE)].into());
+    let is_configuration = |polled: &Polled| matches!(polled, Polled::RaftConfiguration(_)).then_some(());
+    client.wait_for_polled("the configuration", is_configuration).await;
+    client.wait_for_polled("members", |polled| matches!(polled, Polled::Members(_)).then_some(())).await;
+    member_status.store(3, Ordering::Relaxed);
+    client.wait_for_polled("the configuration again", is_configuration).await;
 }
 
 #[tokio::test]

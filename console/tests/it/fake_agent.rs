@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use console::client::{Client, QUEUE_CAPACITY};
+use console::client::{Client, Periods, QUEUE_CAPACITY};
 use console::connection::{AgentId, ConnectionError, ConnectionState};
 use console::msg::{Msg, PollError, Source};
 use console::polled::Polled;
@@ -175,10 +175,18 @@ pub(crate) struct TestClient {
 
 impl TestClient {
     pub(crate) fn new(addresses: &[&str]) -> Self {
+        Self::with_periods(addresses, Periods::new())
+    }
+
+    pub(crate) fn with_periods(addresses: &[&str], periods: Periods) -> Self {
         let agent = |address: &&str| Settings { address: (*address).to_owned(), ..Settings::default() };
         let agents: Vec<Settings> = addresses.iter().map(agent).collect();
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
-        Self { client: Client::start(&agents, &sender).expect("valid settings"), messages, log: Vec::new() }
+        Self {
+            client: Client::start_with_periods(&agents, periods, &sender).expect("valid settings"),
+            messages,
+            log: Vec::new(),
+        }
     }
 
     /// Waits for the first message for which `pick` returns a value.

@@ -4,6 +4,7 @@
 //! One agent gets at most eight connections: four for blocking queries and the log, one each for leader and members
 //! (they show whether the agent is alive), and two shared by all other polls.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shared::api::agent::AgentMember;
 use shared::cluster::registration::{UNREGISTERED, UNREGISTERED_META};
+use shared::consul_server::ServerTags;
+use tokio::sync::Notify;
 
 use super::agent_self::{parse_election_timeout, parse_identity, parse_raft_stats};
 use super::agent_session::{AgentSession, REQUEST_TIMEOUT};
@@ -47,13 +50,13 @@ pub(super) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
     if let Err(reason) = report_first(session, first).await {
         return reason;
     }
-    let has_no_leader = AtomicBool::new(false);
+    let (has_no_leader, servers_changed) = (AtomicBool::new(false), Notify::new());
     tokio::select! {
         reason = leader(session, &has_no_leader) => reason,
-        reason = members(session) => reason,
+        reason = members(session, &servers_changed) => reason,
         reason = coordinates(session) => reason,
         reason = registrations(session) => reason,
-        reason = raft_configuration(session, &has_no_leader) => reason,
+        reason = raft_configuration(session, &has_no_leader, &servers_changed) => reason,
         reason = autopilot(session) => reason,
         reason = raft_stats(session) => reason,
         reason = checks(session) => reason,
@@ -93,12 +96,17 @@ async fn leader(session: &AgentSession, has_no_leader: &AtomicBool) -> Connectio
     }
 }
 
-async fn members(session: &AgentSession) -> ConnectionError {
+async fn members(session: &AgentSession, servers_changed: &Notify) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::Members, SECOND);
-    let mut has_wan_pool = true;
+    let (mut has_wan_pool, mut servers) = (true, None);
     loop {
         let outcome = match read_members(session).await {
             Ok(members) => {
+                let current = server_statuses(&members);
+                if servers.as_ref().is_some_and(|before| *before != current) {
+                    servers_changed.notify_one();
+                }
+                servers = Some(current);
                 timer.set_period(if members.len() > LARGE_POOL { 5 * SECOND } else { SECOND });
                 session.report_polled(Polled::Members(members)).await.map_err(RequestError::Connection)
             }
@@ -123,6 +131,11 @@ async fn members(session: &AgentSession) -> ConnectionError {
             return reason;
         }
     }
+}
+
+fn server_statuses(members: &[AgentMember]) -> BTreeMap<String, u8> {
+    let servers = members.iter().filter(|member| ServerTags::parse(&member.tags).is_some());
+    servers.map(|server| (server.name.clone(), server.status)).collect()
 }
 
 pub(super) async fn read_members(session: &AgentSession) -> Result<Vec<AgentMember>, RequestError> {
@@ -150,7 +163,12 @@ pub(super) async fn coordinates(session: &AgentSession) -> ConnectionError {
     }
 }
 
-async fn raft_configuration(session: &AgentSession, has_no_leader: &AtomicBool) -> ConnectionError {
+/// Also polls when a server's status changes: one that left would count as a lost voter until the next poll.
+async fn raft_configuration(
+    session: &AgentSession,
+    has_no_leader: &AtomicBool,
+    servers_changed: &Notify,
+) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::RaftConfiguration, 5 * SECOND);
     loop {
         let outcome = async {
@@ -170,8 +188,12 @@ async fn raft_configuration(session: &AgentSession, has_no_leader: &AtomicBool) 
                 return reason;
             }
         }
-        if let Err(reason) = timer.finish(session, outcome).await {
-            return reason;
+        tokio::select! {
+            biased;
+            finished = timer.finish(session, outcome) => if let Err(reason) = finished {
+                return reason;
+            },
+            () = servers_changed.notified() => {}
         }
     }
 }
