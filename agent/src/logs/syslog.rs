@@ -1,10 +1,11 @@
 //! Messages to the syslog of this host, in the format of Go's client.
 
 use std::io;
-use std::os::unix::net::UnixDatagram;
+use std::path::Path;
 use std::time::Duration;
 
 use shared::event::Level;
+use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::{LogLine, zoned};
 use crate::clock;
@@ -17,7 +18,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Syslog {
     facility: u8,
-    socket: Option<UnixDatagram>,
+    socket: Option<Socket>,
     retry_at: Moment,
 }
 
@@ -31,7 +32,10 @@ impl Syslog {
             Some(socket) => socket,
             None => self.connect()?,
         };
-        match socket.send(message(self.facility, line, text).as_bytes()) {
+        let message = message(self.facility, line, text);
+        match socket.send(message.as_bytes()) {
+            // The next line would continue this one: it needs a new stream.
+            Ok(sent) if sent < message.len() => Err(io::ErrorKind::WouldBlock.into()),
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
             // A full queue is no reason to connect again.
             sent => {
@@ -41,22 +45,24 @@ impl Syslog {
         }
     }
 
-    fn connect(&mut self) -> io::Result<UnixDatagram> {
+    fn connect(&mut self) -> io::Result<Socket> {
         if clock::now() < self.retry_at {
             return Err(io::ErrorKind::NotConnected.into());
         }
         self.retry_at = clock::now() + RETRY_INTERVAL;
-        let socket = UnixDatagram::unbound()?;
-        socket.set_nonblocking(true)?;
-        let mut result = Err(io::ErrorKind::NotFound.into());
-        for path in SOCKETS {
-            result = socket.connect(path);
-            if result.is_ok() {
-                break;
-            }
-        }
-        result.map(|()| socket)
+        let existing = SOCKETS.iter().map(Path::new).filter(|path| path.exists());
+        existing.map(connect).reduce(Result::or).unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))
     }
+}
+
+/// Most syslogs take datagrams; syslog-ng may be configured for a stream.
+fn connect(path: &Path) -> io::Result<Socket> {
+    let open = |kind| {
+        let socket = Socket::new(Domain::UNIX, kind, None)?;
+        socket.set_nonblocking(true)?;
+        socket.connect(&SockAddr::unix(path)?).map(|()| socket)
+    };
+    open(Type::DGRAM).or_else(|error| open(Type::STREAM).map_err(|_| error))
 }
 
 /// The severity of syslog and of systemd's journal.
@@ -72,20 +78,31 @@ pub(super) fn severity(level: Level) -> u8 {
 fn message(facility: u8, line: &LogLine, text: &str) -> String {
     let priority = facility * 8 + severity(line.level);
     let time = zoned(line.at).strftime("%b %e %H:%M:%S");
-    format!("<{priority}>{time} {TAG}[{}]: {text}", std::process::id())
+    format!("<{priority}>{time} {TAG}[{}]: {text}\n", std::process::id())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::net::{UnixDatagram, UnixListener};
+
     use super::*;
     use crate::moment::WallTime;
+
+    #[test]
+    fn the_socket_may_take_datagrams_or_a_stream() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [datagrams, stream] = ["datagrams", "stream"].map(|name| dir.path().join(name));
+        let _bound = (UnixDatagram::bind(&datagrams).expect("bound"), UnixListener::bind(&stream).expect("bound"));
+        let kinds = [datagrams, stream].map(|path| connect(&path).and_then(|socket| socket.r#type()).ok());
+        assert_eq!(kinds, [Some(Type::DGRAM), Some(Type::STREAM)]);
+    }
 
     #[test]
     fn a_message_has_priority_time_tag_and_process() {
         let line = LogLine::new(WallTime::from_micros(0), Level::Warn, "agent", "x".to_owned());
         let message = message(16, &line, "agent: x");
         assert!(
-            message.starts_with("<132>") && message.ends_with(&format!(" consul[{}]: agent: x", std::process::id()))
+            message.starts_with("<132>") && message.ends_with(&format!(" consul[{}]: agent: x\n", std::process::id()))
         );
     }
 }

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use super::{Kind, Series, Snapshot, Summary};
 
 /// Consul has a second counter for these endpoints.
-const CLIENT_API_COUNTERS: [(&str, &str); 6] = [
+const CLIENT_API_COUNTERS: [(&str, &str); 8] = [
     ("consul.http.GET.v1.catalog.datacenters", "consul.client.api.catalog_datacenters"),
     ("consul.http.GET.v1.catalog.node._", "consul.client.api.catalog_node_services"),
     ("consul.http.GET.v1.catalog.nodes", "consul.client.api.catalog_nodes"),
     ("consul.http.GET.v1.catalog.service._", "consul.client.api.catalog_service_nodes"),
     ("consul.http.GET.v1.catalog.services", "consul.client.api.catalog_services"),
+    ("consul.http.GET.v1.catalog.node-services._", "consul.client.api.catalog_node_service_list"),
+    ("consul.http.PUT.v1.catalog.deregister", "consul.client.api.catalog_deregister"),
     ("consul.http.PUT.v1.catalog.register", "consul.client.api.catalog_register"),
 ];
 
