@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::support::cloud::{CLOUDS, Cloud, Mock};
 use crate::support::lan::Lan;
-use crate::support::{Agent, did_not_run, eventually, own_address, scratch};
+use crate::support::{Agent, eventually, own_address, scratch};
 
 const PAGE: &str = include_str!("../../../assets/docs/install.md");
 
@@ -103,9 +103,6 @@ fn servers_find_each_other_by_multicast_dns() {
 
 #[test]
 fn servers_find_each_other_in_every_other_cloud() {
-    if std::env::var_os("SLOW_TESTS").is_none() {
-        return did_not_run("servers_find_each_other_in_every_other_cloud", "SLOW_TESTS is not set");
-    }
     // Tested above.
     let others = ["aws", "k8s", "vsphere"].map(|name| of(name).entry);
     CLOUDS.iter().filter(|cloud| !others.contains(&cloud.entry)).for_each(elects);
