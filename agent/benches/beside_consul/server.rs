@@ -13,6 +13,8 @@ const START_ATTEMPTS: usize = 600;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The unit of CPU time in `/proc`.
 const TICK_US: f64 = 10_000.0;
+/// The CPU time of the first requests does not count: it includes the handshakes.
+const WARM_UP_REQUESTS: u32 = 500;
 
 pub(crate) struct Server {
     process: Child,
@@ -91,17 +93,16 @@ impl Server {
         let (scheme, port) = if load.is_https { ("https", self.https) } else { ("http", self.http) };
         let mut wrk = command(Path::new("wrk"), &self.directory, "-t1 -c64 -d2s -s requests.lua");
         wrk.args(load.header.iter().flat_map(|header| ["-H", header]));
-        wrk.args([&format!("{scheme}://127.0.0.1:{port}"), "--", "requests"]).stdout(Stdio::piped());
-        let before = self.cpu_us();
+        wrk.args([&format!("{scheme}://127.0.0.1:{port}"), "--", "requests", &self.proc_file("stat")]);
+        wrk.arg(WARM_UP_REQUESTS.to_string()).stdout(Stdio::piped());
         let output = String::from_utf8(wrk.output().expect("wrk is installed").stdout).expect("text");
-        let figures: Vec<f64> = output.lines().last().unwrap_or_default().split(' ').flat_map(str::parse).collect();
+        let after = cpu_us(&fs::read_to_string(self.proc_file("stat")).expect("the server runs"));
+        let mut lines = output.lines().rev();
+        let figures: Vec<f64> = lines.next().unwrap_or_default().split(' ').flat_map(str::parse).collect();
         let [count, duration_us, 0.0] = figures[..] else { panic!("requests failed: {output}") };
-        Sample { per_second: count * 1e6 / duration_us, cpu_us: (self.cpu_us() - before) / count }
-    }
-
-    fn cpu_us(&self) -> f64 {
-        let stat = fs::read_to_string(self.proc_file("stat")).expect("the server runs");
-        stat.split(' ').skip(13).take(2).flat_map(str::parse::<f64>).sum::<f64>() * TICK_US
+        let (before, measured) = (cpu_us(lines.next().unwrap_or_default()), count - f64::from(WARM_UP_REQUESTS));
+        assert!(measured > 0.0, "too few requests for a figure: {output}");
+        Sample { per_second: count * 1e6 / duration_us, cpu_us: (after - before) / measured }
     }
 
     /// Returns the resident memory in MiB before `work`, and its peak during it.
@@ -128,6 +129,11 @@ impl Drop for Server {
         let _ = self.process.wait();
         let _ = fs::remove_dir_all(&self.directory);
     }
+}
+
+/// The CPU time in a line of `/proc/PID/stat`.
+fn cpu_us(stat: &str) -> f64 {
+    stat.split(' ').skip(13).take(2).flat_map(str::parse::<f64>).sum::<f64>() * TICK_US
 }
 
 fn command(program: &Path, directory: &Path, arguments: &str) -> Command {

@@ -216,7 +216,7 @@ async fn a_failed_handshake_names_its_cause() {
         (files.interface("server.dc1.consul", -20), outgoing(client.clone()), "has expired"),
         (files.interface("server.dc1.consul", 5), outgoing(client.clone()), "is not valid yet"),
         (files.interface("client.dc1.consul", 0), outgoing(client.clone()), ""),
-        (files.interface("client.dc1.consul", 0), named(client.clone()), "not for server.dc1.consul"),
+        (files.interface("client.dc1.consul", 0), named(client.clone()), "127.0.0.1, not server.dc1.consul"),
         (without.clone(), outgoing(client.clone()), "it has no certificate for this port"),
         (incoming(server.clone()), without, "demands a client certificate"),
         (incoming(server.clone()), TlsInterface { ca_file: client.ca_file, ..others.interface("a", 0) }, "authority"),

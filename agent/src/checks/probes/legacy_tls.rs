@@ -165,7 +165,7 @@ mod tests {
         let untrusted = Err("x509: certificate signed by unknown authority".to_owned());
         assert_eq!(answers[..4], [fine.clone(), fine.clone(), fine, untrusted], "{key} {version} {suite}");
         let error = answers[4].as_ref().expect_err("another name");
-        assert!(error.starts_with("x509: certificate not valid for name \"another\""), "{error}");
+        assert!(error.starts_with("x509: certificate is valid for ") && error.ends_with(", not another"), "{error}");
     }
 
     #[tokio::test]

@@ -272,6 +272,15 @@ impl ElectionTracker {
         self.copy.cancel();
     }
 
+    /// One voter's objection is enough: if it sees two live servers with one ID, they exist.
+    fn observe_duplicate(&self, inner: &mut Inner, is_duplicate: bool, now: Moment) {
+        let since = inner.duplicate_since.filter(|_| is_duplicate).unwrap_or(now);
+        inner.duplicate_since = is_duplicate.then_some(since);
+        if now.since(since) >= COPY_AFTER {
+            self.mark_as_copy();
+        }
+    }
+
     pub(crate) async fn until_copy(&self) {
         self.copy.cancelled().await;
     }
@@ -298,9 +307,7 @@ impl ElectionTracker {
                 inner.excluded_at = Some(clock::now());
             }
         }
-        if inner.observe_duplicate(reason.objection == Some(Objection::DuplicateId), clock::now()) >= COPY_AFTER {
-            self.mark_as_copy();
-        }
+        self.observe_duplicate(&mut inner, reason.objection == Some(Objection::DuplicateId), clock::now());
         let candidate = inner.own.name.clone();
         let Some(election) = inner.election.as_mut().filter(|e| e.term == term && e.is_pre_vote == is_pre_vote) else {
             return;
@@ -385,14 +392,6 @@ impl ElectionTracker {
 }
 
 impl Inner {
-    /// Returns for how long there has been a duplicate. One voter's objection is enough: if it sees two live servers
-    /// with one ID, they exist.
-    fn observe_duplicate(&mut self, is_duplicate: bool, now: Moment) -> Duration {
-        let since = self.duplicate_since.filter(|_| is_duplicate).unwrap_or(now);
-        self.duplicate_since = is_duplicate.then_some(since);
-        now.since(since)
-    }
-
     fn record(&self, election: &Election, result: ElectionResult) -> ElectionRecord {
         let leaderless = self.leaderless_since.map_or(Duration::ZERO, |since| clock::now().since(since));
         ElectionRecord {
@@ -554,7 +553,7 @@ mod tests {
     fn a_server_with_a_live_duplicate_for_long_is_a_copy_for_good() {
         let (tracker, _received) = tracker(3);
         let observe = |is_duplicate, second: u64| {
-            tracker.lock().observe_duplicate(is_duplicate, Moment::from_micros(second * 1_000_000));
+            tracker.observe_duplicate(&mut tracker.lock(), is_duplicate, Moment::from_micros(second * 1_000_000));
             tracker.is_copy()
         };
         assert!(!observe(true, 1) && !observe(true, 30), "its old process may still count as alive");
