@@ -233,10 +233,9 @@ pub(super) const PROVIDERS: &[Provider] = &[
         name: "packet",
         title: "Equinix Metal (Packet)",
         arguments: &[
-            text("project", "ID of the project. All its devices are members.")
-                .required()
-                .alias("packet_project")
-                .or(&["PACKET_PROJECT"]),
+            text("project", "ID of the project.").required().alias("packet_project").or(&["PACKET_PROJECT"]),
+            text("facility", "Facilities of the members, such as `ewr1,ams1`. Default: all."),
+            text("tag", "Tags, separated by commas, of which a member has one. Default: all devices."),
             text("auth_token", "Token of the API.").required().alias("packet_auth_token").or(&["PACKET_AUTH_TOKEN"]),
             one_of("address_type", ADDRESS_TYPES, ADDRESS),
             text("url", ENDPOINT).default("https://api.packet.net").alias("packet_url").or(&["PACKET_URL"]),

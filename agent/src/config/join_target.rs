@@ -143,6 +143,8 @@ pub(super) fn without_secrets(text: &str) -> String {
 fn shown(name: &str, value: &str) -> String {
     match value {
         _ if is_secret(name) => format!("{name}=hidden"),
+        // A URL with a password.
+        value if value.split_once('@').is_some_and(|(user, _)| user.contains(':')) => format!("{name}=hidden"),
         value if value.contains([' ', '\t', '"', '\\']) => format!("{name}={}", shared::quote::Quoted(value)),
         value => format!("{name}={value}"),
     }
@@ -284,6 +286,7 @@ mod tests {
             "provider=aws tag_key=a tag_value=\"b c\" access_key_id=id secret_access_key=\"x y\" session_token=z",
             "provider=aws tag_key=a tag_value=\"b c\" access_key_id=id secret_access_key=hidden session_token=hidden",
         );
+        shown("provider=triton url=https://a:b@c.example", "provider=triton url=hidden");
         shown("provider=aws secret_acess_key=x", "provider=aws secret_acess_key=hidden");
         shown("secret_access_key=x y provider=aws", "provider=aws …");
         assert_eq!(without_secrets("10.0.0.1"), "10.0.0.1");

@@ -41,7 +41,10 @@ impl Identity {
                 let files = format!("{} is not the key of {}", key_file.display(), cert_file.display());
                 failed(format!("tls: private key does not match public key\n    {files}"))
             }
-            Error::InvalidCertificate(_) => failed(format!("{}: its certificate is damaged", cert_file.display())),
+            Error::InvalidCertificate(_) => failed(format!(
+                "{}: its certificate is damaged, or has X.509 version 1 instead of 3",
+                cert_file.display()
+            )),
             _ => failed(format!("{}: its key is damaged or of an unsupported kind", key_file.display())),
         })?;
         Ok(Some(Self { key: Arc::new(key), file: cert_file.display().to_string() }))

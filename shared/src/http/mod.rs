@@ -169,7 +169,7 @@ fn tls(settings: &Settings, is_tls: bool) -> Result<rustls::ClientConfig, Error>
             }
             let key = PrivateKeyDer::from_pem_slice(&pem)
                 .map_err(|_| fault(format!("no private key in PEM in: {}", path(&settings.client_key).display())))?;
-            builder.with_client_auth_cert(certificates, key).map_err(|error| {
+            verifier::with_client_certificate(builder, certificates, key).map_err(|error| {
                 let [key, certificate] = [&settings.client_key, &settings.client_cert].map(path);
                 let (key, certificate) = (key.display(), certificate.display());
                 fault(match error {

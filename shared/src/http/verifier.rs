@@ -9,11 +9,13 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName, SignatureVerificationAlgorithm, UnixTime,
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, PrivateKeyDer, ServerName, SignatureVerificationAlgorithm,
+    UnixTime,
 };
 use rustls::server::ParsedCertificate;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore};
-use rustls::{SignatureScheme, client::WantsClientCert};
+use rustls::{InconsistentKeys, SignatureScheme, client::WantsClientCert};
 
 use crate::time::WallTime;
 
@@ -28,6 +30,22 @@ pub fn crypto_provider() -> CryptoProvider {
 #[expect(deprecated, reason = "only because it has no post-quantum algorithms, whose library takes long to build")]
 pub fn crypto_provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
+}
+
+/// Completes a configuration with a client certificate. webpki cannot parse those of X.509 version 1, which MicroK8s
+/// issues and Go accepts: the server judges them.
+pub fn with_client_certificate(
+    builder: ConfigBuilder<ClientConfig, WantsClientCert>,
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<ClientConfig, Error> {
+    let identity = CertifiedKey::new(chain, crypto_provider().key_provider.load_private_key(key)?);
+    match identity.keys_match() {
+        Err(error @ (Error::InconsistentKeys(InconsistentKeys::KeyMismatch) | Error::NoCertificatesPresented)) => {
+            Err(error)
+        }
+        _ => Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))),
+    }
 }
 
 /// Verifies the certificates of servers.

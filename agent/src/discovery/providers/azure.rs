@@ -1,5 +1,6 @@
 //! `provider=azure`: the network interfaces with a tag, or those of a virtual machine scale set.
 
+use reqwest::Url;
 use serde_json::Value;
 
 use super::context::{Context, with_scheme};
@@ -44,12 +45,17 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
     let read = |_: &String, answer: &Answer| {
         let (addresses, next) = read_interfaces(&answer.json()?, tag);
         // The token is for the Resource Manager only.
-        if next.as_ref().is_some_and(|next| !next.starts_with(&format!("{manager}/"))) {
+        if next.as_ref().is_some_and(|next| !has_same_origin(next, &manager)) {
             return Err("azure networkInterfaces: the next page is on another host".to_owned());
         }
         Ok((addresses, next))
     };
     context.http.pages(first, request, read).await
+}
+
+/// Azure may write the default port into the link to the next page.
+fn has_same_origin(one: &str, other: &str) -> bool {
+    matches!((Url::parse(one), Url::parse(other)), (Ok(one), Ok(other)) if one.origin() == other.origin())
 }
 
 /// The private addresses of the interfaces, of those with the tag if there is one, and the URL of the next page.
@@ -99,6 +105,18 @@ async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn next_page_may_name_the_default_port() {
+        let check =
+            |next: &str, expected: bool| assert_eq!(has_same_origin(next, "https://arm.example"), expected, "{next}");
+        check("https://arm.example/subscriptions/s?$skiptoken=a", true);
+        check("https://arm.example:443/subscriptions/s?$skiptoken=a", true);
+        check("https://arm.example:8443/subscriptions", false);
+        check("http://arm.example/subscriptions", false);
+        check("https://arm.example.test/subscriptions", false);
+        check("/subscriptions", false);
+    }
 
     /// Only the values are checked: nothing is sent to them.
     #[test]

@@ -11,7 +11,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
-use shared::http::verifier::Verifier;
+use shared::http::verifier::{Verifier, with_client_certificate};
 use tokio::time::{sleep, timeout};
 
 /// For a request and its answer.
@@ -160,7 +160,7 @@ impl Tls {
         let Some(pem) = &self.identity else { return Ok(builder.with_no_client_auth()) };
         let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem).flatten().collect();
         let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| "the client certificate has no private key in PEM")?;
-        builder.with_client_auth_cert(certificates, key).map_err(|error| format!("load client certificate: {error}"))
+        with_client_certificate(builder, certificates, key).map_err(|error| format!("load client certificate: {error}"))
     }
 }
 
@@ -357,6 +357,18 @@ pub(super) fn items<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn client_certificate_may_have_version_1() {
+        let key = include_str!("../../../../shared/tests/certificates/rsa-pkcs8.key");
+        let is_loaded = |certificate: &str| {
+            let identity = Some(format!("{certificate}\n{key}").into_bytes());
+            Tls { identity, is_insecure: true, ..Tls::default() }.config().is_ok()
+        };
+        assert!(is_loaded(include_str!("../../../../shared/tests/certificates/version-1.pem")));
+        // The certificate of another key.
+        assert!(!is_loaded(include_str!("../../../../shared/tests/certificates/authority.pem")));
+    }
 
     /// A region that does not exist has no host.
     #[test]

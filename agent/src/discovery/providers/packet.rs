@@ -1,4 +1,4 @@
-//! `provider=packet`: all devices of a project at Equinix Metal, formerly Packet.
+//! `provider=packet`: devices of a project at Equinix Metal, formerly Packet.
 
 use serde_json::Value;
 
@@ -10,6 +10,7 @@ const PAGE: &str = "100";
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
     let (url, token) = (context.url("url", "https")?, context.need("auth_token")?);
     let (project, kind) = (context.need("project")?, context.text("address_type"));
+    let (facilities, tags) = (list(context.text("facility")), list(context.text("tag")));
     let request = |page: &u64| {
         let query = query(&[("per_page", PAGE), ("page", &page.to_string())]);
         Request::get("packet list devices", format!("{url}/projects/{project}/devices?{query}"))
@@ -21,14 +22,44 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
         .pages(1, request, |page, answer| {
             let json = answer.json()?;
             let next = json["meta"]["last_page"].as_u64().filter(|last| page < last).map(|_| page + 1);
-            Ok((read_devices(&json, kind), next))
+            Ok((read_devices(&json, kind, &facilities, &tags), next))
         })
         .await
 }
 
-fn read_devices(json: &Value, kind: &str) -> Vec<String> {
+fn list(text: &str) -> Vec<&str> {
+    text.split(',').filter(|item| !item.is_empty()).collect()
+}
+
+/// A device needs one of the facilities and one of the tags. An empty list allows all.
+fn read_devices(json: &Value, kind: &str, facilities: &[&str], tags: &[&str]) -> Vec<String> {
+    let is_in = |value: &Value, names: &[&str]| value.as_str().is_some_and(|name| names.contains(&name));
+    let is_member = |device: &&Value| {
+        (facilities.is_empty() || is_in(&device["facility"]["code"], facilities))
+            && (tags.is_empty() || items(device, "/tags").iter().any(|tag| is_in(tag, tags)))
+    };
     let (is_public, family) = (kind.starts_with("public"), if kind.ends_with("v6") { 6 } else { 4 });
-    let addresses = items(json, "/devices").iter().flat_map(|device| items(device, "/ip_addresses"));
+    let addresses = items(json, "/devices").iter().filter(is_member).flat_map(|device| items(device, "/ip_addresses"));
     let wanted = addresses.filter(|address| address["public"] == is_public && address["address_family"] == family);
     wanted.filter_map(|address| string(address, "/address")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn devices_are_chosen_by_facility_and_tag() {
+        let device = |address: &str, code: &str, tag: &str| {
+            let addresses = json!([{ "address": address, "public": false, "address_family": 4 }]);
+            json!({ "facility": { "code": code }, "tags": [tag], "ip_addresses": addresses })
+        };
+        let json = json!({ "devices": [device("a", "ewr1", "server"), device("b", "ams1", "server"), device("c", "ams1", "web")] });
+        let found = |facilities: &str, tags: &str| read_devices(&json, "private_v4", &list(facilities), &list(tags));
+        assert_eq!(found("", ""), ["a", "b", "c"]);
+        assert_eq!(found("ams1", "server"), ["b"]);
+        assert_eq!(found("ewr1,sjc1", "web,server"), ["a"]);
+    }
 }

@@ -206,6 +206,21 @@ const CREDENTIALS: &[Credentials] = &[
             list("POST / Credential=POD1/"),
         ],
     ),
+    // The answer with the token does not reach a container. An invalid one fails as a lost one does, but at once.
+    (
+        AWS,
+        &[],
+        &[
+            error("PUT /latest/api/token", "lost", ""),
+            error(
+                "GET /latest/meta-data/iam/security-credentials/join",
+                "200",
+                r#"{"AccessKeyId":"HOP1","SecretAccessKey":"s"}"#,
+            ),
+            error("GET /latest/meta-data/iam/security-credentials/", "200", "join"),
+            list("POST / Credential=HOP1/"),
+        ],
+    ),
     // The first version of the metadata service has no tokens.
     (
         AWS,

@@ -135,7 +135,8 @@ pub(super) struct InstanceMetadata {
     pub headers: Vec<(&'static str, String)>,
 }
 
-/// Gets a session token. Older services need none and refuse the request.
+/// Gets a session token, or goes on without one as Amazon's SDKs do. Older services refuse the request, and with a hop
+/// limit of 1 its answer does not reach a container.
 pub(super) async fn instance_metadata(context: &Context<'_>, advice: &'static str) -> Result<InstanceMetadata, String> {
     let url = context.url("metadata_endpoint", "http")?;
     let request = || {
@@ -144,7 +145,7 @@ pub(super) async fn instance_metadata(context: &Context<'_>, advice: &'static st
     };
     let headers = match context.http.send(request).await {
         Ok(answer) => vec![("x-aws-ec2-metadata-token", answer.text())],
-        Err(failure) if matches!(failure.status, Some(403..=405)) => Vec::new(),
+        Err(failure) if matches!(failure.status, None | Some(403..=405)) => Vec::new(),
         Err(failure) => return Err(failure.into()),
     };
     Ok(InstanceMetadata { url, headers })
