@@ -310,8 +310,10 @@ fn the_longest_value_is_written_through_a_follower_and_survives_a_restart_of_all
     const BYTES: usize = 63 << 20;
     let config = scratch();
     let file = config.path().join("config.json");
+    // As compat.md advises: on a busy machine, copies of such a value delay heartbeats.
     let text = format!(
-        r#"{{"limits": {{"kv_max_value_size": {BYTES}}}, "raft_snapshot_threshold": 1, "raft_snapshot_interval": "1s"}}"#
+        r#"{{"limits": {{"kv_max_value_size": {BYTES}}}, "performance": {{"raft_multiplier": 5}},
+            "raft_snapshot_threshold": 1, "raft_snapshot_interval": "1s"}}"#
     );
     std::fs::write(&file, text).expect("a file");
     let mut cluster = Cluster::launch_with(&[3, 3, 3], &[&format!("-config-file={}", file.display())]);
