@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use console::connection::RetryJoin;
 use console::model::recovery;
 use console::model::timeline::Phase;
 use console::msg::{DemoAction, Effect, Msg, PollError, Source};
@@ -156,6 +157,18 @@ fn empty_filter_lists_its_fields() {
     let mut scenario = fixture::catalog().read_only();
     scenario.press("4 tab");
     assert_hides(&mut scenario, &["M maintenance"]);
+}
+
+#[test]
+fn details_of_the_agent_in_use_say_where_it_looks_for_its_pools() {
+    let mut scenario = fixture::three();
+    let entries = RetryJoin { lan: vec!["provider=aws tag_key=a tag_value=b".into()], wan: vec!["10.9.0.1".into()] };
+    scenario.polled(590_100, Polled::RetryJoin(entries));
+    scenario.press("enter");
+    assert_shows(&mut scenario, &["Server srv-1", "provider=aws tag_key=a tag_value=b", "10.9.0.1 (WAN)"]);
+    scenario.press("esc j enter");
+    assert_shows(&mut scenario, &["Server srv-2"]);
+    assert_hides(&mut scenario, &["retry_join"]);
 }
 
 #[test]

@@ -32,6 +32,13 @@ pub struct Identity {
     pub address: String,
 }
 
+/// Where an agent looks for its pools: addresses, and entries such as `provider=aws …`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetryJoin {
+    pub lan: Vec<String>,
+    pub wan: Vec<String>,
+}
+
 /// Destination of a change request: the agent itself, or another address that is contacted with that agent's TLS
 /// and token settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -156,7 +156,7 @@ impl Source {
             Polled::MonitorLine(_) => Self::Monitor,
             Polled::AutopilotConfiguration(_) => Self::AutopilotConfiguration,
             Polled::LogSyncTimes { .. } => Self::Metrics,
-            Polled::ElectionTimeout(_) => Self::Identity,
+            Polled::ElectionTimeout(_) | Polled::RetryJoin(_) => Self::Identity,
             Polled::View(_) | Polled::AgentChecks { .. } => return None,
         })
     }

@@ -13,7 +13,7 @@ use shared::api::kv::KvPair;
 use shared::api::operator::{AutopilotConfiguration, OperatorHealth, RaftConfiguration, RaftServer};
 use shared::event::CheckState;
 
-use crate::connection::{ConnectionError, Identity};
+use crate::connection::{ConnectionError, Identity, RetryJoin};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Polled {
@@ -43,6 +43,8 @@ pub enum Polled {
     Stats(BTreeMap<String, String>),
     /// `ConsulRaftElectionTimeout` of `/v1/agent/self` in milliseconds, from both kinds of agent
     ElectionTimeout(u64),
+    /// `RetryJoinLAN` and `RetryJoinWAN` of `/v1/agent/self`, from both kinds of agent, which hide secrets
+    RetryJoin(RetryJoin),
     /// One line of `/v1/agent/monitor?loglevel=debug` without its newline
     MonitorLine(String),
     /// `/v1/operator/autopilot/configuration`, from both kinds of agent

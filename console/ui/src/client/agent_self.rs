@@ -1,11 +1,11 @@
-//! Decodes the response of `/v1/agent/self`: the agent's identity and its Raft statistics.
+//! Decodes the response of `/v1/agent/self`: the agent's identity, some settings, and its Raft statistics.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 use shared::duration;
 
-use crate::connection::Identity;
+use crate::connection::{Identity, RetryJoin};
 
 /// The agent's identity, or none if the response is not from a Consul agent.
 pub fn parse_identity(response: &Value) -> Option<Identity> {
@@ -26,6 +26,11 @@ pub fn parse_identity(response: &Value) -> Option<Identity> {
 pub fn parse_election_timeout(response: &Value) -> Option<u64> {
     let timeout = response.get("DebugConfig")?.get("ConsulRaftElectionTimeout")?.as_str()?;
     u64::try_from(duration::parse(timeout).ok()?.as_millis()).ok()
+}
+
+pub(super) fn parse_retry_join(response: &Value) -> RetryJoin {
+    let entries = |name: &str| serde_json::from_value(response["DebugConfig"][name].clone()).unwrap_or_default();
+    RetryJoin { lan: entries("RetryJoinLAN"), wan: entries("RetryJoinWAN") }
 }
 
 /// `Stats.raft`, which only servers report, with the address of the leader that this server follows.

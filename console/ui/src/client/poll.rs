@@ -15,7 +15,7 @@ use shared::cluster::registration::{UNREGISTERED, UNREGISTERED_META};
 use shared::consul_server::ServerTags;
 use tokio::sync::Notify;
 
-use super::agent_self::{parse_election_timeout, parse_identity, parse_raft_stats};
+use super::agent_self::{parse_election_timeout, parse_identity, parse_raft_stats, parse_retry_join};
 use super::agent_session::{AgentSession, REQUEST_TIMEOUT};
 use super::blocking_query::BlockingQuery;
 use super::poll_timer::PollTimer;
@@ -318,6 +318,7 @@ pub(super) async fn report_self(session: &AgentSession, response: &Value) -> Res
     if let Some(ms) = parse_election_timeout(response) {
         session.report_polled(Polled::ElectionTimeout(ms)).await?;
     }
+    session.report_polled(Polled::RetryJoin(parse_retry_join(response))).await?;
     match parse_raft_stats(response) {
         Some(stats) => session.report_polled(Polled::Stats(stats)).await,
         None => Ok(()),

@@ -49,7 +49,7 @@ use shared::cluster::server::ServerRow;
 use shared::event::{CertificateEnd, Event, Pool, Protection};
 use shared::time::WallTime;
 
-use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity};
+use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity, RetryJoin};
 use crate::msg::{Action, CatalogWatch, PollError, Screen, Seek, Source};
 use panes::{Layout, Pane, RowCounts};
 use services::{HealthCounts, Service};
@@ -142,6 +142,8 @@ pub struct Agent {
     pub protection: Option<Protection>,
     #[serde(default)]
     pub certificates: Vec<CertificateEnd>,
+    #[serde(default)]
+    pub retry_join: RetryJoin,
     /// Found in the member list. Connected with the settings of another agent.
     pub discovered: Option<discovery::Discovered>,
 }

@@ -209,6 +209,9 @@ pub(super) fn subject(msg: &Msg) -> Option<Subject> {
             Polled::MonitorLine(_) => None,
             Polled::Instances { service, .. } => endpoint(agent, Source::Instances, service),
             Polled::AgentChecks { node, .. } => endpoint(agent, Source::Checks, node),
+            // These come with the identity, and must not replace it.
+            Polled::ElectionTimeout(_) => endpoint(agent, Source::Identity, "election timeout"),
+            Polled::RetryJoin(_) => endpoint(agent, Source::Identity, "retry_join"),
             polled => endpoint(agent, Source::of(polled)?, ""),
         },
         _ => None,

@@ -72,6 +72,11 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
             model.raft.autopilot_limits = go_millis(&it.last_contact_threshold).map(limits);
         }
         Polled::ElectionTimeout(ms) => model.raft.election_timeout_ms = Some(ms),
+        Polled::RetryJoin(entries) => {
+            if let Some(agent) = model.agent_mut(agent) {
+                agent.retry_join = entries;
+            }
+        }
         Polled::LogSyncTimes { mean_ms, max_ms } => {
             let us = |ms: f64| (ms * 1_000.0) as u64;
             model.raft.sync_times = Some(LogSyncTimes { at, mean_us: us(mean_ms), max_us: us(max_ms) });

@@ -10,6 +10,8 @@ use shared::text::{t, translate};
 
 use super::popup::{Popup, WIDTH_MAX};
 use super::{Scene, instances, labels};
+use crate::connection::RetryJoin;
+use crate::model::Agent;
 use crate::model::lists::{Value, members};
 use crate::model::members::Member;
 use crate::model::panes::Pane;
@@ -75,7 +77,7 @@ fn server(scene: Scene<'_>) -> (String, Details) {
     let Some(row) = model.raft.table.selected().and_then(|at| model.servers.get(at)) else { return no_row() };
     let progress = &row.progress;
     let mut details = vec![
-        detail(t!("Raft server ID"), row.id.clone()),
+        detail("Raft ID", row.id.clone()),
         detail(t!("address"), row.address.clone()),
         detail(t!("role"), wording::role_word(row)),
         detail(t!("vote"), wording::vote_word(row.vote)),
@@ -112,6 +114,11 @@ fn member_details(scene: Scene<'_>, member: &Member) -> (String, Details) {
     }
     if let Some(port) = member.tag("wan_join_port") {
         details.push(detail("WAN gossip", format!("{}:{port}", state.address)));
+    }
+    let is_own = |agent: &&Agent| agent.identity.as_ref().is_some_and(|it| member.id() == Some(&it.node_id));
+    if let Some(RetryJoin { lan, wan }) = model.agents.iter().find(is_own).map(|agent| &agent.retry_join) {
+        details.extend(lan.iter().map(|entry| detail("retry_join", entry.clone())));
+        details.extend(wan.iter().map(|entry| detail("retry_join", format!("{entry} (WAN)"))));
     }
     let other_pool = if state.pool == Pool::Lan { Pool::Wan } else { Pool::Lan };
     if let Some(other) = model.members.of(other_pool).find(|other| other.id().is_some() && other.id() == member.id()) {
