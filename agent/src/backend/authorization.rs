@@ -292,16 +292,15 @@ fn may_change_session(view: &Store, id: Uuid, token: &Authorizer) -> bool {
     session(view, id).is_none_or(|session| token.allows(Resource::Session, &session.fields.node, Access::Write))
 }
 
-/// Queries without a name are known only by their ID, which is enough.
 fn may_change_query(command: &PreparedQueryCommand, view: &Store, token: &Authorizer) -> bool {
-    let may_write = |name: &str| name.is_empty() || token.allows(Resource::Query, name, Access::Write);
+    let may_write = |name: Option<&str>| name.is_none_or(|name| token.allows(Resource::Query, name, Access::Write));
     let may_change = |id: Uuid| {
         let Answer::PreparedQueries(found) = view.query(&Query::PreparedQuery { id }).1 else { return false };
-        found.iter().all(|query: &Arc<PreparedQuery>| may_write(&query.fields.name))
+        found.iter().all(|query: &Arc<PreparedQuery>| may_write(query.fields.acl_name()))
     };
     match command {
-        PreparedQueryCommand::Create(query) => may_write(&query.name),
-        PreparedQueryCommand::Update(query) => may_write(&query.name) && may_change(query.id),
+        PreparedQueryCommand::Create(query) => may_write(query.acl_name()),
+        PreparedQueryCommand::Update(query) => may_write(query.acl_name()) && may_change(query.id),
         PreparedQueryCommand::Delete { id } => may_change(*id),
     }
 }

@@ -139,12 +139,12 @@ pub(super) fn listed_queries(answer: Answer, token: &Authorizer) -> Answer {
     let Answer::PreparedQueries(mut queries) = filter(answer, token) else {
         return Answer::PreparedQueries(Vec::new());
     };
-    queries.retain(|query| may_read_query(query, token) && !query.fields.name.is_empty());
+    queries.retain(|query| may_read_query(query, token) && query.fields.acl_name().is_some());
     Answer::PreparedQueries(queries)
 }
 
 pub(super) fn may_read_query(query: &PreparedQuery, token: &Authorizer) -> bool {
-    query.fields.name.is_empty() || token.allows(Resource::Query, &query.fields.name, Access::Read)
+    query.fields.acl_name().is_none_or(|name| token.allows(Resource::Query, name, Access::Read))
 }
 
 /// The keys that the token may read, each cut after the first `separator` behind the prefix.

@@ -421,6 +421,22 @@ async fn the_rights_for_a_change_of_a_query_are_checked_before_its_contents() {
 }
 
 #[tokio::test]
+async fn a_template_for_all_names_needs_the_rights_for_the_empty_name() {
+    let server = server().await;
+    let writer = server.create_token(3040, r#"query_prefix "" { policy = "write" }"#).await;
+    let template = r#"{"Template":{"Type":"name_prefix_match"},"Service":{"Service":"web"}}"#;
+    assert!(is_refused(&server.answer("POST /v1/query", template, "").await));
+    let created = server.answer("POST /v1/query", template, &writer).await;
+    let created: serde_json::Value = serde_json::from_str(&created).expect("JSON");
+    let id = created["ID"].as_str().expect("an ID");
+    for (method, body) in [("GET", ""), ("PUT", template), ("DELETE", "")] {
+        assert!(is_refused(&server.answer(&format!("{method} /v1/query/{id}"), body, "").await), "{method}");
+    }
+    assert!(server.answer("GET /v1/query", "", &writer).await.contains(id));
+    server.shut_down().await;
+}
+
+#[tokio::test]
 async fn a_prepared_query_reads_its_service_with_its_own_token() {
     let server = server().await;
     let token = server.create_token(3006, READ_WEB_ON_NODE).await;

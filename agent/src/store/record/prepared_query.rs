@@ -24,6 +24,12 @@ impl PreparedQueryFields {
     pub fn is_template(&self) -> bool {
         !self.template.kind.is_empty()
     }
+
+    /// The name to which rules for queries apply. None: the query is known only by its ID, which is enough. A template
+    /// without a name answers for every name, so that it needs the rights for the empty one.
+    pub fn acl_name(&self) -> Option<&str> {
+        (!self.name.is_empty() || self.is_template()).then_some(self.name.as_str())
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
