@@ -96,6 +96,19 @@ impl Authorizer {
         }
     }
 
+    /// The rules for a kind of resource as Consul before 1.4 has them: exact names count as prefixes.
+    pub fn as_prefixes(&self, resource: Resource) -> BTreeMap<&str, Access> {
+        let (rules, mut all) = (&self.named[resource as usize], BTreeMap::new());
+        for (name, access) in rules.prefixes.iter().chain(&rules.exact) {
+            all.insert(name.as_str(), combine(all.get(name.as_str()).copied(), *access));
+        }
+        all
+    }
+
+    pub fn rule_of(&self, scope: Scope) -> Option<Access> {
+        self.scopes[scope as usize]
+    }
+
     fn is_enough(&self, granted: Option<Access>, access: Access) -> bool {
         match granted {
             Some(granted) => granted != Access::Deny && granted >= access,

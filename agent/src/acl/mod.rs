@@ -87,13 +87,19 @@ impl Scope {
 }
 
 impl Access {
+    const ALL: [Self; 4] = [Self::Deny, Self::Read, Self::List, Self::Write];
+
     fn of(text: &str) -> Option<Self> {
-        Some(match text.to_ascii_lowercase().as_str() {
-            "deny" => Self::Deny,
-            "read" => Self::Read,
-            "list" => Self::List,
-            "write" => Self::Write,
-            _ => return None,
-        })
+        Self::ALL.into_iter().find(|access| access.name().eq_ignore_ascii_case(text))
+    }
+
+    /// The word in rules.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Deny => "deny",
+            Self::Read => "read",
+            Self::List => "list",
+            Self::Write => "write",
+        }
     }
 }

@@ -232,6 +232,11 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, Error> {
             _ => reject("Must provide service name with ID"),
         };
     }
+    // Over HTTP the decoder has refused these already. HashiCorp's clients pass them on.
+    let tagged = fields.object_map("TaggedAddresses").into_iter().map(|(_, at)| at.number::<i64>("Port"));
+    if let Some(port) = tagged.chain([fields.number::<i64>("Port")]).find(|port| u16::try_from(*port).is_err()) {
+        return reject(format!("Invalid Port: {port} is not in the range 0 to 65535"));
+    }
     let address = fields.text("Address");
     if address.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
         return reject("Invalid service address");

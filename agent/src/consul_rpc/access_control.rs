@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::Context;
 use super::answer::Meta;
 use super::question::Question;
 use super::request::{text, write, wrong_answer};
+use super::{Context, legacy_policy};
 use crate::acl::Rules;
 use crate::api::server_methods::id;
 use crate::archive::{from_policy, from_role, from_token, record, to_micros};
@@ -52,6 +52,7 @@ struct Names {
 struct Filters {
     policy: String,
     role: String,
+    auth_method: String,
 }
 
 /// The arguments of the methods that create or change something.
@@ -80,6 +81,7 @@ pub(super) async fn call(
         "TokenSet" | "TokenClone" | "PolicySet" | "RoleSet" => return set(backend, method, decode(arguments)?).await,
         "TokenList" | "PolicyList" | "RoleList" => return list(backend, method, question, decode(arguments)?).await,
         "BootstrapTokens" => return bootstrap(backend).await,
+        "GetPolicy" => return legacy_policy::get_policy(backend, arguments).await,
         // There are none.
         "AuthMethodList" | "BindingRuleList" => {
             let meta = Meta::new(&read(backend, question.options(), AclQuery::Policies).await?);
@@ -200,6 +202,12 @@ async fn list(backend: &Backend, method: &str, question: &Question, filters: Fil
     let (policy, role, options) = (filter(&filters.policy), filter(&filters.role), question.options());
     match method {
         "TokenList" => {
+            // Authentication methods do not exist, so that no token is of one.
+            let auth_method = (!filters.auth_method.is_empty()).then(Uuid::nil);
+            if [policy, role, auth_method].iter().flatten().count() > 1 {
+                return Err("can only filter by one of policy, role, or methodName at a time".to_owned());
+            }
+            let policy = policy.or(auth_method);
             let (meta, tokens) = tokens(backend, options, AclQuery::Tokens { policy, role }).await?;
             // A list has no secrets.
             let stub = |row: &AclTokenRow| record::AclToken { secret_id: Secret::default(), ..from_token(row) };

@@ -8,6 +8,7 @@
 mod access_control;
 mod answer;
 mod connection;
+mod legacy_policy;
 mod methods;
 mod operator;
 mod question;

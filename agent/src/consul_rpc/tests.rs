@@ -21,6 +21,7 @@ use crate::backend::{AccessControl, AccessSettings, Options, ServerPool};
 use crate::gossip;
 use crate::rpc::document::{Json, decode, encode};
 use crate::rpc::{self, Limits};
+use crate::store::command::{AclBuiltin, AclCommand};
 use crate::swim::timing::Timing;
 use crate::tls::settings::TlsInterface;
 use crate::tls::tests::{Files, open};
@@ -351,5 +352,32 @@ async fn the_raft_configuration_needs_the_right_to_read_as_operator() {
         assert!(answer.is_err(), "{token}: {answer:?}");
     }
     assert!(fixture.call("Status.Peers", json!({})).await.is_ok());
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn a_port_out_of_range_is_refused() {
+    let fixture = Fixture::new().await;
+    for service in
+        [json!({"Service": "web", "Port": 70_000}), json!({"Service": "web", "TaggedAddresses": {"lan": {"Port": -1}}})]
+    {
+        let answer = fixture.call("Catalog.Register", json!({"Node": "n", "Address": "a", "Service": service})).await;
+        assert!(answer.expect_err("refused").starts_with("Invalid Port"));
+    }
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn no_token_is_of_an_authentication_method() {
+    let mut fixture = Fixture::new().await;
+    for what in [AclBuiltin::ManagementPolicy, AclBuiltin::AnonymousToken] {
+        fixture.server.backend.write(AclCommand::AddBuiltin(what).into()).await.expect("written");
+    }
+    fixture.enable_access_control(DefaultPolicy::Deny);
+    let token = fixture.call("ACL.BootstrapTokens", json!({})).await.expect("a token")["SecretID"].clone();
+    let listed = fixture.call("ACL.TokenList", json!({"Token": token, "AuthMethod": "m"})).await;
+    assert_eq!(listed.expect("a list")["Tokens"], json!([]));
+    let both = fixture.call("ACL.TokenList", json!({"Token": token, "AuthMethod": "m", "Role": "r"})).await;
+    assert!(both.expect_err("refused").starts_with("can only filter by one"));
     fixture.server.end().await;
 }
