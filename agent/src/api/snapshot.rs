@@ -52,8 +52,11 @@ async fn restore(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     check_datacenter(&request)?;
     // Before the archive is received.
     request.require_scope(Scope::Acl, Access::Write).await?;
-    // Without a leader, the client learns of it before it sends the archive.
-    request.backend.raft_peers(Consistency::Default).await?;
+    // Without a leader, the client learns of it before it sends the archive. HashiCorp's servers answer this question
+    // only to operators.
+    if !request.backend.asks_consul().await {
+        request.backend.raft_peers(Consistency::Default).await?;
+    }
     let archive = receive(&mut request).await?;
     let unused = request.backend.restore_snapshot(archive).await.map_err(Error::Restore)?;
     tracing::info!(target: "agent.server.snapshot", "restored snapshot");

@@ -172,7 +172,10 @@ fn role_row(role: record::AclRole) -> Result<AclRoleRow, String> {
 pub(super) fn change(out: StructWriter, command: &AclCommand) -> Result<(&'static str, StructWriter), Error> {
     Ok(match command {
         AclCommand::CreateToken(draft) => ("ACL.TokenSet", out.field("ACLToken", &token(draft)).field("Create", &true)),
-        AclCommand::UpdateToken(draft) => ("ACL.TokenSet", out.field("ACLToken", &token(draft))),
+        // Consul: a change without a time keeps the token's. Ours lacks the nanoseconds and would be refused.
+        AclCommand::UpdateToken(draft) => {
+            ("ACL.TokenSet", out.field("ACLToken", &record::AclToken { expiration_time: None, ..token(draft) }))
+        }
         AclCommand::DeleteToken { accessor } => ("ACL.TokenDelete", out.field("TokenID", &accessor.to_string())),
         // The server chooses the ID.
         AclCommand::CreatePolicy(fields) => ("ACL.PolicySet", out.field("Policy", &policy(fields, ""))),

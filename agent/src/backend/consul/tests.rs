@@ -269,3 +269,10 @@ fn a_read_names_its_consistency() {
         assert_eq!(decode::<Json>(&call.arguments).expect("a document").0[name], true);
     }
 }
+
+#[test]
+fn a_change_of_a_token_leaves_its_expiration_time_to_the_server() {
+    let draft = AclTokenDraft { expires_at: Some(1), ..AclTokenDraft::default() };
+    let call = write::call(CALLER, &AclCommand::UpdateToken(draft).into()).expect("a call");
+    assert_eq!(decode::<Json>(&call.arguments).expect("a document").0["ACLToken"]["ExpirationTime"], Value::Null);
+}
