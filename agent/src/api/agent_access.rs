@@ -5,15 +5,18 @@ use super::access::check_write;
 use super::error::Error;
 use super::request::ApiRequest;
 use crate::acl::{Authorizer, Resource};
-use crate::store::command::CheckFields;
+use crate::store::command::{CheckFields, ServiceFields};
 
 impl ApiRequest {
-    /// Refuses to register a service unless the token may write it, and the one that it replaces.
-    pub(super) async fn check_new_service(&self, id: &str, name: &str) -> Result<(), Error> {
+    /// Refuses to register a service unless the token may write it, the one that it replaces, and its destination.
+    pub(super) async fn check_new_service(&self, service: &ServiceFields) -> Result<(), Error> {
         let token = self.authorizer().await?;
-        check_write(&token, Resource::Service, name)?;
-        match self.context.local.service(id) {
-            Some(replaced) => check_write(&token, Resource::Service, &replaced.name),
+        check_write(&token, Resource::Service, &service.name)?;
+        if let Some(replaced) = self.context.local.service(&service.id) {
+            check_write(&token, Resource::Service, &replaced.name)?;
+        }
+        match service.destination() {
+            Some(destination) => check_write(&token, Resource::Service, &destination),
             None => Ok(()),
         }
     }

@@ -28,7 +28,7 @@ pub(super) async fn register_service(mut request: ApiRequest) -> Result<Response
     // Consul: an unknown token is refused before the rest is validated.
     request.authorizer().await?;
     let service = agent_definition::service(&fields)?;
-    request.check_new_service(&service.fields.id, &service.fields.name).await?;
+    request.check_new_service(&service.fields).await?;
     let service = Box::new(service.with_token(&request.own_token()));
     let replace_existing_checks =
         request.params.get("replace-existing-checks").is_some_and(|value| matches!(value, "" | "true"));

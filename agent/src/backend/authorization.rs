@@ -10,12 +10,12 @@ use uuid::Uuid;
 use super::filtering;
 use super::wire::Request;
 use crate::acl::{Access, Authorizer, Resource, Scope};
-use crate::store::Store;
 use crate::store::command::{
     AclCommand, Command, Deregistration, KvCommand, Outcome, PreparedQueryCommand, Registration, SessionCommand,
     TxnError, TxnOp, TxnRead,
 };
 use crate::store::query::{AclQuery, Answer, NodeHealth, PreparedQuery, Query, Session};
+use crate::store::{Store, is_same_name};
 
 /// Consul's text for an operation of a transaction.
 const DENIED: &str = "Permission denied";
@@ -178,7 +178,7 @@ fn command_decision(command: &Command, view: &Store, token: &Authorizer) -> Deci
         // Only the leader proposes it, for itself.
         Command::Session(SessionCommand::Expire { .. }) => Decision::Denied,
         Command::Txn(operations) => {
-            let errors = txn_errors(operations.iter().map(|operation| may_operate(operation, view, token)));
+            let errors = txn_errors(operations.iter().map(|operation| may_operate(operation, operations, view, token)));
             if errors.is_empty() { Decision::Allowed } else { Decision::Outcome(Outcome::Txn(Box::new(Err(errors)))) }
         }
         Command::PreparedQuery(command) => may_change_query(command, view, token).into(),
@@ -212,8 +212,9 @@ fn may_write_keys(command: &KvCommand, token: &Authorizer) -> bool {
     }
 }
 
+/// Finds the service as the store does: without regard to case.
 fn name_of_service<'a>(node: Option<&'a NodeHealth>, id: &str) -> Option<&'a str> {
-    let service = node?.services.iter().find(|service| service.fields.id == id)?;
+    let service = node?.services.iter().find(|service| is_same_name(&service.fields.id, id))?;
     Some(&service.fields.name)
 }
 
@@ -233,14 +234,15 @@ fn register_decision(registration: &Registration, view: &Store, token: &Authoriz
     }
     if let Some(service) = service {
         let replaced = name_of_service(found.as_ref(), &service.id);
-        if !writes_service(&service.name) || !replaced.is_none_or(writes_service) {
+        let writes_destination = service.destination().as_deref().is_none_or(writes_service);
+        if !writes_service(&service.name) || !replaced.is_none_or(writes_service) || !writes_destination {
             return Decision::Denied;
         }
     }
     for check in checks {
         let is_allowed = match (&*check.service_id, service) {
             ("", _) => writes_node(),
-            (id, Some(service)) if service.id == id => writes_service(&service.name),
+            (id, Some(service)) if is_same_name(&service.id, id) => writes_service(&service.name),
             (id, _) => match name_of_service(found.as_ref(), id) {
                 Some(service) => writes_service(service),
                 None => return Decision::Refused(format!("Unknown service '{id}' for check '{}'", check.id)),
@@ -271,7 +273,7 @@ fn deregister_decision(what: &Deregistration, view: &Store, token: &Authorizer) 
         },
         Deregistration::Check { check_id, .. } => {
             let checks = found.as_ref().map(|node| &*node.checks).unwrap_or_default();
-            match checks.iter().find(|check| check.fields.id == *check_id) {
+            match checks.iter().find(|check| is_same_name(&check.fields.id, check_id)) {
                 Some(check) => &check.service_name,
                 None => return Decision::Refused(format!("Unknown check '{check_id}'")),
             }
@@ -311,7 +313,15 @@ fn txn_errors(are_allowed: impl Iterator<Item = bool>) -> Vec<TxnError> {
     denied.map(|(op, _)| TxnError { op, what: DENIED.to_owned() }).collect()
 }
 
-fn may_operate(operation: &TxnOp, view: &Store, token: &Authorizer) -> bool {
+/// Whether one of the operations registers this service. That one needs the rights for it.
+fn registers(operations: &[TxnOp], name: &str, id: &str) -> bool {
+    operations.iter().any(|operation| match operation {
+        TxnOp::Service { node, service, .. } => is_same_name(node, name) && is_same_name(&service.id, id),
+        _ => false,
+    })
+}
+
+fn may_operate(operation: &TxnOp, all: &[TxnOp], view: &Store, token: &Authorizer) -> bool {
     let writes_service = |name: &str| token.allows(Resource::Service, name, Access::Write);
     match operation {
         TxnOp::Read(read) => may_read(read, token),
@@ -320,14 +330,15 @@ fn may_operate(operation: &TxnOp, view: &Store, token: &Authorizer) -> bool {
         TxnOp::Service { node: name, service, .. } => {
             let found = view.node_health(name);
             let replaced = name_of_service(found.as_ref(), &service.id);
-            writes_service(&service.name) && replaced.is_none_or(writes_service)
+            let writes_destination = service.destination().as_deref().is_none_or(writes_service);
+            writes_service(&service.name) && replaced.is_none_or(writes_service) && writes_destination
         }
         TxnOp::Check { node: name, check, .. } => match &*check.service_id {
             "" => token.allows(Resource::Node, name, Access::Write),
             // The store refuses a check of an unknown service, unless an earlier operation registers it.
             id => match name_of_service(view.node_health(name).as_ref(), id) {
                 Some(service) => writes_service(service),
-                None => token.allows(Resource::Node, name, Access::Write),
+                None => registers(all, name, id) || token.allows(Resource::Node, name, Access::Write),
             },
         },
         TxnOp::Deregister { what, .. } => deregister_decision(what, view, token) == Decision::Allowed,

@@ -44,6 +44,7 @@ pub use self::catalog::SERF_HEALTH;
 pub use self::changes::{Changes, Topic};
 use self::command::{Command, Outcome};
 use self::log_position::LogPosition;
+pub use self::name::is_same as is_same_name;
 use self::query::{Answer, NodeHealth, Query};
 use crate::moment::WallTime;
 

@@ -11,6 +11,6 @@ pub(super) fn fold(name: &str) -> String {
 }
 
 /// Whether two names are equal without regard to case. Allocates for names beyond ASCII only.
-pub(super) fn is_same(one: &str, other: &str) -> bool {
+pub fn is_same(one: &str, other: &str) -> bool {
     one.eq_ignore_ascii_case(other) || !(one.is_ascii() && other.is_ascii()) && fold(one) == fold(other)
 }

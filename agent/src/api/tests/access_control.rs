@@ -421,6 +421,24 @@ async fn the_rights_for_a_change_of_a_query_are_checked_before_its_contents() {
 }
 
 #[tokio::test]
+async fn a_proxy_needs_the_rights_for_its_destination() {
+    let server = server().await;
+    let db = server.create_token(3060, WRITE_DB).await;
+    let both = server.create_token(3062, r#"service_prefix "" { policy = "write" }"#).await;
+    let proxy = r#""ID":"p","Kind":"connect-proxy","Port":1,"Proxy":{"DestinationServiceName":"web"}"#;
+    let service = format!(r#""Node":"one","Service":{{"Service":"db",{proxy}}}"#);
+    for (request, body) in [
+        ("PUT /v1/agent/service/register", format!(r#"{{"Name":"db",{proxy}}}"#)),
+        ("PUT /v1/catalog/register", format!(r#"{{"SkipNodeUpdate":true,"Address":"10.0.0.1",{service}}}"#)),
+        ("PUT /v1/txn", format!(r#"[{{"Service":{{"Verb":"set",{service}}}}}]"#)),
+    ] {
+        assert!(server.answer(request, &body, &db).await.contains("Permission denied"), "{request}");
+        assert!(!server.answer(request, &body, &both).await.contains("Permission denied"), "{request}");
+    }
+    server.shut_down().await;
+}
+
+#[tokio::test]
 async fn a_template_for_all_names_needs_the_rights_for_the_empty_name() {
     let server = server().await;
     let writer = server.create_token(3040, r#"query_prefix "" { policy = "write" }"#).await;
@@ -433,6 +451,24 @@ async fn a_template_for_all_names_needs_the_rights_for_the_empty_name() {
         assert!(is_refused(&server.answer(&format!("{method} /v1/query/{id}"), body, "").await), "{method}");
     }
     assert!(server.answer("GET /v1/query", "", &writer).await.contains(id));
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn the_rights_for_a_service_count_in_every_spelling_of_its_id() {
+    let server = server().await;
+    let (node, db) = (server.create_token(3050, WRITE_NODE).await, server.create_token(3052, WRITE_DB).await);
+    let check = |id: &str| {
+        format!(r#"{{"Check":{{"Verb":"set","Check":{{"Node":"one","CheckID":"c","Name":"c","ServiceID":"{id}"}}}}}}"#)
+    };
+    let service =
+        |id: &str| format!(r#"{{"Service":{{"Verb":"set","Node":"one","Service":{{"ID":"{id}","Service":"db"}}}}}}"#);
+    for (operation, token) in [(check("WEB"), &node), (service("WEB"), &db)] {
+        let answer = server.answer("PUT /v1/txn", &format!("[{operation}]"), token).await;
+        assert!(answer.contains("Permission denied"), "{operation}: {answer}");
+    }
+    let answer = server.answer("PUT /v1/txn", &format!("[{},{}]", service("d1"), check("d1")), &db).await;
+    assert!(answer.contains(r#""Errors":null"#), "{answer}");
     server.shut_down().await;
 }
 

@@ -33,6 +33,16 @@ pub struct ServiceFields {
     pub has_empty_meta: bool,
 }
 
+impl ServiceFields {
+    /// The service whose requests a proxy receives. Consul: registering the proxy needs the right to write that one too.
+    pub fn destination(&self) -> Option<String> {
+        (self.kind == "connect-proxy").then(|| {
+            let proxy: serde_json::Value = serde_json::from_str(&self.proxy).unwrap_or_default();
+            proxy["DestinationServiceName"].as_str().unwrap_or_default().to_owned()
+        })
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
     pub node: String,
