@@ -10,9 +10,14 @@ use crate::tasks::Tasks;
 pub(super) fn stop_when_found(raft: Raft, data_dir: PathBuf, tasks: &Tasks) {
     let (end, group) = (tasks.token(), tasks.clone());
     tasks.spawn("copied-server", async move {
-        if end.run_until_cancelled(raft.until_copy()).await.is_some() {
+        let Some(has_original_answered) = end.run_until_cancelled(raft.until_copy()).await else { return };
+        if has_original_answered {
             let marked = tokio::task::spawn_blocking(move || datadir::mark_as_copy(&data_dir).to_string()).await;
             group.fail(marked.unwrap_or_else(|error| error.to_string()));
+        } else {
+            let text = "the servers list another live member with this node ID: if this data directory is a copy of \
+                        that one's, delete everything in it; if it was moved, start again when that member has failed";
+            group.fail(text.to_owned());
         }
     });
 }

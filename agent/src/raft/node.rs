@@ -318,9 +318,9 @@ impl Raft {
     }
 
     /// Returns once this server's data directory is known to be a copy of another live server's. From then on it takes
-    /// no part in Raft.
-    pub async fn until_copy(&self) {
-        self.inner.observed.elections.until_copy().await;
+    /// no part in Raft. False: only gossip says so, which may not have noticed a death yet.
+    pub async fn until_copy(&self) -> bool {
+        self.inner.observed.elections.until_copy().await
     }
 
     #[cfg(test)]

@@ -67,6 +67,8 @@ struct Inner {
     unreachable_logged_at: BTreeMap<ServerId, Moment>,
     /// Since when voters have refused this server for a live duplicate of its node ID.
     duplicate_since: Option<Moment>,
+    /// Whether the original of this copy has answered.
+    has_original_answered: bool,
     /// The last answer to each candidate: term, whether it was granted, whether it was a pre-vote. The same answer
     /// again is not reported: removed servers ask for as long as they run.
     last_answers: BTreeMap<ServerId, (u64, bool, bool)>,
@@ -101,6 +103,7 @@ impl ElectionTracker {
             refused_at: None,
             unreachable_logged_at: BTreeMap::new(),
             duplicate_since: None,
+            has_original_answered: false,
             last_answers: BTreeMap::new(),
         };
         Self { inner: Arc::new(Mutex::new(inner)), peers, notices, copy: CancellationToken::new() }
@@ -269,6 +272,7 @@ impl ElectionTracker {
     }
 
     pub(crate) fn mark_as_copy(&self) {
+        self.lock().has_original_answered = true;
         self.copy.cancel();
     }
 
@@ -277,12 +281,14 @@ impl ElectionTracker {
         let since = inner.duplicate_since.filter(|_| is_duplicate).unwrap_or(now);
         inner.duplicate_since = is_duplicate.then_some(since);
         if now.since(since) >= COPY_AFTER {
-            self.mark_as_copy();
+            self.copy.cancel();
         }
     }
 
-    pub(crate) async fn until_copy(&self) {
+    /// Returns whether the original has answered.
+    pub(crate) async fn until_copy(&self) -> bool {
         self.copy.cancelled().await;
+        self.lock().has_original_answered
     }
 
     pub(crate) fn own_address(&self) -> String {
@@ -412,6 +418,7 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use shared::event::RaftPeer;
 
     use super::*;
@@ -559,5 +566,8 @@ mod tests {
         assert!(!observe(true, 1) && !observe(true, 30), "its old process may still count as alive");
         assert!(!observe(false, 31) && !observe(true, 32) && !observe(true, 61));
         assert!(observe(true, 62) && observe(false, 63));
+        assert_eq!(tracker.until_copy().now_or_never(), Some(false), "gossip is no proof");
+        tracker.mark_as_copy();
+        assert_eq!(tracker.until_copy().now_or_never(), Some(true));
     }
 }

@@ -113,6 +113,10 @@ impl Server {
                 Response::Admitted
             }
             Message::HasSpace => Response::HasSpace(self.log.no_space().borrow().is_none()),
+            // A server without a log is nobody's original: the directory was moved away from it.
+            Message::Address if self.reconfiguration.core.metrics().borrow_watched().last_log_index.is_none() => {
+                Response::NoLog
+            }
             Message::Address => Response::Address(self.observed.elections.own_address()),
         };
         Ok::<Bytes, Refusal>(payload::encode(FORMAT, &response))
