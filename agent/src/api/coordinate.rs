@@ -24,6 +24,8 @@ use crate::store::query::{Answer, Query};
 /// Consul: default and maximum of `?wait=`.
 pub(super) const WAIT: Duration = Duration::from_secs(300);
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(600);
+/// A client asks a server for the leader. The coordinates are its own, and do not wait for a server that hangs.
+const LEADER_TIME_MAX: Duration = Duration::from_millis(250);
 /// Far above the size of an update.
 const UPDATE_BYTES_MAX: usize = 64 << 10;
 
@@ -42,7 +44,8 @@ async fn entries(request: &ApiRequest, params: ReadParams) -> (QueryMeta, Vec<Co
         }
     }
     let (index, entries) = of_nodes(lan, &request.backend).await;
-    let has_leader = request.backend.raft_peers(Consistency::Stale).await.is_ok_and(|raft| !raft.leader.is_empty());
+    let peers = tokio::time::timeout(LEADER_TIME_MAX, request.backend.raft_peers(Consistency::Stale)).await;
+    let has_leader = matches!(peers, Ok(Ok(raft)) if !raft.leader.is_empty());
     (QueryMeta::of_gossip(index, has_leader), entries)
 }
 

@@ -41,7 +41,8 @@ impl<'a> Session<'a> {
 
     /// Renews the session until it has ended, or may have ended unnoticed: `lease` after its last renewal.
     pub(super) async fn lost(&self, lease: Duration) {
-        let mut pause = RENEWAL_INTERVAL;
+        // The last renewal may be old already: the creation was slow, or the wait for a lock has just ended.
+        let mut pause = RENEWAL_INTERVAL.saturating_sub(clock::now().since(self.renewed.get()));
         loop {
             sleep(pause).await;
             let now = clock::now();
