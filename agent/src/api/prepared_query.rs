@@ -281,7 +281,7 @@ async fn explain(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
 }
 
 async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> Result<Response, ErrorResponse> {
-    // There is no service mesh, so that no instance is part of it.
+    // There is no service mesh, so no instance is part of it.
     let limit = limit(request).map(|limit| if wants_mesh(request) { 0 } else { limit })?;
     request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
     let execution = Execution {

@@ -5,12 +5,9 @@ use std::sync::Arc;
 use crate::acl::{Access, Authorizer, Resource, Scope};
 use crate::moment::WallTime;
 use crate::store::Store;
-use crate::store::command::{Command, Deregistration, KvCommand, Outcome, SessionCommand, TxnResult};
+use crate::store::command::{Command, Deregistration, KvCommand, Outcome, Secret, SessionCommand, TxnResult};
 use crate::store::list::{ListOf, ListQuery};
 use crate::store::query::{AclQuery, Answer, Check, PreparedQuery, Query, Service};
-
-/// Consul: shown for secrets that the token may not read.
-const HIDDEN: &str = "<hidden>";
 
 /// Removes from an answer what the token may not read.
 pub(super) fn filter(answer: Answer, token: &Authorizer) -> Answer {
@@ -50,7 +47,7 @@ pub(super) fn filter(answer: Answer, token: &Authorizer) -> Answer {
         answer @ (Answer::List(_) | Answer::AclIdentity(_) | Answer::AclPolicies(_) | Answer::AclRoles(_)) => answer,
         Answer::AclTokens(mut tokens) => {
             if !token.allows_scope(Scope::Acl, Access::Write) {
-                tokens.iter_mut().for_each(|row| Arc::make_mut(&mut row.token).fields.secret = HIDDEN.into());
+                tokens.iter_mut().for_each(|row| Arc::make_mut(&mut row.token).fields.secret = Secret::HIDDEN.into());
             }
             Answer::AclTokens(tokens)
         }
@@ -129,7 +126,7 @@ fn reads_result(result: &TxnResult, token: &Authorizer) -> bool {
 /// The query without its secret, which only those may see who may change access control.
 fn without_token(mut query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {
     if !query.fields.token.is_empty() {
-        HIDDEN.clone_into(&mut Arc::make_mut(&mut query).fields.token);
+        Secret::HIDDEN.clone_into(&mut Arc::make_mut(&mut query).fields.token);
     }
     query
 }

@@ -143,7 +143,7 @@ pub(super) fn without_secrets(text: &str) -> String {
 fn shown(name: &str, value: &str) -> String {
     match value {
         _ if is_secret(name) => format!("{name}=hidden"),
-        // A URL with a password.
+        // Hides a URL with a password.
         value if value.split_once('@').is_some_and(|(user, _)| user.contains(':')) => format!("{name}=hidden"),
         value if value.contains([' ', '\t', '"', '\\']) => format!("{name}={}", shared::quote::Quoted(value)),
         value => format!("{name}={value}"),

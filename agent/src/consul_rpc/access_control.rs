@@ -202,7 +202,7 @@ async fn list(backend: &Backend, method: &str, question: &Question, filters: Fil
     let (policy, role, options) = (filter(&filters.policy), filter(&filters.role), question.options());
     match method {
         "TokenList" => {
-            // Authentication methods do not exist, so that no token is of one.
+            // Authentication methods do not exist, so no token belongs to one.
             let auth_method = (!filters.auth_method.is_empty()).then(Uuid::nil);
             if [policy, role, auth_method].iter().flatten().count() > 1 {
                 return Err("can only filter by one of policy, role, or methodName at a time".to_owned());

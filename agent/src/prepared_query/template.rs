@@ -5,12 +5,10 @@ use regex_lite::Regex;
 use super::interpolation::{self, Variables, interpolate};
 use crate::config::metadata_error;
 use crate::filter::regex;
-use crate::store::command::{PreparedQueryFields, QueriedService, QueryTemplate};
+use crate::store::command::{PreparedQueryFields, QueriedService, QueryTemplate, Secret};
 
 /// The only type of template.
 const NAME_PREFIX_MATCH: &str = "name_prefix_match";
-/// Replaces the token of a query for readers without `acl = "write"`.
-const HIDDEN_TOKEN: &str = "<hidden>";
 
 /// Returns the reason why a query cannot be stored, in Consul's words and order.
 pub fn validate(query: &PreparedQueryFields) -> Result<(), String> {
@@ -18,9 +16,9 @@ pub fn validate(query: &PreparedQueryFields) -> Result<(), String> {
     if query.name.is_empty() && query.session.is_none() && !query.is_template() {
         return invalid("Must be bound to a session".to_owned());
     }
-    if query.token == HIDDEN_TOKEN {
+    if query.token == Secret::HIDDEN {
         let reason = "it looks like a query definition with a redacted token was submitted";
-        return invalid(format!("Bad Token '{HIDDEN_TOKEN}', {reason}"));
+        return invalid(format!("Bad Token '{}', {reason}", query.token));
     }
     if query.service.service.is_empty() {
         return invalid("Must provide a Service name to query".to_owned());
@@ -172,7 +170,7 @@ mod tests {
         assert_eq!(validate(&template("", "", "web")), Ok(()));
         check(&|query| query.name.clear(), "Invalid prepared query: Must be bound to a session");
         check(
-            &|query| query.token = HIDDEN_TOKEN.to_owned(),
+            &|query| query.token = Secret::HIDDEN.to_owned(),
             "Invalid prepared query: Bad Token '<hidden>', it looks like a query definition with a redacted token was submitted",
         );
         check(&|query| query.service.service.clear(), "Invalid prepared query: Must provide a Service name to query");

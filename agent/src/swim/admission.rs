@@ -93,7 +93,7 @@ impl AdmissionPolicy {
     fn check_all(&self, members: &[(Alive<'_>, State)]) -> Result<(), Rejection> {
         for (alive, state) in members.iter().filter(|(_, state)| *state != State::Left) {
             match self.check(alive.node, &to_tags(alive.meta)) {
-                // A server that this agent's servers may replace, this agent's earlier name, or a stopped copy. It is
+                // The member is a server that ours may replace, this agent's earlier name, or a stopped copy. It is
                 // not added to the members, and refused if it returns.
                 Err(Rejection::ForeignServer { .. } | Rejection::OwnNodeId { .. }) if *state == State::Dead => {}
                 outcome => outcome?,

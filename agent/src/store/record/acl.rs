@@ -11,6 +11,9 @@ use uuid::Uuid;
 pub struct Secret(String);
 
 impl Secret {
+    /// Consul: shown for secrets that the reader may not see.
+    pub const HIDDEN: &str = "<hidden>";
+
     pub fn as_str(&self) -> &str {
         &self.0
     }

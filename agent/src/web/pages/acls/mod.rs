@@ -13,6 +13,7 @@ use shared::text::t;
 use shared::time::WallTime;
 use uuid::Uuid;
 
+use crate::store::command::Secret;
 use crate::store::list::ListPage;
 use crate::store::query::{AclGrants, AclLink, AclPolicy, AclQuery, AclRoleRow, AclTokenRow, Answer, Query};
 use crate::web::change;
@@ -21,9 +22,6 @@ use crate::web::failure::{Failure, Hidden};
 use crate::web::links::{Links, ListAddress, ROWS};
 use crate::web::notices::Notice;
 use crate::web::request::{Drawn, PageRequest, PageResult, Reply, Scene, Submission, View};
-
-/// Consul: shown for secrets that the reader may not see.
-const HIDDEN: &str = "<hidden>";
 
 const TOKENS: &[Column] = &[
     column("DESCRIPTION", "name", "name"),
@@ -354,7 +352,7 @@ fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Markup {
 /// Closed at first, since others may see the screen.
 fn secret(secret: &str) -> Markup {
     html! {
-        @if secret == HIDDEN { (marked(Mark::Unknown, t!("your token may not read it"))) } @else {
+        @if secret == Secret::HIDDEN { (marked(Mark::Unknown, t!("your token may not read it"))) } @else {
             details { summary { (t!("show")) } code { (text(secret)) } }
         }
     }
