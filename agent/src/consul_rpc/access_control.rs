@@ -123,16 +123,7 @@ pub(super) async fn call(
             let (meta, found) = roles(backend, question.options(), query).await?;
             Ok(meta.write().field("Role", &found.first().map(from_role)).finish())
         }
-        "TokenDelete" => {
-            let accessor = Uuid::try_parse(names.token_id.as_str());
-            let accessor = accessor.map_err(|_| "Accessor ID is missing or an invalid UUID".to_owned())?;
-            let own = AclQuery::TokenWithSecret { secret: question.token.clone() };
-            let (_, own) = tokens(backend, ReadOptions::default(), own).await?;
-            if own.iter().any(|own| own.token.fields.accessor == accessor) {
-                return Err("Deletion of the request's authorization token is not permitted".to_owned());
-            }
-            delete(backend, AclCommand::DeleteToken { accessor }).await
-        }
+        "TokenDelete" => delete_token(backend, question, &names).await,
         "PolicyDelete" => delete(backend, AclCommand::DeletePolicy { id: id(&names.policy_id, "acl policy")? }).await,
         "RoleDelete" => delete(backend, AclCommand::DeleteRole { id: id(&names.role_id, "acl role")? }).await,
         _ => Err(format!("rpc: can't find method ACL.{method}")),
@@ -239,6 +230,17 @@ async fn delete(backend: &Backend, command: AclCommand) -> Result<Vec<u8>, Strin
     write(backend, command.into()).await?;
     // Consul: the name of what was deleted, which clients ignore.
     Ok(encode(""))
+}
+
+async fn delete_token(backend: &Backend, question: &Question, names: &Names) -> Result<Vec<u8>, String> {
+    let accessor = Uuid::try_parse(names.token_id.as_str());
+    let accessor = accessor.map_err(|_| "Accessor ID is missing or an invalid UUID".to_owned())?;
+    let own = AclQuery::TokenWithSecret { secret: question.token.clone() };
+    let (_, own) = tokens(backend, ReadOptions::default(), own).await?;
+    if own.iter().any(|own| own.token.fields.accessor == accessor) {
+        return Err("Deletion of the request's authorization token is not permitted".to_owned());
+    }
+    delete(backend, AclCommand::DeleteToken { accessor }).await
 }
 
 async fn bootstrap(backend: &Backend) -> Result<Vec<u8>, String> {
