@@ -222,9 +222,6 @@ impl AccessControl {
             }
         }
         match (self.ask(servers, options, secret).await, settings.down_policy, known) {
-            (Some(Err(Error::RateExceeded)), DownPolicy::ExtendCache | DownPolicy::Allow, Some(known)) => {
-                known.authorizer(clock::wall())
-            }
             (Some(answer), ..) => answer,
             (None, DownPolicy::Allow, _) => Ok(self.unrestricted()),
             (None, DownPolicy::Deny, _) => Err(Error::PermissionDenied),
