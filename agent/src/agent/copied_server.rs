@@ -15,9 +15,13 @@ pub(super) fn stop_when_found(raft: Raft, data_dir: PathBuf, tasks: &Tasks) {
             let marked = tokio::task::spawn_blocking(move || datadir::mark_as_copy(&data_dir).to_string()).await;
             group.fail(marked.unwrap_or_else(|error| error.to_string()));
         } else {
-            let text = "the servers list another live member with this node ID: if this data directory is a copy of \
-                        that one's, delete everything in it; if it was moved, start again when that member has failed";
-            group.fail(text.to_owned());
+            // Gossip is no proof, so nothing is marked. The agent runs on: after an automatic restart it would vote again.
+            tracing::error!(
+                target: "agent.server.raft",
+                "the servers list another live member with this node ID, so this server takes no part in Raft: if its \
+                 data directory is a copy of that one's, stop it and delete everything there; if it was moved, restart \
+                 it when that member has failed"
+            );
         }
     });
 }

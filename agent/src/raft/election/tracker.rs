@@ -276,7 +276,7 @@ impl ElectionTracker {
         self.copy.cancel();
     }
 
-    /// One voter's objection is enough: if it sees two live servers with one ID, they exist.
+    /// Takes this server out of Raft once a voter has seen a live duplicate of its node ID for [`COPY_AFTER`].
     fn observe_duplicate(&self, inner: &mut Inner, is_duplicate: bool, now: Moment) {
         let since = inner.duplicate_since.filter(|_| is_duplicate).unwrap_or(now);
         inner.duplicate_since = is_duplicate.then_some(since);
