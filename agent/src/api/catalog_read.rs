@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use serde::Serialize;
 
 use super::coordinate;
@@ -89,7 +90,7 @@ impl ApiRequest {
                 // Consul: a server reports this error, so errors of reaching the server come first. It looks at the
                 // token later, except for the instances of a service.
                 let is_of_service = matches!(query, Query::ServiceNodes { .. } | Query::ServiceHealth { .. });
-                let read = Box::pin(self.read_catalog(query, ReadParams { index: 0, ..params })).await;
+                let read = self.read_catalog(query, ReadParams { index: 0, ..params }).boxed().await;
                 return Err(match read {
                     Err(failure) if is_of_service || !failure.error.is_refused_token() => failure,
                     _ => self.server_error(Error::InvalidFilter(error)),
@@ -97,7 +98,7 @@ impl ApiRequest {
             }
         };
         let near = match self.params.non_empty("near") {
-            Some(_) => Box::pin(coordinate::near(self)).await,
+            Some(_) => coordinate::near(self).boxed().await,
             None => None,
         };
         // Distances change without a change of the index, and a missing node has an index of its own.
@@ -109,7 +110,7 @@ impl ApiRequest {
                 Query::Node { node } => self.require(Resource::Node, node, Access::Read).await.is_ok(),
                 _ => true,
             };
-            let (meta, answer) = Box::pin(self.read_catalog(query, params)).await?;
+            let (meta, answer) = self.read_catalog(query, params).boxed().await?;
             let is_missing = is_visible && matches!(answer, Answer::Node(None));
             let meta = if is_missing { meta.for_missing_node() } else { meta };
             let body = render(answer, &renderer).ok_or(Error::WrongAnswerType)?;

@@ -14,6 +14,7 @@ use axum::extract::Request;
 use axum::http::Method;
 use axum::http::header::{HOST, HeaderName, HeaderValue};
 use axum::response::Response;
+use futures_util::FutureExt;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::connection::{Client, Listener, RequestKind};
@@ -46,7 +47,7 @@ pub(super) async fn serve(wire: &mut Wire, client: &Client, listener: &Listener)
         let shared_watch = coalesced.as_ref().map(CoalescedRequest::shared_watch);
         // Boxed, so that idle connections take no memory for it.
         let (context, stop) = (Arc::clone(&listener.context), client.cancel_waits.clone());
-        let mut response = Box::pin(router::respond(context, *request, client.peer, stop, shared_watch));
+        let mut response = router::respond(context, *request, client.peer, stop, shared_watch).boxed();
         let outcome = outcome(response.as_mut(), coalesced.as_ref()).await;
         drop(response);
         let keep_alive = match outcome {
@@ -81,8 +82,8 @@ enum Outcome {
     Served(Delivery),
 }
 
-async fn outcome<F: Future<Output = Response>>(
-    mut response: Pin<&mut F>,
+async fn outcome(
+    mut response: Pin<&mut (dyn Future<Output = Response> + Send + '_)>,
     coalesced: Option<&CoalescedRequest>,
 ) -> Outcome {
     let response = loop {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::Method;
 use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, HeaderMap};
+use futures_util::FutureExt;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -269,7 +270,7 @@ impl ApiRequest {
     pub(super) async fn read_lazy(&self, query: Query, params: ReadParams) -> Result<Reply<LazyAnswer>, Error> {
         let options = params.to_options();
         // Boxed, so that a blocking query takes no more memory than it needs while it waits.
-        let mut reply = Box::pin(self.backend.read_lazy(query.clone(), options, self.shared_watch.as_ref()));
+        let mut reply = self.backend.read_lazy(query.clone(), options, self.shared_watch.as_ref()).boxed();
         if options.min_index == 0 {
             return Ok(reply.await?);
         }
@@ -277,7 +278,7 @@ impl ApiRequest {
             reply = &mut reply => return Ok(reply?),
             () = self.stop.cancelled() => {}
         }
-        let now = Box::pin(self.backend.read_lazy(query, ReadOptions { min_index: 0, ..options }, None));
+        let now = self.backend.read_lazy(query, ReadOptions { min_index: 0, ..options }, None).boxed();
         match timeout(SHUTDOWN_READ_TIMEOUT, now).await {
             Ok(reply) => Ok(reply?),
             Err(_) => Err(Error::ShuttingDown),

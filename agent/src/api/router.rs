@@ -14,6 +14,7 @@ use axum::http::header::{CONNECTION, EXPECT, HOST, HeaderMap, HeaderValue, TRANS
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Version};
 use axum::response::Response;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use shared::quote;
@@ -289,7 +290,7 @@ async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &Request
         let _timer = LatencyTimer { histogram: latency_histogram(at, index), started: clock::now() };
         match endpoint.needs {
             Needs::Nothing | Needs::ByRequest => (endpoint.handler)(request).await,
-            needs => match Box::pin(request.require_needed(needs)).await {
+            needs => match request.require_needed(needs).boxed().await {
                 Ok(()) => (endpoint.handler)(request).await,
                 Err(error) => Err(error.into()),
             },

@@ -10,6 +10,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::header::{CONNECTION, EXPECT, HeaderValue};
 use axum::response::Response;
+use futures_util::FutureExt;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -90,7 +91,7 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
         // Boxed: a task holds its future twice.
         let connection = Box::pin(async move {
             match https {
-                Some(https) => Box::pin(serve_https(stream, peer, &https, &shared)).await,
+                Some(https) => serve_https(stream, peer, &https, &shared).boxed().await,
                 None => serve_connection(stream, peer, &shared).await,
             }
             drop(connection_permit);
@@ -108,7 +109,7 @@ async fn serve_connection(stream: TcpStream, peer: SocketAddr, listener: &Listen
         serve_fast_path(Wire::Plain(Arc::clone(&stream)), &stream, &client, listener).await
     {
         let io = TargetEscaper::after(buffer, SharedStream(socket));
-        Box::pin(serve_with_hyper(io, &stream, &client, listener)).await;
+        serve_with_hyper(io, &stream, &client, listener).boxed().await;
     }
 }
 
@@ -124,7 +125,7 @@ async fn serve_https(stream: TcpStream, peer: SocketAddr, https: &Https, listene
     if let Some((buffer, Wire::Tls(accepted))) =
         serve_fast_path(Wire::Tls(Box::new(accepted)), &stream, &client, listener).await
     {
-        Box::pin(serve_with_hyper(TargetEscaper::after(buffer, *accepted), &stream, &client, listener)).await;
+        serve_with_hyper(TargetEscaper::after(buffer, *accepted), &stream, &client, listener).boxed().await;
     }
 }
 
@@ -195,7 +196,7 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
 ) {
     let service = service_fn(|request: hyper::Request<Incoming>| {
         client.set_request(RequestKind::of(&request));
-        let response = Box::pin(respond(request, client, &listener.context));
+        let response = respond(request, client, &listener.context).boxed();
         async move { Ok::<_, Infallible>(response.await) }
     });
     let mut http = hyper::server::conn::http1::Builder::new();

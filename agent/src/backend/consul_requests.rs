@@ -3,6 +3,7 @@
 //! Ours answer the reads of a prepared query one by one. HashiCorp's let a token execute a query that it may not read, so
 //! they have to execute it as a whole. Nor do they learn the coordinates of clients by gossip.
 
+use futures_util::FutureExt;
 use shared::api::coordinate::Coordinate;
 
 use super::query_execution::{ExecutedQuery, QueryExecution};
@@ -15,7 +16,7 @@ impl Backend {
         if self.local.is_some() {
             return false;
         }
-        Box::pin(self.servers.first_known()).await;
+        self.servers.first_known().boxed().await;
         self.servers.asks_consul()
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use uuid::Uuid;
 
 use super::access_control::AccessControl;
@@ -148,7 +149,7 @@ impl Backend {
                 let authorizer = self.access.resolve(&server.store(), &secret)?;
                 Ok(authorizer.unwrap_or_else(|| self.access.unrestricted()))
             }
-            None => Box::pin(self.access.resolve_by_servers(&self.servers, &self.options, &secret)).await,
+            None => self.access.resolve_by_servers(&self.servers, &self.options, &secret).boxed().await,
         }
     }
 

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use metrics::{Histogram, histogram};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
@@ -161,7 +162,7 @@ impl LocalServer {
             }
         }
         // Boxed, so that the many blocking queries take no memory for these.
-        Box::pin(self.execute_allowed(request, hold_until, authorizer.as_deref())).await
+        self.execute_allowed(request, hold_until, authorizer.as_deref()).boxed().await
     }
 
     async fn execute_allowed(
@@ -180,11 +181,11 @@ impl LocalServer {
                 let written = match command {
                     Command::Acl(acl) => match &**acl {
                         AclCommand::Bootstrap { accessor, secret, .. } => {
-                            Box::pin(self.bootstrap(*accessor, secret.clone())).await?
+                            self.bootstrap(*accessor, secret.clone()).boxed().await?
                         }
-                        _ => Box::pin(self.write(command.clone())).await?,
+                        _ => self.write(command.clone()).boxed().await?,
                     },
-                    _ => Box::pin(self.write(command.clone())).await?,
+                    _ => self.write(command.clone()).boxed().await?,
                 };
                 Ok(Completion::Response(match (written, authorizer) {
                     (Response::Written { index, outcome }, Some(token)) => {
@@ -194,18 +195,18 @@ impl LocalServer {
                 }))
             }
             Request::RaftPeers { .. } => Ok(Completion::Response(self.raft_peers().into())),
-            Request::Operate(operation) => Box::pin(self.operate(*operation)).await.map(Completion::Response),
-            Request::RemovePeer(peer) => Box::pin(self.remove_peer(peer)).await.map(Completion::Response),
-            Request::Health => Box::pin(self.health(hold_until)).await.map(Completion::Response),
+            Request::Operate(operation) => self.operate(*operation).boxed().await.map(Completion::Response),
+            Request::RemovePeer(peer) => self.remove_peer(peer).boxed().await.map(Completion::Response),
+            Request::Health => self.health(hold_until).boxed().await.map(Completion::Response),
             Request::OpenSnapshot { stale } => {
                 let consistency = if *stale { Consistency::Stale } else { Consistency::Default };
-                Box::pin(self.open_snapshot(consistency, hold_until)).await.map(Completion::Response)
+                self.open_snapshot(consistency, hold_until).boxed().await.map(Completion::Response)
             }
             Request::ReadSnapshot { id, number } => {
-                let chunk = Box::pin(self.exports.read(*id, *number)).await;
+                let chunk = self.exports.read(*id, *number).boxed().await;
                 chunk.map(|chunk| Completion::Response(Response::SnapshotChunk(chunk))).map_err(refused)
             }
-            Request::RenewSession(id) => Box::pin(self.renew_session(*id, hold_until)).await.map(Completion::Response),
+            Request::RenewSession(id) => self.renew_session(*id, hold_until).boxed().await.map(Completion::Response),
         }
     }
 
@@ -220,10 +221,10 @@ impl LocalServer {
     ) -> Result<(), AttemptError> {
         match options.consistency {
             Consistency::Stale if !self.has_state() => {
-                Box::pin(self.until_state(hold_until)).await.map_err(AttemptError::Permanent)?;
+                self.until_state(hold_until).boxed().await.map_err(AttemptError::Permanent)?;
             }
             Consistency::Default | Consistency::Consistent if !self.is_caught_up(options.consistency) => {
-                Box::pin(self.barrier(hold_until)).await?;
+                self.barrier(hold_until).boxed().await?;
             }
             _ => {}
         }

@@ -37,6 +37,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use shared::api::operator::OperatorHealth;
 use shared::event::{RaftState, Role};
@@ -474,7 +475,7 @@ impl Backend {
         let kind = kind_of(&request);
         if self.local.is_none() && self.servers.count() == 0 {
             // Boxed, so that other requests take no memory for this.
-            Box::pin(self.servers.first_known()).await;
+            self.servers.first_known().boxed().await;
         }
         let start = clock::now();
         let mut hold_until = start + self.options.rpc_hold_timeout;
@@ -494,17 +495,17 @@ impl Backend {
                 },
                 (Route::Wait, Some(server)) => {
                     // The next round of the loop handles a time-out.
-                    let _ = timeout(hold_until.since(now), Box::pin(server.role_changed(&role))).await;
+                    let _ = timeout(hold_until.since(now), server.role_changed(&role).boxed()).await;
                     continue;
                 }
                 // Boxed, so that a request that waits here takes no memory for one that waits elsewhere.
                 (Route::ToLeader(id), Some(server)) => {
-                    Box::pin(self.send_to_leader(server, &id, &request)).await.map(Completion::Response)
+                    self.send_to_leader(server, &id, &request).boxed().await.map(Completion::Response)
                 }
                 // A client agent is routed nowhere else.
                 (_, _) => {
                     let sending = self.servers.send_to_any(&request, Some(self.credentials()), &self.options);
-                    Box::pin(sending).await.map(Completion::Response)
+                    sending.boxed().await.map(Completion::Response)
                 }
             };
             match attempt {

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -171,7 +172,7 @@ impl ServerPool {
         let sending = async {
             match server.is_quorate {
                 true => self.send(server.address, false, request, credentials, options).await,
-                false => Box::pin(self.send_to_consul(server.address, request, credentials, options)).await,
+                false => self.send_to_consul(server.address, request, credentials, options).boxed().await,
             }
         };
         let responds = || {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use futures_util::StreamExt;
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -107,7 +108,7 @@ pub(super) async fn serve_stream(
         drop(header);
         metrics::counter!("consul.rpc.request").increment(1);
         // Boxed, so that an idle stream takes no memory for a call.
-        let answer = Box::pin(methods::call(context, &method, arguments)).await;
+        let answer = methods::call(context, &method, arguments).boxed().await;
         drop(permits);
         let (error, body) = match answer {
             Ok(body) => (String::new(), body),

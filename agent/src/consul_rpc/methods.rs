@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use shared::api::coordinate::Coordinate;
 use uuid::Uuid;
@@ -67,7 +68,7 @@ pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Result<V
         drop(arguments);
         return read(context, &backend, method, &question, query?).await;
     }
-    Box::pin(call_other(context, &backend, method, &question, &arguments)).await
+    call_other(context, &backend, method, &question, &arguments).boxed().await
 }
 
 async fn call_other(
@@ -136,7 +137,7 @@ async fn read(
         let failed = |error| format!("Failed to create boolean expression evaluator: {error}");
         selection.filter = Some(filter.map_err(failed)?);
     }
-    let mut reply = Box::pin(backend.read(query, question.options())).await.map_err(text)?;
+    let mut reply = backend.read(query, question.options()).boxed().await.map_err(text)?;
     let mut meta = Meta::new(&reply);
     let options = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
     match &mut reply.answer {

@@ -12,6 +12,7 @@ use axum::http::HeaderValue;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName};
 use axum::response::Response;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use parking_lot::Mutex;
 use shared::event::{KINDS, Level};
@@ -76,7 +77,7 @@ impl Live {
         if self.lease.lock().replace(clock::now() + LEASE).is_none() {
             let (live, end) = (self.clone(), self.tasks.token());
             self.tasks.spawn("web changes", async move {
-                end.run_until_cancelled(Box::pin(live.watch())).await;
+                end.run_until_cancelled(live.watch().boxed()).await;
             });
         }
     }

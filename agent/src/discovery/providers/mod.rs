@@ -27,6 +27,7 @@ mod vsphere;
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
@@ -85,7 +86,7 @@ async fn ask(
         return answer.addresses.clone();
     }
     // In a box, because this future is large and waits with the task that joins.
-    let found = Box::pin(find(entry, environment)).await;
+    let found = find(entry, environment).boxed().await;
     let addresses = match found {
         Ok(mut found) => {
             let provider = entry.provider.name;
