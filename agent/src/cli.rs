@@ -70,6 +70,11 @@ fn parse<'a>(program: &str, words: &'a [String]) -> Choice<'a> {
             );
             return Choice::Output(if wants_help { Output::success(text + "\n") } else { Output::failure(text) });
         }
+        #[cfg(not(feature = "certificates"))]
+        word @ ("secure" | "tls") => {
+            let text = format!("This build lacks the command {word:?}. Use the program \"agent\" for it.");
+            return Choice::Output(Output::failure(text));
+        }
         _ => {}
     }
     let mut known = COMMANDS;

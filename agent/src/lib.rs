@@ -36,6 +36,7 @@ pub mod network;
 pub mod normal_form;
 pub mod output_tail;
 pub mod partition;
+#[cfg(feature = "certificates")]
 pub mod pki;
 pub mod prepared_query;
 pub mod raft;

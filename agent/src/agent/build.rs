@@ -169,12 +169,8 @@ async fn bind(config: &Config) -> Result<(Option<TcpListener>, edges::Sockets), 
         dns.push(bound.map_err(|(network, error)| StartError(listen_text(network, address, &error)))?);
     }
     let mut encrypted_dns = Vec::new();
-    for (protocol, addresses) in
-        [(dns::Encrypted::Tls, &config.listen.dns_tls), (dns::Encrypted::Https, &config.listen.dns_https)]
-    {
-        for address in sockets::without_redundant(addresses) {
-            encrypted_dns.push((protocol, listen(address).map_err(StartError)?));
-        }
+    for (protocol, address) in dns::encrypted_addresses(&config.listen).map_err(StartError)? {
+        encrypted_dns.push((protocol, listen(address).map_err(StartError)?));
     }
     let mut http = Vec::new();
     for address in sockets::without_redundant(&config.listen.http) {

@@ -22,6 +22,7 @@ mod offline;
 mod operator;
 mod requests;
 mod rtt;
+#[cfg(feature = "certificates")]
 mod secure;
 mod services;
 mod session;
@@ -30,6 +31,7 @@ mod stdout;
 mod table;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "certificates")]
 mod tls;
 mod watch;
 
@@ -110,9 +112,11 @@ pub const COMMANDS: &[Entry] = &[
     Entry::Group(&operator::GROUP),
     Entry::Command(&agent::RELOAD),
     Entry::Command(&rtt::RTT),
+    #[cfg(feature = "certificates")]
     Entry::Group(&secure::GROUP),
     Entry::Group(&services::GROUP),
     Entry::Group(&snapshot::GROUP),
+    #[cfg(feature = "certificates")]
     Entry::Group(&tls::GROUP),
     Entry::Command(&offline::VALIDATE),
     Entry::Command(&offline::VERSION_COMMAND),

@@ -3,7 +3,7 @@
 //! The root binds [`Sockets`] and calls [`serve`]. A query passes [`request`] (parsing), [`lookup`] (what the name
 //! asks for), the backend (one or two reads), [`answer`] (choice and order of the records) and [`wire`] (encoding);
 //! [`responder`] runs these steps. Names outside the domain go to [`recursor`], whose messages are in [`upstream`].
-//! [`server`] has the sockets; [`handler`] answers for hickory-server, which reads DNS over TLS and HTTPS.
+//! [`server`] has the sockets; `encrypted` serves DNS over TLS and HTTPS.
 //! Nothing here knows Raft, gossip or where a read is answered.
 
 mod answer;
@@ -11,10 +11,10 @@ mod cache;
 mod connections;
 mod counters;
 mod domain;
-mod handler;
+#[cfg(feature = "encrypted-dns")]
+mod encrypted;
+mod handle;
 mod lookup;
-mod over_https;
-mod over_tls;
 mod record;
 #[cfg(test)]
 mod recursion_tests;
@@ -27,11 +27,17 @@ mod server;
 mod tcp;
 #[cfg(test)]
 mod tests;
+#[cfg(not(feature = "encrypted-dns"))]
+mod unencrypted;
 mod upstream;
 mod wire;
 
 pub use counters::Counters;
-pub use handler::Handle;
+#[cfg(feature = "encrypted-dns")]
+pub use encrypted::{Encrypted, encrypted_addresses, serve_encrypted};
+pub use handle::Handle;
 pub use recursor::recursors;
 pub use responder::Context;
-pub use server::{Encrypted, Sockets, serve, serve_encrypted};
+pub use server::{Sockets, serve};
+#[cfg(not(feature = "encrypted-dns"))]
+pub use unencrypted::{Encrypted, encrypted_addresses, serve_encrypted};

@@ -13,20 +13,15 @@ use std::task::Poll;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::connections::{IDLE_TIMEOUT, serve_connections};
-use super::handler::Handle;
+use super::handle::Handle;
 use super::responder::{Context, Responder};
 use super::tcp::serve_tcp;
 use super::wire::{self, Transport};
-use super::{over_https, over_tls};
 use crate::sockets::{self, Datagrams};
 use crate::tasks::Tasks;
-use crate::tls::{Certificates, Purpose};
 
 /// Queries of one UDP socket that wait for a read. Beyond them queries are dropped, as by a full socket buffer.
 const UDP_IN_FLIGHT_MAX: usize = 1024;
@@ -71,52 +66,6 @@ pub fn serve(sockets: Sockets, context: Context, tasks: &Tasks) -> Handle {
     }
     tracing::info!(target: "agent", %address, network = "tcp", "Started DNS server");
     tasks.spawn("dns tcp", serve_tcp(Arc::clone(responder), tcp, tasks.token()));
-    handle
-}
-
-/// A protocol of DNS over an encrypted connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encrypted {
-    Tls,
-    Https,
-}
-
-/// Starts the task that answers queries on encrypted connections; it ends with `tasks`.
-pub fn serve_encrypted(
-    listener: TcpListener,
-    protocol: Encrypted,
-    certificates: Certificates,
-    context: Context,
-    tasks: &Tasks,
-) -> Handle {
-    let handle = Handle::new(context);
-    let (name, purpose) = match protocol {
-        Encrypted::Tls => ("tls", Purpose::DnsTls),
-        Encrypted::Https => ("https", Purpose::DnsHttps),
-    };
-    let address = listener.local_addr().map(|address| address.to_string()).unwrap_or_default();
-    tracing::info!(target: "agent", address, network = name, "Started DNS server");
-    let (own, token) = (handle.clone(), tasks.token());
-    tasks.spawn("dns encrypted", async move {
-        let (own, certificates) = (&own, &certificates);
-        let serve = |stream: TcpStream, client| async move {
-            let counters = &own.responder.counters;
-            // Otherwise the end of the handshake would wait for the client's delayed acknowledgement.
-            let _ = stream.set_nodelay(true);
-            // Taken for each connection, so that a reload applies to the next one.
-            let accept = certificates.server(purpose).map(|config| TlsAcceptor::from(config).accept(stream));
-            let accepted = match accept {
-                Some(accept) => timeout(IDLE_TIMEOUT, accept).await.ok().and_then(Result::ok),
-                None => None,
-            };
-            match (accepted, protocol) {
-                (None, _) => counters.count(&counters.tls_failed, "quorate.dns.tls_failed"),
-                (Some(stream), Encrypted::Tls) => over_tls::serve_connection(own, stream, client).await,
-                (Some(stream), Encrypted::Https) => over_https::serve_connection(own, stream, client).await,
-            }
-        };
-        serve_connections(&own.responder, listener, token, serve).await;
-    });
     handle
 }
 

@@ -1,6 +1,6 @@
 //! DNS over TCP: the queries of a connection, and their limits.
 //!
-//! hickory's stream of messages, which [`super::over_tls`] uses, is not: it ends a connection at an empty message, and
+//! hickory's stream of messages, which DNS over TLS uses, is not: it ends a connection at an empty message, and
 //! cannot close one without losing the last responses. Consul does neither.
 
 use std::io;

@@ -1,7 +1,4 @@
-//! The handle of a DNS interface. As the request handler of hickory-server it answers DNS over TLS and HTTPS.
-
-use std::net::SocketAddr;
-use std::sync::Arc;
+//! The request handler for hickory-server, which passes on the queries of DNS over TLS and HTTPS.
 
 use async_trait::async_trait;
 use hickory_net::runtime::Time;
@@ -9,32 +6,8 @@ use hickory_proto::op::{Header, HeaderCounts, Message, ResponseCode};
 use hickory_server::server::{Request, RequestHandler, ResponseHandler, ResponseInfo};
 use hickory_server::zone_handler::MessageResponseBuilder;
 
-use super::counters::Counters;
-use super::responder::{Context, Responder};
-use super::wire::Transport;
-use crate::config;
-
-/// A running DNS interface.
-#[derive(Clone)]
-pub struct Handle {
-    pub(super) responder: Arc<Responder>,
-}
-
-impl Handle {
-    /// An interface without sockets. hickory-server can use it as its request handler.
-    pub fn new(context: Context) -> Self {
-        Self { responder: Arc::new(Responder::new(context)) }
-    }
-
-    pub fn counters(&self) -> &Counters {
-        &self.responder.counters
-    }
-
-    /// Applies new settings to later queries. The domains do not change.
-    pub fn reload(&self, settings: &config::Dns, recursors: Vec<SocketAddr>) {
-        self.responder.reload(settings, recursors);
-    }
-}
+use crate::dns::handle::Handle;
+use crate::dns::wire::Transport;
 
 #[async_trait]
 impl RequestHandler for Handle {

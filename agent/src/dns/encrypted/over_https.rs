@@ -25,8 +25,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
-use super::connections::{IDLE_TIMEOUT, WRITE_TIMEOUT};
-use super::handler::Handle;
+use crate::dns::connections::{IDLE_TIMEOUT, WRITE_TIMEOUT};
+use crate::dns::handle::Handle;
 
 /// Requests of one connection at a time. HTTP/2 tells the client, which waits with others.
 const REQUESTS_MAX: u32 = 64;

@@ -17,8 +17,8 @@ use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
-use super::connections::IDLE_TIMEOUT;
-use super::handler::Handle;
+use crate::dns::connections::IDLE_TIMEOUT;
+use crate::dns::handle::Handle;
 
 /// Queries are answered one after the other, so one response waits to be written.
 const RESPONSES_QUEUED_MAX: usize = 1;
