@@ -5,11 +5,9 @@
 //! [`checks`] runs health checks, [`prepared_query`] executes queries. [`api`] and [`dns`] serve programs, [`consul_rpc`]
 //! HashiCorp's agents, [`web`] people, [`events`] feeds the console. [`cli`] and [`commands`] are the command line. `assets/docs/ARCHITECTURE.md` has the layers and their permitted imports.
 
-pub mod acl;
 pub mod agent;
 pub mod agent_tokens;
 pub mod api;
-pub mod archive;
 pub(crate) mod atomic_file;
 pub mod backend;
 pub mod checks;
@@ -24,16 +22,10 @@ pub mod datadir;
 pub mod discovery;
 pub mod dns;
 pub mod events;
-pub mod filter;
-pub mod flags;
 pub mod gossip;
-mod hcl;
 pub mod leader;
 pub mod local;
 pub mod logs;
-pub mod moment;
-pub mod network;
-pub mod normal_form;
 pub mod output_tail;
 pub mod partition;
 #[cfg(feature = "certificates")]
@@ -44,9 +36,7 @@ pub mod remote_exec;
 pub mod rpc;
 pub mod service_definition;
 pub mod sockets;
-pub mod store;
 pub mod subprocess;
-pub mod swim;
 pub mod tasks;
 pub mod telemetry;
 pub mod tls;
@@ -55,3 +45,5 @@ pub mod user_events;
 pub mod watch;
 pub mod web;
 mod weighted_cache;
+
+pub use agent_core::{acl, archive, filter, flags, hcl, moment, network, normal_form, store, swim};

@@ -452,14 +452,14 @@ pub(crate) fn breaches(file: &str, text: &str) -> Vec<String> {
     found.iter().filter_map(breach).collect()
 }
 
-/// Maps `agent/src/raft/node.rs` to module `raft::node` of `agent`.
+/// Maps `agent/src/raft/node.rs` to module `raft::node` of `agent`. `agent/core` and `console/ui` count as parts of their programs.
 pub(crate) fn module(file: &str) -> Option<(&str, Vec<String>)> {
     let (krate, rest) = file.split_once("/src/")?;
     let mut module: Vec<String> = rest.strip_suffix(".rs")?.split('/').map(str::to_owned).collect();
     if module.last().is_some_and(|last| last == "mod") {
         module.pop();
     }
-    Some((krate.trim_end_matches("/ui"), module))
+    Some((krate.split('/').next()?, module))
 }
 
 pub(crate) fn is_test(file: &str) -> bool {

@@ -41,9 +41,9 @@ fn imports_point_down() {
 #[test]
 fn decisions_touch_no_world() {
     check(
-        "agent/src/swim/mod.rs",
+        "agent/core/src/swim/mod.rs",
         "use tokio::time;",
-        &["agent/src/swim/mod.rs:1: `swim` must not name `tokio::time`"],
+        &["agent/core/src/swim/mod.rs:1: `swim` must not name `tokio::time`"],
     );
     check(
         "agent/src/dns/answer.rs",
@@ -55,8 +55,8 @@ fn decisions_touch_no_world() {
         "use super::responder::Context;",
         &["agent/src/dns/answer.rs:1: `dns::answer` must not name `super::responder::Context`"],
     );
-    check("agent/src/swim/mod.rs", "#[cfg(test)]\nmod tests { use tokio::time; }\n", &[]);
-    check("agent/src/swim/tests.rs", "use tokio::time;", &[]);
+    check("agent/core/src/swim/mod.rs", "#[cfg(test)]\nmod tests { use tokio::time; }\n", &[]);
+    check("agent/core/src/swim/tests.rs", "use tokio::time;", &[]);
 }
 
 #[test]

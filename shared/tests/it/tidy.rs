@@ -188,9 +188,9 @@ fn each_check_finds_its_violation() {
     check("notes.txt", "", &["notes.txt: `notes.txt` does not belong at the top level"]);
     check("assets/lab/utils.sh", "", &["assets/lab/utils.sh: the name does not describe the contents"]);
     check(
-        "agent/src/store/kv_helper.rs",
+        "agent/core/src/store/kv_helper.rs",
         "//! Fine.",
-        &["agent/src/store/kv_helper.rs: the name does not describe the contents"],
+        &["agent/core/src/store/kv_helper.rs: the name does not describe the contents"],
     );
     check("README.md", concat!("see /wo", "rk/x"), &["README.md:1: a path of one machine"]);
     check("README.md", concat!("a\nand /ho", "me/me"), &["README.md:2: a path of one machine"]);
@@ -203,26 +203,26 @@ fn each_check_finds_its_violation() {
 
 #[test]
 fn each_check_of_code_finds_its_violation() {
-    let file = "agent/src/store/kv.rs";
+    let file = "agent/core/src/store/kv.rs";
     check(file, "//! Fine.\nfn f() {}", &[]);
-    check(file, "fn f() {}", &["agent/src/store/kv.rs:1: the header (`//!`) is missing"]);
-    check(file, &"//! x\n".repeat(11), &["agent/src/store/kv.rs:1: the header has 11 lines, 10 are enough"]);
-    check(file, &("//! x\n".to_owned() + &"\n".repeat(600)), &["agent/src/store/kv.rs: 601 lines, at most 600"]);
+    check(file, "fn f() {}", &["agent/core/src/store/kv.rs:1: the header (`//!`) is missing"]);
+    check(file, &"//! x\n".repeat(11), &["agent/core/src/store/kv.rs:1: the header has 11 lines, 10 are enough"]);
+    check(file, &("//! x\n".to_owned() + &"\n".repeat(600)), &["agent/core/src/store/kv.rs: 601 lines, at most 600"]);
     let long = format!("//! x\nfn long() {{\n{}}}\n", "    x();\n".repeat(69));
-    check(file, &long, &["agent/src/store/kv.rs:2: `long` has 71 lines, at most 70"]);
+    check(file, &long, &["agent/core/src/store/kv.rs:2: `long` has 71 lines, at most 70"]);
     let screen = format!("//! x\nfn screen() {{\n{}}}\n", "    x();\n".repeat(68));
     check(file, &screen, &[]);
     check(
         file,
         "//! x\n#[ignore]\nfn f() { todo!() }",
-        &["agent/src/store/kv.rs:2: `#` is unfinished", "agent/src/store/kv.rs:3: `todo` is unfinished"],
+        &["agent/core/src/store/kv.rs:2: `#` is unfinished", "agent/core/src/store/kv.rs:3: `todo` is unfinished"],
     );
     check(
         file,
         "//! x\nfn f() { dbg!(1); unimplemented!() }",
-        &["agent/src/store/kv.rs:2: `dbg` is unfinished", "agent/src/store/kv.rs:2: `unimplemented` is unfinished"],
+        &["agent/core/src/store/kv.rs:2: `dbg` is unfinished", "agent/core/src/store/kv.rs:2: `unimplemented` is unfinished"],
     );
     check(file, "//! x\n// todo!() and \"dbg!\"\nconst S: &str = \"todo!()\";", &[]);
-    check(file, "//! x\nstruct KeyManager;", &["agent/src/store/kv.rs:2: `KeyManager` is not descriptive"]);
-    check(file, "//! x\nuse tokio::net;", &["agent/src/store/kv.rs:2: `store::kv` must not name `tokio::net`"]);
+    check(file, "//! x\nstruct KeyManager;", &["agent/core/src/store/kv.rs:2: `KeyManager` is not descriptive"]);
+    check(file, "//! x\nuse tokio::net;", &["agent/core/src/store/kv.rs:2: `store::kv` must not name `tokio::net`"]);
 }

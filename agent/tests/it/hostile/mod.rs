@@ -5,8 +5,8 @@ mod fuzz_targets;
 use proptest::prelude::*;
 
 const CAPTURED: [&str; 3] = [
-    include_str!("../../../src/swim/golden/serf-0.9.4.txt"),
-    include_str!("../../../src/swim/golden/serf-0.9.4-user.txt"),
+    include_str!("../../../core/src/swim/golden/serf-0.9.4.txt"),
+    include_str!("../../../core/src/swim/golden/serf-0.9.4-user.txt"),
     include_str!("../../../src/gossip/golden/serf-0.9.4-sealed.txt"),
 ];
 

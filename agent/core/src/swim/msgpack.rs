@@ -14,22 +14,22 @@ pub enum DecodeError {
 /// Limit on nested containers.
 const DEPTH_MAX: u8 = 16;
 
-pub(crate) struct Reader<'a> {
+pub struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+    pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, at: 0 }
     }
 
     /// Number of bytes read.
-    pub(crate) fn at(&self) -> usize {
+    pub fn at(&self) -> usize {
         self.at
     }
 
-    pub(crate) fn rest(&self) -> &'a [u8] {
+    pub fn rest(&self) -> &'a [u8] {
         self.bytes.get(self.at..).unwrap_or_default()
     }
 
@@ -61,7 +61,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a map header: the number of entries. Nil counts as empty.
-    pub(crate) fn map(&mut self) -> Result<usize, DecodeError> {
+    pub fn map(&mut self) -> Result<usize, DecodeError> {
         match self.byte()? {
             0xc0 => Ok(0),
             byte @ 0x80..=0x8f => Ok(usize::from(byte & 0x0f)),
@@ -72,7 +72,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an array header: the number of items. Nil counts as empty.
-    pub(crate) fn array(&mut self) -> Result<usize, DecodeError> {
+    pub fn array(&mut self) -> Result<usize, DecodeError> {
         match self.byte()? {
             0xc0 => Ok(0),
             byte @ 0x90..=0x9f => Ok(usize::from(byte & 0x0f)),
@@ -83,7 +83,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a string or bytes of either specification; none for nil.
-    pub(crate) fn raw(&mut self) -> Result<Option<&'a [u8]>, DecodeError> {
+    pub fn raw(&mut self) -> Result<Option<&'a [u8]>, DecodeError> {
         let length = match self.byte()? {
             0xc0 => return Ok(None),
             byte @ 0xa0..=0xbf => usize::from(byte & 0x1f),
@@ -95,15 +95,15 @@ impl<'a> Reader<'a> {
         self.take(length).map(Some)
     }
 
-    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
+    pub fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         Ok(self.raw()?.unwrap_or_default())
     }
 
-    pub(crate) fn text(&mut self) -> Result<&'a str, DecodeError> {
+    pub fn text(&mut self) -> Result<&'a str, DecodeError> {
         std::str::from_utf8(self.bytes()?).map_err(|_| DecodeError::Malformed)
     }
 
-    pub(crate) fn int(&mut self) -> Result<i64, DecodeError> {
+    pub fn int(&mut self) -> Result<i64, DecodeError> {
         Ok(match self.byte()? {
             0xc0 => 0,
             byte @ 0x00..=0x7f => i64::from(byte),
@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    pub(crate) fn uint<T: TryFrom<u64>>(&mut self) -> Result<T, DecodeError> {
+    pub fn uint<T: TryFrom<u64>>(&mut self) -> Result<T, DecodeError> {
         let value = if self.bytes.get(self.at) == Some(&0xcf) {
             self.at += 1;
             self.big_endian(8)?
@@ -130,7 +130,7 @@ impl<'a> Reader<'a> {
         T::try_from(value).map_err(|_| DecodeError::Malformed)
     }
 
-    pub(crate) fn boolean(&mut self) -> Result<bool, DecodeError> {
+    pub fn boolean(&mut self) -> Result<bool, DecodeError> {
         match self.byte()? {
             0xc0 | 0xc2 => Ok(false),
             0xc3 => Ok(true),
@@ -138,7 +138,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(crate) fn float(&mut self) -> Result<f64, DecodeError> {
+    pub fn float(&mut self) -> Result<f64, DecodeError> {
         match self.bytes.get(self.at).ok_or(DecodeError::Incomplete)? {
             0xcb => {
                 self.at += 1;
@@ -153,7 +153,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a struct. `field` gets each key, and reads or skips the value.
-    pub(crate) fn fields(
+    pub fn fields(
         &mut self,
         mut field: impl FnMut(&mut Self, &'a [u8]) -> Result<(), DecodeError>,
     ) -> Result<(), DecodeError> {
@@ -165,7 +165,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips one value of any type.
-    pub(crate) fn skip(&mut self) -> Result<(), DecodeError> {
+    pub fn skip(&mut self) -> Result<(), DecodeError> {
         self.skip_nested(0)
     }
 
@@ -193,14 +193,14 @@ impl<'a> Reader<'a> {
 }
 
 /// Appends encoded values. The caller writes the fields of a struct in alphabetical order.
-pub(crate) struct Writer<'a>(pub(crate) &'a mut Vec<u8>);
+pub struct Writer<'a>(pub &'a mut Vec<u8>);
 
 impl Writer<'_> {
-    pub(crate) fn map(&mut self, entries: usize) {
+    pub fn map(&mut self, entries: usize) {
         self.head(entries, 0x80, 16, 0xde, 0xdf);
     }
 
-    pub(crate) fn array(&mut self, items: usize) {
+    pub fn array(&mut self, items: usize) {
         self.head(items, 0x90, 16, 0xdc, 0xdd);
     }
 
@@ -216,17 +216,17 @@ impl Writer<'_> {
         }
     }
 
-    pub(crate) fn nil(&mut self) {
+    pub fn nil(&mut self) {
         self.0.push(0xc0);
     }
 
-    pub(crate) fn bytes(&mut self, bytes: &[u8]) {
+    pub fn bytes(&mut self, bytes: &[u8]) {
         self.head(bytes.len(), 0xa0, 32, 0xda, 0xdb);
         self.0.extend(bytes);
     }
 
     /// Writes a string by the new specification, as Consul does in user events.
-    pub(crate) fn str(&mut self, text: &str) {
+    pub fn str(&mut self, text: &str) {
         match u8::try_from(text.len()) {
             Ok(length) if length >= 32 => {
                 self.0.extend([0xd9, length]);
@@ -238,7 +238,7 @@ impl Writer<'_> {
     }
 
     /// Writes bytes by the new specification.
-    pub(crate) fn bin(&mut self, bytes: &[u8]) {
+    pub fn bin(&mut self, bytes: &[u8]) {
         if let Ok(length) = u8::try_from(bytes.len()) {
             self.0.extend([0xc4, length]);
         } else if let Ok(length) = u16::try_from(bytes.len()) {
@@ -252,15 +252,15 @@ impl Writer<'_> {
     }
 
     /// Writes empty bytes as nil, as Go does for a nil slice.
-    pub(crate) fn bytes_or_nil(&mut self, bytes: &[u8]) {
+    pub fn bytes_or_nil(&mut self, bytes: &[u8]) {
         if bytes.is_empty() { self.nil() } else { self.bytes(bytes) }
     }
 
-    pub(crate) fn text(&mut self, text: &str) {
+    pub fn text(&mut self, text: &str) {
         self.bytes(text.as_bytes());
     }
 
-    pub(crate) fn uint(&mut self, value: u64) {
+    pub fn uint(&mut self, value: u64) {
         if value < 0x80 {
             self.0.push(value as u8);
         } else if let Ok(value) = u8::try_from(value) {
@@ -278,17 +278,17 @@ impl Writer<'_> {
     }
 
     /// Always 8 bytes, like Go's library for a float64.
-    pub(crate) fn float(&mut self, value: f64) {
+    pub fn float(&mut self, value: f64) {
         self.0.push(0xcb);
         self.0.extend(value.to_bits().to_be_bytes());
     }
 
-    pub(crate) fn boolean(&mut self, value: bool) {
+    pub fn boolean(&mut self, value: bool) {
         self.0.push(if value { 0xc3 } else { 0xc2 });
     }
 
     /// Writes one field of a struct.
-    pub(crate) fn field(&mut self, key: &str, value: impl FnOnce(&mut Self)) {
+    pub fn field(&mut self, key: &str, value: impl FnOnce(&mut Self)) {
         self.text(key);
         value(self);
     }

@@ -12,14 +12,14 @@ const DEPTH_MAX: usize = 64;
 /// The position and reason of a syntax error, with the text of HashiCorp's parser.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("At {line}:{column}: {reason}")]
-pub(crate) struct SyntaxError {
-    pub(crate) line: usize,
-    pub(crate) column: usize,
-    pub(crate) reason: String,
+pub struct SyntaxError {
+    pub line: usize,
+    pub column: usize,
+    pub reason: String,
 }
 
 /// Parses a text as one object.
-pub(crate) fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
     let mut parser = Parser { text, at: 0, depth: 0 };
     let object = parser.items(None)?;
     Ok(object)
