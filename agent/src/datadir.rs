@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use uuid::Uuid;
 
 use crate::atomic_file::{self, Options, replace_with};
-use crate::raft::storage::server_id;
+use crate::raft::server_id;
 
 /// The format that this version writes, and the newest that it reads.
 const FORMAT: u32 = 1;

@@ -8,38 +8,29 @@
 pub mod agent;
 pub mod agent_tokens;
 pub mod api;
-pub(crate) mod atomic_file;
 pub mod backend;
+#[cfg(test)]
+#[path = "../engine/src/tls/tests/files.rs"]
+mod certificate_files;
 pub mod checks;
 pub mod cli;
-pub mod clock;
 pub mod commands;
 pub mod config;
-pub mod connection_limit;
 pub mod consul_rpc;
 pub mod control;
 pub mod datadir;
 pub mod discovery;
 pub mod dns;
 pub mod events;
-pub mod gossip;
 pub mod leader;
 pub mod local;
 pub mod logs;
 pub mod output_tail;
-pub mod partition;
-#[cfg(feature = "certificates")]
-pub mod pki;
 pub mod prepared_query;
-pub mod raft;
 pub mod remote_exec;
-pub mod rpc;
 pub mod service_definition;
-pub mod sockets;
 pub mod subprocess;
-pub mod tasks;
 pub mod telemetry;
-pub mod tls;
 pub mod unix_socket;
 pub mod user_events;
 pub mod watch;
@@ -47,3 +38,6 @@ pub mod web;
 mod weighted_cache;
 
 pub use agent_core::{acl, archive, filter, flags, hcl, moment, network, normal_form, store, swim};
+#[cfg(feature = "certificates")]
+pub use agent_engine::pki;
+pub use agent_engine::{atomic_file, clock, connection_limit, gossip, partition, raft, rpc, sockets, tasks, tls};

@@ -18,13 +18,13 @@ use crate::acl::{AclTokens, DefaultPolicy, DownPolicy};
 use crate::agent_tokens::AgentTokens;
 use crate::backend::testing::{PATIENCE, Server, soon};
 use crate::backend::{AccessControl, AccessSettings, Options, ServerPool};
+use crate::certificate_files::{Files, open};
 use crate::gossip;
 use crate::rpc::document::{Json, decode, encode};
 use crate::rpc::{self, Limits};
 use crate::store::command::{AclBuiltin, AclCommand};
 use crate::swim::timing::Timing;
 use crate::tls::settings::TlsInterface;
-use crate::tls::tests::{Files, open};
 use crate::tls::{Certificates, Outgoing, RpcClient};
 
 struct Fixture {

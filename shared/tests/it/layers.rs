@@ -452,7 +452,7 @@ pub(crate) fn breaches(file: &str, text: &str) -> Vec<String> {
     found.iter().filter_map(breach).collect()
 }
 
-/// Maps `agent/src/raft/node.rs` to module `raft::node` of `agent`. `agent/core` and `console/ui` count as parts of their programs.
+/// Maps `agent/engine/src/raft/node.rs` to module `raft::node` of `agent`: the packages of a program count as one.
 pub(crate) fn module(file: &str) -> Option<(&str, Vec<String>)> {
     let (krate, rest) = file.split_once("/src/")?;
     let mut module: Vec<String> = rest.strip_suffix(".rs")?.split('/').map(str::to_owned).collect();

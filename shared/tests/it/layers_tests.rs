@@ -9,16 +9,16 @@ fn check(file: &str, text: &str, expected: &[&str]) {
 
 #[test]
 fn imports_point_down() {
-    check("agent/src/raft/node.rs", "use crate::store::Store;\nuse crate::rpc;\nuse super::types::Id;", &[]);
+    check("agent/engine/src/raft/node.rs", "use crate::store::Store;\nuse crate::rpc;\nuse super::types::Id;", &[]);
     check(
-        "agent/src/raft/node.rs",
+        "agent/engine/src/raft/node.rs",
         "\nuse crate::api::Router;",
-        &["agent/src/raft/node.rs:2: `raft::node` must not name `crate::api::Router`"],
+        &["agent/engine/src/raft/node.rs:2: `raft::node` must not name `crate::api::Router`"],
     );
     check(
-        "agent/src/gossip/mod.rs",
+        "agent/engine/src/gossip/mod.rs",
         "fn f() { super::raft::open() }",
-        &["agent/src/gossip/mod.rs:1: `gossip` must not name `super::raft::open`"],
+        &["agent/engine/src/gossip/mod.rs:1: `gossip` must not name `super::raft::open`"],
     );
     check(
         "agent/src/local/sync.rs",

@@ -220,7 +220,10 @@ fn each_check_of_code_finds_its_violation() {
     check(
         file,
         "//! x\nfn f() { dbg!(1); unimplemented!() }",
-        &["agent/core/src/store/kv.rs:2: `dbg` is unfinished", "agent/core/src/store/kv.rs:2: `unimplemented` is unfinished"],
+        &[
+            "agent/core/src/store/kv.rs:2: `dbg` is unfinished",
+            "agent/core/src/store/kv.rs:2: `unimplemented` is unfinished",
+        ],
     );
     check(file, "//! x\n// todo!() and \"dbg!\"\nconst S: &str = \"todo!()\";", &[]);
     check(file, "//! x\nstruct KeyManager;", &["agent/core/src/store/kv.rs:2: `KeyManager` is not descriptive"]);

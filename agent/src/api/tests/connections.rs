@@ -12,7 +12,7 @@ use tracing_subscriber::layer::SubscriberExt;
 
 use super::test_server::TestServer;
 use crate::api::Https;
-use crate::tls::tests::{Files, open};
+use crate::certificate_files::{Files, open};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

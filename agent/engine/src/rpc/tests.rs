@@ -11,7 +11,7 @@ use super::*;
 use crate::tasks::Tasks;
 use crate::tls::Certificates;
 use crate::tls::settings::TlsInterface;
-use crate::tls::tests::{Files, open};
+use crate::tls::tests::files::{Files, open};
 
 const LONG: Duration = Duration::from_secs(30);
 const LIMITS: Limits = Limits { handshake: LONG, connections_per_address_max: 8 };

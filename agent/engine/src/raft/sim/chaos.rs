@@ -60,7 +60,7 @@ pub(super) fn report(schedule: &Schedule, flaw: Option<Flaw>) -> String {
         .iter()
         .take(10)
         .for_each(|violation| writeln!(text, "  violation: {violation}").expect("memory"));
-    let _ = writeln!(text, "  again: SIM_SEED={seed} cargo test -p agent --lib raft::sim");
+    let _ = writeln!(text, "  again: SIM_SEED={seed} cargo test -p agent-engine raft::sim");
     text
 }
 

@@ -29,6 +29,7 @@ use crate::store::{Changes, Store};
 pub use self::membership::changes::{ChangeError, Follower, Reconfiguration};
 pub use self::membership::operator::Operation;
 pub use self::node::Raft;
+pub use self::storage::server_id;
 
 /// The root's settings for Raft.
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ pub(super) mod entry_time;
 pub(super) mod file;
 pub(super) mod log;
 pub(super) mod record;
-pub(crate) mod server_id;
+pub mod server_id;
 pub(super) mod snapshot;
 pub(super) mod state_machine;
 

@@ -15,7 +15,7 @@ const BYTES_MAX: u64 = 256;
 
 /// The server whose Raft data is, or was, in the data directory `data`; none when it never had any. A file that holds
 /// no ID is [`io::ErrorKind::InvalidData`].
-pub(crate) fn read(data: &Path) -> io::Result<Option<Uuid>> {
+pub fn read(data: &Path) -> io::Result<Option<Uuid>> {
     let file = match File::open(data.join(NAME)) {
         Ok(file) => file,
         Err(missing) if missing.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -29,7 +29,7 @@ pub(crate) fn read(data: &Path) -> io::Result<Option<Uuid>> {
 }
 
 /// Records that `data` holds the Raft data of server `id`, durably.
-pub(crate) fn write(data: &Path, id: Uuid) -> io::Result<()> {
+pub fn write(data: &Path, id: Uuid) -> io::Result<()> {
     if read(data)? == Some(id) {
         return Ok(());
     }

@@ -64,7 +64,7 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
 }
 
 /// Counts and logs the failure, and waits before the next attempt.
-pub(crate) async fn pause_after_failed_accept(address: &str, error: &io::Error) {
+pub async fn pause_after_failed_accept(address: &str, error: &io::Error) {
     metrics::counter!("quorate.sockets.accept_failed").increment(1);
     log_accept_failure(address, error);
     sleep(ACCEPT_PAUSE).await;

@@ -1,5 +1,7 @@
 //! Certificates from files: every form that works, and a clear error for every one that does not.
 
+pub(crate) mod files;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -7,63 +9,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 
+use self::files::{Files, open, settings};
 use super::settings::TlsInterface;
 use super::*;
-use crate::config::Config;
-use crate::pki::{self, Pair, Request, Role, Validity};
-
-const DAY_MICROS: i64 = 86_400_000_000;
-
-/// An authority, and files that its certificates are written to.
-pub(crate) struct Files {
-    directory: tempfile::TempDir,
-    authority: Pair,
-}
-
-impl Files {
-    pub(crate) fn new() -> Self {
-        let validity = Validity { now: crate::clock::wall(), days: 30 };
-        let authority = pki::create_authority(None, validity).expect("an authority");
-        let files = Self { directory: tempfile::tempdir().expect("a directory"), authority };
-        files.write("ca.pem", files.authority.certificate.as_bytes());
-        files
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
-    }
-
-    fn write(&self, name: &str, content: &[u8]) -> PathBuf {
-        std::fs::write(self.path(name), content).expect("written");
-        self.path(name)
-    }
-
-    /// A certificate that is valid for ten days from the given one on.
-    fn sign(&self, name: &str, from_day: i64) -> Pair {
-        let now = WallTime::from_micros(crate::clock::wall().micros() + from_day * DAY_MICROS);
-        let request = Request { role: Role::Server, name: name.to_owned(), dns_names: vec![], addresses: vec![] };
-        let (ca, key) = (self.authority.certificate.as_bytes(), self.authority.key.as_bytes());
-        pki::sign(ca, key, &request, Validity { now, days: 10 }).expect("signed")
-    }
-
-    /// The settings of an agent with a certificate for this name, without any verification.
-    pub(crate) fn interface(&self, name: &str, from_day: i64) -> TlsInterface {
-        let pair = self.sign(name, from_day);
-        TlsInterface {
-            ca_file: Some(self.path("ca.pem")),
-            cert_file: Some(self.write(&format!("{name}{from_day}.pem"), pair.certificate.as_bytes())),
-            key_file: Some(self.write(&format!("{name}{from_day}-key.pem"), pair.key.as_bytes())),
-            ..TlsInterface::default()
-        }
-    }
-}
-
-pub(crate) fn open(interface: &TlsInterface) -> Result<Certificates, LoadError> {
-    let mut config = Config::for_tests("one");
-    config.tls.rpc = interface.clone();
-    config.tls.https = interface.clone();
-    Certificates::open(&config.tls)
-}
 
 #[track_caller]
 fn check_refused(interface: &TlsInterface, expected: &str) {
@@ -147,12 +95,12 @@ fn editors_and_other_tools_may_have_written_the_files() {
     open(&interface).expect("loaded");
     for (key, certificate) in [
         (
-            include_str!("../../../shared/tests/certificates/rsa-pkcs1.key"),
-            include_str!("../../../shared/tests/certificates/rsa.pem"),
+            include_str!("../../../../../shared/tests/certificates/rsa-pkcs1.key"),
+            include_str!("../../../../../shared/tests/certificates/rsa.pem"),
         ),
         (
-            include_str!("../../../shared/tests/certificates/rsa-pkcs8.key"),
-            include_str!("../../../shared/tests/certificates/rsa.pem"),
+            include_str!("../../../../../shared/tests/certificates/rsa-pkcs8.key"),
+            include_str!("../../../../../shared/tests/certificates/rsa.pem"),
         ),
     ] {
         let cert_file = Some(files.write("cert", certificate.as_bytes()));
@@ -270,16 +218,15 @@ fn an_agent_finds_why_others_would_refuse_its_certificate() {
 #[test]
 fn a_failed_reload_keeps_the_certificates() {
     let files = Files::new();
-    let mut config = Config::for_tests("one");
-    config.tls.rpc = files.interface("server.dc1.consul", 0);
-    let certificates = Certificates::open(&config.tls).expect("loaded");
+    let mut tls = Tls { https: TlsInterface::default(), ..settings(&files.interface("server.dc1.consul", 0)) };
+    let certificates = Certificates::open(&tls).expect("loaded");
     let until = || certificates.expiries().first().map(|expiry| expiry.until);
     let before = until();
-    config.tls.rpc = files.interface("server.dc1.consul", 3);
-    let key = config.tls.rpc.key_file.replace(Path::new("/nope").to_path_buf());
-    assert!(certificates.reload(&config.tls).is_err());
+    tls.rpc = files.interface("server.dc1.consul", 3);
+    let key = tls.rpc.key_file.replace(Path::new("/nope").to_path_buf());
+    assert!(certificates.reload(&tls).is_err());
     assert_eq!(until(), before);
-    config.tls.rpc.key_file = key;
-    certificates.reload(&config.tls).expect("loaded");
+    tls.rpc.key_file = key;
+    certificates.reload(&tls).expect("loaded");
     assert!(until() > before);
 }

@@ -9,23 +9,23 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 /// Readable by the owner alone.
-pub(crate) const PRIVATE: u32 = 0o600;
+pub const PRIVATE: u32 = 0o600;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Options {
+pub struct Options {
     /// Permissions of the new file, before the umask.
-    pub(crate) mode: u32,
+    pub mode: u32,
     /// Sync the file and its directory. Without it, a power failure may bring back the old contents or leave damaged
     /// ones.
-    pub(crate) is_synced: bool,
+    pub is_synced: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("replace a file")]
-pub(crate) struct ReplaceError {
+pub struct ReplaceError {
     /// The name has the new contents, but a power failure may undo that.
-    pub(crate) is_replaced: bool,
-    pub(crate) source: io::Error,
+    pub is_replaced: bool,
+    pub source: io::Error,
 }
 
 impl From<ReplaceError> for io::Error {
@@ -35,13 +35,13 @@ impl From<ReplaceError> for io::Error {
 }
 
 /// Replaces a file by a private, synced one with these contents.
-pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
+pub fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
     replace_with(path, Options { mode: PRIVATE, is_synced: true }, |file| file.write_all(contents))?;
     Ok(())
 }
 
 /// Replaces a file by what `write` puts into a new one, which is returned open for reading and writing.
-pub(crate) fn replace_with(
+pub fn replace_with(
     path: &Path,
     options: Options,
     write: impl FnOnce(&mut File) -> io::Result<()>,

@@ -272,8 +272,8 @@ mod tests {
 
     #[test]
     fn an_authority_may_have_an_rsa_key() {
-        let certificate = include_bytes!("../../shared/tests/certificates/rsa.pem");
-        let key = include_bytes!("../../shared/tests/certificates/rsa-pkcs1.key");
+        let certificate = include_bytes!("../../../shared/tests/certificates/rsa.pem");
+        let key = include_bytes!("../../../shared/tests/certificates/rsa-pkcs1.key");
         let signed = sign(certificate, key, &request(Role::Client, "client.dc1.consul"), NOW).expect("signed");
         let authority = Pair { certificate: String::from_utf8_lossy(certificate).into_owned(), key: String::new() };
         assert!(verify(&authority, &signed, "client.dc1.consul"));

@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 use serde::{Deserialize, Serialize};
 use shared::event::RaftPeer;
 use uuid::Uuid;
@@ -18,7 +19,7 @@ openraft::declare_raft_types!(
         R = Outcome,
         NodeId = ServerId,
         Node = Peer,
-        LeaderId = openraft::impls::leader_id_std::LeaderId<Self::Term, Self::NodeId>,
+        LeaderId = LeaderId<Self::Term, Self::NodeId>,
         AsyncRuntime = Runtime,
 );
 
@@ -28,9 +29,11 @@ type Runtime = openraft::impls::TokioRuntime;
 #[cfg(test)]
 type Runtime = super::sim::runtime::Runtime;
 
-pub(crate) type LogId = openraft::alias::LogIdOf<Config>;
+// Not openraft's aliases: other crates would take an `impl From<_>` for such a projection as one for any type.
+pub(crate) type LogId = openraft::LogId<CommittedLeaderId<u64>>;
+pub(crate) type Vote = openraft::Vote<LeaderId<u64, ServerId>>;
+
 pub(crate) type Entry = openraft::alias::EntryOf<Config>;
-pub(crate) type Vote = openraft::alias::VoteOf<Config>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<Config>;
 pub(crate) type Membership = openraft::Membership<ServerId, Peer>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<Config>;
