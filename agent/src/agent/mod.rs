@@ -395,3 +395,10 @@ impl Drop for PidFile {
         }
     }
 }
+
+/// The configuration of a bootstrap server named `one`, as `-dev` starts it.
+#[cfg(test)]
+fn dev_config() -> crate::config::Config {
+    let arguments = ["-dev", "-bootstrap", "-node", "one"].map(str::to_owned);
+    crate::config::load(&arguments, &crate::config::Host::default()).expect("valid flags").config
+}

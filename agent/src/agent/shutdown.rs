@@ -252,13 +252,14 @@ impl Running {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::agent::dev_config;
 
     const LOST: LeaveImpact = LeaveImpact::LosesQuorum { remain: 2, up: 1, need: 2 };
     const SAFE: LeaveImpact = LeaveImpact::KeepsQuorum { remain: 2, up: 2, need: 2 };
 
     #[track_caller]
     fn check(change: impl FnOnce(&mut Config), interrupt: bool, impact: LeaveImpact, leaves: bool, reason: &str) {
-        let mut config = Config::for_tests("one");
+        let mut config = dev_config();
         config.leave_on_terminate = false;
         config.skip_leave_on_interrupt = None;
         change(&mut config);

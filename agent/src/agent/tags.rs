@@ -53,10 +53,11 @@ mod tests {
     use shared::consul_server::{ADDED_TAGS, ServerTags};
 
     use super::*;
+    use crate::agent::dev_config;
 
     #[test]
     fn a_bootstrap_server_has_the_tags_of_consul() {
-        let config = Config { server: true, bootstrap: true, ..Config::for_tests("one") };
+        let config = Config { server: true, bootstrap: true, ..dev_config() };
         let mut names: Vec<_> = tags(&config, uuid::Uuid::nil(), false).into_keys().collect();
         names.retain(|name| !ADDED_TAGS.contains(&name.as_str()));
         let consul = [
@@ -80,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_server_is_recognised_by_its_tags() {
-        let config = Config { server: true, bootstrap_expect: 3, ..Config::for_tests("one") };
+        let config = Config { server: true, bootstrap_expect: 3, ..dev_config() };
         for is_wan in [false, true] {
             let tags = tags(&config, uuid::Uuid::nil(), is_wan);
             let server = ServerTags::parse(&tags).expect("a server");
@@ -90,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_client_has_no_server_tags() {
-        let config = Config { server: false, ..Config::for_tests("one") };
+        let config = Config { server: false, ..dev_config() };
         let tags = tags(&config, uuid::Uuid::nil(), false);
         assert_eq!(tags["role"], "node");
         assert!(!tags.contains_key("port"));

@@ -53,6 +53,7 @@ mod tests {
     use std::net::SocketAddr;
 
     use super::*;
+    use crate::agent::dev_config;
 
     #[test]
     fn pages_are_linked_on_a_port_that_others_reach() {
@@ -64,7 +65,7 @@ mod tests {
             ("", "", (8500, false)),
         ] {
             let addresses = |text: &str| text.parse::<SocketAddr>().into_iter().collect::<Vec<_>>();
-            let listen = Listen { http: addresses(http), https: addresses(https), ..Config::for_tests("one").listen };
+            let listen = Listen { http: addresses(http), https: addresses(https), ..dev_config().listen };
             assert_eq!(linked_port(&listen), expected, "{http} {https}");
         }
     }

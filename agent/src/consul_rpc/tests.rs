@@ -16,7 +16,6 @@ use super::connection::{ReadError, read_document};
 use super::*;
 use crate::acl::{AclTokens, DefaultPolicy, DownPolicy};
 use crate::agent_tokens::AgentTokens;
-use crate::backend::testing::{PATIENCE, Server, soon};
 use crate::backend::{AccessControl, AccessSettings, Options, ServerPool};
 use crate::certificate_files::{Files, open};
 use crate::gossip;
@@ -24,6 +23,7 @@ use crate::rpc::document::{Json, decode, encode};
 use crate::rpc::{self, Limits};
 use crate::store::command::{AclBuiltin, AclCommand};
 use crate::swim::timing::Timing;
+use crate::test_backend::{PATIENCE, Server, soon};
 use crate::tls::settings::TlsInterface;
 use crate::tls::{Certificates, Outgoing, RpcClient};
 

@@ -4,7 +4,7 @@ use super::source::{blank, tokens};
 
 /// Returns one message for each unused dependency.
 pub(crate) fn unused(files: &[(String, String)]) -> Vec<String> {
-    let members = ["agent", "agent/core", "agent/engine", "console", "console/ui", "shared"];
+    let members = ["agent", "agent/core", "agent/engine", "agent/workers", "console", "console/ui", "shared"];
     let manifest = |path: String| files.iter().find(|(file, _)| *file == path).map(|(_, text)| text.as_str());
     let mut found = Vec::new();
     let mut used = Vec::new();

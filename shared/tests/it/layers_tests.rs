@@ -21,9 +21,9 @@ fn imports_point_down() {
         &["agent/engine/src/gossip/mod.rs:1: `gossip` must not name `super::raft::open`"],
     );
     check(
-        "agent/src/local/sync.rs",
+        "agent/workers/src/local/sync.rs",
         "use crate::{backend::Backend, leader::catalog};",
-        &["agent/src/local/sync.rs:1: `local::sync` must not name `crate::leader::catalog`"],
+        &["agent/workers/src/local/sync.rs:1: `local::sync` must not name `crate::leader::catalog`"],
     );
     check("agent/src/dns/responder.rs", "use crate::store::query::Query;\nuse super::answer::AnswerBuilder;", &[]);
     check(

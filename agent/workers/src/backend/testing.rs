@@ -1,4 +1,4 @@
-//! A backend on an in-memory Raft node, for the tests of this module and of the workers.
+//! A backend on an in-memory Raft node, for tests. Those of the `agent` crate include this file too.
 
 use std::future::Future;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::{AccessControl, Backend, Options, ServerPool, Watches};
+use crate::backend::{AccessControl, Backend, Options, ServerPool, Watches};
 use crate::raft::{self, Raft};
 use crate::store::command::{Command, KvCommand};
 use crate::tasks::Tasks;

@@ -80,11 +80,11 @@ pub struct Interface {
 }
 
 impl Interface {
-    pub(crate) fn is_up(&self) -> bool {
+    pub fn is_up(&self) -> bool {
         self.flags & 0x1 != 0
     }
 
-    pub(crate) fn is_loopback(&self) -> bool {
+    pub fn is_loopback(&self) -> bool {
         self.flags & 0x8 != 0
     }
 

@@ -18,7 +18,7 @@ use crate::store::list::{ListOf, ListQuery};
 use crate::store::query::{AclIdentity, AclQuery};
 
 /// The arguments of a genuine client, by method.
-const REQUESTS: &str = include_str!("../../consul_rpc/golden/consul-1.8.7.txt");
+const REQUESTS: &str = include_str!("../../../../src/consul_rpc/golden/consul-1.8.7.txt");
 const ANSWERS: &str = include_str!("golden/answers-1.8.7.txt");
 
 const CALLER: Caller<'_> = Caller { datacenter: "dc1", token: "secret" };

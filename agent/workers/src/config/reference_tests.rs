@@ -10,7 +10,7 @@ use super::lookup;
 use super::table::KEYS;
 use crate::flags;
 
-const PAGE: &str = include_str!("../../../assets/docs/configuration.md");
+const PAGE: &str = include_str!("../../../../assets/docs/configuration.md");
 
 fn type_name(kind: Kind) -> &'static str {
     match kind {
@@ -120,7 +120,7 @@ fn the_page_has_a_row_for_each_key_and_flag() {
     let surplus: Vec<_> = page.iter().filter(|row| !expected.iter().any(|known| known == *row)).copied().collect();
     assert!(
         missing.is_empty() && surplus.is_empty(),
-        "assets/docs/configuration.md differs from the tables in agent/src/config.\n\nAdd these rows to the page:\n{}\n\n\
+        "assets/docs/configuration.md differs from the tables in agent/workers/src/config.\n\nAdd these rows to the page:\n{}\n\n\
          Remove these rows from the page, or add their keys to table.rs:\n{}\n",
         missing.join("\n"),
         surplus.join("\n"),
@@ -145,7 +145,7 @@ fn the_page_lists_the_keys_that_a_reload_applies() {
 
 #[test]
 fn keys_are_sorted_and_their_defaults_have_their_type() {
-    assert!(KEYS.is_sorted_by_key(|key| key.path), "sort the rows of agent/src/config/table.rs by path");
+    assert!(KEYS.is_sorted_by_key(|key| key.path), "sort the rows of agent/workers/src/config/table.rs by path");
     for key in KEYS {
         for default in [key.default_value(false), key.default_value(true)].into_iter().filter(|text| !text.is_empty()) {
             let is_valid = match key.kind {
