@@ -1,142 +1,277 @@
-//! Regular expressions, with Go's error messages for the most common mistakes.
+//! Regular expressions in Go's syntax, with Go's error messages.
+//!
+//! `regex_lite` has other flags, escapes, classes and limits, so a pattern is translated. What Go refuses must be
+//! refused here too: Consul crashes when it restores a query template with such a pattern.
 
 use regex_lite::{Regex, RegexBuilder};
 
 /// Memory limit of one compiled expression.
 const BYTES_MAX: usize = 256 << 10;
+/// Go's limit on the count of a repetition, and on the product of nested counts.
+const COUNT_MAX: u32 = 1000;
+const ASCII_CLASSES: &[&str] = &[
+    "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space", "upper", "word",
+    "xdigit",
+];
 
 /// The error is Go's message.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
-    let message = |reason: String| format!("error parsing regexp: {reason}");
-    if let Some(reason) = find_error(pattern) {
-        return Err(message(reason));
-    }
-    let built = RegexBuilder::new(pattern).size_limit(BYTES_MAX).build();
-    built.map_err(|error| message(error.to_string().replace('\n', " ")))
+    let build = |translated: String| {
+        let built = RegexBuilder::new(&translated).size_limit(BYTES_MAX).build();
+        built.map_err(|error| error.to_string().replace('\n', " "))
+    };
+    let translator = Translator { pattern, at: 0, out: String::new() };
+    translator.translate().and_then(build).map_err(|reason| format!("error parsing regexp: {reason}"))
 }
 
 /// The item before a repetition operator.
+#[derive(Clone, Copy)]
 enum Previous {
     None,
-    Atom,
-    /// Another repetition operator, and its offset.
-    Repetition(usize),
+    /// With the largest product of the nested counts in it.
+    Atom(u32),
+    /// Another repetition operator, with its offset and the product up to it.
+    Repetition(usize, u32),
 }
 
-/// Finds an error that Go reports, and returns its message. None if the pattern is valid or has a rarer error.
-fn find_error(pattern: &str) -> Option<String> {
-    let (mut open, mut at, mut previous) = (0_usize, 0, Previous::None);
-    while let Some(next) = pattern[at..].chars().next() {
-        let rest = &pattern[at..];
-        if let Some(length) = repetition_len(rest) {
-            match previous {
-                Previous::None => {
-                    return Some(format!("missing argument to repetition operator: `{}`", &rest[..length]));
-                }
-                Previous::Repetition(from) => {
-                    return Some(format!("invalid nested repetition operator: `{}`", &pattern[from..at + length]));
-                }
-                Previous::Atom if !has_valid_count(&rest[..length]) => {
-                    return Some(format!("invalid repeat count: `{}`", &rest[..length]));
-                }
-                Previous::Atom => previous = Previous::Repetition(at),
+struct Translator<'a> {
+    pattern: &'a str,
+    at: usize,
+    out: String,
+}
+
+impl<'a> Translator<'a> {
+    fn translate(mut self) -> Result<String, String> {
+        // The largest product of nested counts in the current group, and in those around it.
+        let (mut product, mut around) = (1, Vec::new());
+        let mut previous = Previous::None;
+        while let Some(next) = self.rest().chars().next() {
+            let start = self.at;
+            if let Some(counts) = self.repetition() {
+                previous = Previous::Repetition(start, self.repeat(previous, start, counts)?);
+                continue;
             }
-            at += length;
-            continue;
+            if let Previous::Atom(of_item) | Previous::Repetition(_, of_item) = previous {
+                product = product.max(of_item);
+            }
+            self.at += next.len_utf8();
+            previous = if matches!(next, '(' | '|') { Previous::None } else { Previous::Atom(1) };
+            match next {
+                '(' if self.open_group(start)? => around.push(std::mem::replace(&mut product, 1)),
+                '(' => {}
+                ')' => {
+                    previous = Previous::Atom(product);
+                    product = around.pop().ok_or_else(|| format!("unexpected ): `{}`", self.pattern))?;
+                    self.out.push(next);
+                }
+                '[' => self.class(start)?,
+                '\\' => self.escape(start)?,
+                '|' | '^' | '$' | '.' => self.out.push(next),
+                _ => self.literal(next),
+            }
         }
-        previous = if matches!(next, '(' | '|') { Previous::None } else { Previous::Atom };
-        at += match next {
-            '\\' => match escape_len(rest) {
-                Ok(length) => length,
-                Err(reason) => return Some(reason),
-            },
-            '[' => match class_len(rest) {
-                Some(length) => length,
-                None => return Some(format!("missing closing ]: `{rest}`")),
-            },
-            '(' if rest.starts_with("(?<") => return Some("invalid or unsupported Perl syntax: `(?<`".to_owned()),
-            '(' => {
-                let (length, is_open) = group_prefix(rest);
-                open += usize::from(is_open);
-                length
-            }
-            ')' if open == 0 => return Some(format!("unexpected ): `{pattern}`")),
-            ')' => {
-                open -= 1;
-                1
-            }
-            other => other.len_utf8(),
+        if around.is_empty() { Ok(self.out) } else { Err(format!("missing closing ): `{}`", self.pattern)) }
+    }
+
+    fn rest(&self) -> &'a str {
+        &self.pattern[self.at..]
+    }
+
+    fn next(&mut self) -> Option<char> {
+        self.rest().chars().next().inspect(|next| self.at += next.len_utf8())
+    }
+
+    /// Consumes `token` if it comes next.
+    fn accept(&mut self, token: &str) -> bool {
+        let accepted = self.rest().starts_with(token);
+        self.at += if accepted { token.len() } else { 0 };
+        accepted
+    }
+
+    /// An error that quotes the pattern from `start` to here.
+    fn error(&self, reason: &str, start: usize) -> String {
+        format!("{reason}: `{}`", &self.pattern[start..self.at])
+    }
+
+    fn literal(&mut self, character: char) {
+        if r"\.+*?()|[]{}^$&~-".contains(character) {
+            self.out.push('\\');
+        }
+        self.out.push(character);
+    }
+
+    /// Consumes a repetition operator and returns its least and most count. Braces without a count are literal.
+    fn repetition(&mut self) -> Option<(u32, Option<u32>)> {
+        let count = |text: &str| {
+            let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+            (is_number && (text == "0" || !text.starts_with('0'))).then(|| text.parse().unwrap_or(u32::MAX))
         };
-    }
-    (open > 0).then(|| format!("missing closing ): `{pattern}`"))
-}
-
-/// Length of the repetition operator at the start of `text`. Braces without a count are literal, as in Go.
-fn repetition_len(text: &str) -> Option<usize> {
-    let length = match text.as_bytes().first()? {
-        b'*' | b'+' | b'?' => 1,
-        b'{' => {
-            let end = text.find('}')?;
-            let (least, most) = text[1..end].split_once(',').unwrap_or((&text[1..end], ""));
-            let are_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-            if least.is_empty() || !are_digits(least) || !are_digits(most) {
-                return None;
+        let (length, counts) = match self.rest().as_bytes().first()? {
+            b'*' | b'+' | b'?' => (1, (1, None)),
+            b'{' => {
+                let inside = &self.rest()[1..];
+                let (inside, after) = inside.split_at(inside.find(|c: char| !c.is_ascii_digit() && c != ',')?);
+                let (least, most) = inside.split_once(',').unwrap_or((inside, inside));
+                let most = if most.is_empty() { None } else { Some(count(most)?) };
+                (after.starts_with('}').then_some(inside.len() + 2)?, (count(least)?, most))
             }
-            end + 1
-        }
-        _ => return None,
-    };
-    Some(length + usize::from(text[length..].starts_with('?')))
-}
-
-/// Whether the counts of a repetition are within Go's limit of 1000. True for repetitions without counts.
-fn has_valid_count(repetition: &str) -> bool {
-    let Some(counts) = repetition.trim_end_matches('?').strip_prefix('{') else { return true };
-    let (least, most) = counts.trim_end_matches('}').split_once(',').unwrap_or((counts.trim_end_matches('}'), ""));
-    let number = |text: &str| text.parse::<u32>().ok().filter(|count| *count <= 1000);
-    match (number(least), most) {
-        (None, _) => false,
-        (Some(_), "") => true,
-        (Some(least), most) => number(most).is_some_and(|most| least <= most),
-    }
-}
-
-/// Length of the escape at the start of `text`.
-fn escape_len(text: &str) -> Result<usize, String> {
-    match text.chars().nth(1) {
-        None => Err("trailing backslash at end of expression: ``".to_owned()),
-        Some(letter) if letter.is_ascii_alphanumeric() && !"aAbBdDfnpPQrsStvwWxz01234567".contains(letter) => {
-            Err(format!("invalid escape sequence: `\\{letter}`"))
-        }
-        Some(letter) => Ok(1 + letter.len_utf8()),
-    }
-}
-
-/// Length of the character class at the start of `text`; none if it is not closed.
-fn class_len(text: &str) -> Option<usize> {
-    // A closing bracket in first position is literal.
-    let mut at = 1 + usize::from(text[1..].starts_with('^'));
-    at += usize::from(text[at..].starts_with(']'));
-    loop {
-        let rest = &text[at..];
-        at += match rest.chars().next()? {
-            ']' => return Some(at + 1),
-            '\\' => 1 + rest.chars().nth(1)?.len_utf8(),
-            '[' if rest.starts_with("[:") => rest.find(":]").map_or(1, |end| end + 2),
-            other => other.len_utf8(),
+            _ => return None,
         };
+        self.at += length;
+        self.accept("?");
+        Some(counts)
     }
-}
 
-/// Length of the group prefix at the start of `text`, and whether it opens a group: `(?i)` only sets flags.
-fn group_prefix(text: &str) -> (usize, bool) {
-    let end = match text {
-        named if named.starts_with("(?P<") => named.find('>'),
-        flags if flags.starts_with("(?") => flags.find([':', ')']),
-        _ => Some(0),
-    };
-    let end = end.unwrap_or(1);
-    (end + 1, !text[end..].starts_with(')'))
+    /// Writes the operator that begins at `start`, and returns the product of its count and those nested in it.
+    fn repeat(&mut self, previous: Previous, start: usize, (least, most): (u32, Option<u32>)) -> Result<u32, String> {
+        let nested = match previous {
+            Previous::None => return Err(self.error("missing argument to repetition operator", start)),
+            Previous::Repetition(from, _) => return Err(self.error("invalid nested repetition operator", from)),
+            Previous::Atom(nested) => nested,
+        };
+        let product = nested.saturating_mul(most.unwrap_or(least.max(1)));
+        if product > COUNT_MAX || most.is_some_and(|most| most < least) {
+            return Err(self.error("invalid repeat count", start));
+        }
+        self.out.push_str(&self.pattern[start..self.at]);
+        Ok(product)
+    }
+
+    /// Reads what follows `(`. False: it opens no group, as `(?i)`.
+    fn open_group(&mut self, start: usize) -> Result<bool, String> {
+        if self.accept("?P<") {
+            let name = self.rest().split_once('>').map(|(name, _)| name);
+            self.at += name.map_or(self.rest().len(), |name| name.len() + 1);
+            let is_word = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+            if !name.is_some_and(|name| !name.is_empty() && is_word(name)) {
+                return Err(self.error("invalid named capture", start));
+            }
+        } else if self.accept("?") {
+            return self.flags(start);
+        }
+        // Groups are only used by their numbers.
+        self.out.push('(');
+        Ok(true)
+    }
+
+    fn flags(&mut self, start: usize) -> Result<bool, String> {
+        let (mut sign, mut flags) = ("", String::new());
+        let mut lacks_flag = false;
+        loop {
+            match self.next() {
+                Some(flag @ ('i' | 'm' | 's' | 'U')) => {
+                    // One by one, because `regex_lite` refuses a flag that is named twice.
+                    flags.push_str(&format!("(?{sign}{flag})"));
+                    lacks_flag = false;
+                }
+                Some('-') if sign.is_empty() => (sign, lacks_flag) = ("-", true),
+                Some(end @ (':' | ')')) if !lacks_flag => {
+                    self.out.push_str(if end == ':' { "(?:" } else { "" });
+                    self.out.push_str(&flags);
+                    return Ok(end == ':');
+                }
+                _ => return Err(self.error("invalid or unsupported Perl syntax", start)),
+            }
+        }
+    }
+
+    /// Reads what follows a backslash outside of a class.
+    fn escape(&mut self, start: usize) -> Result<(), String> {
+        if self.accept("Q") {
+            let text = self.rest().split_once(r"\E").map_or(self.rest(), |(text, _)| text);
+            self.at += text.len();
+            self.accept(r"\E");
+            text.chars().for_each(|character| self.literal(character));
+        } else if !self.keep_escape("AbBzdDsSwWpP") {
+            let character = self.escaped_character(start)?;
+            self.literal(character);
+        }
+        Ok(())
+    }
+
+    /// Copies the escape if its letter is one of these, which mean the same to `regex_lite`.
+    fn keep_escape(&mut self, letters: &str) -> bool {
+        let Some(letter) = self.rest().chars().next().filter(|letter| letters.contains(*letter)) else { return false };
+        self.at += 1;
+        self.out.extend(['\\', letter]);
+        true
+    }
+
+    fn escaped_character(&mut self, start: usize) -> Result<char, String> {
+        let character = match self.next().ok_or("trailing backslash at end of expression: ``")? {
+            // A single digit other than 0 would be a backreference.
+            digit @ '0'..='7' if digit == '0' || self.rest().starts_with(|next: char| next.is_digit(8)) => {
+                self.at += self.rest().chars().take(2).take_while(|next| next.is_digit(8)).count();
+                u32::from_str_radix(&self.pattern[start + 1..self.at], 8).ok().and_then(char::from_u32)
+            }
+            'x' => self.hexadecimal(),
+            'a' => Some('\x07'),
+            'f' => Some('\x0c'),
+            'n' => Some('\n'),
+            'r' => Some('\r'),
+            't' => Some('\t'),
+            'v' => Some('\x0b'),
+            other => Some(other).filter(|other| other.is_ascii() && !other.is_ascii_alphanumeric()),
+        };
+        character.ok_or_else(|| self.error("invalid escape sequence", start))
+    }
+
+    /// Reads two digits, or any number of them in braces.
+    fn hexadecimal(&mut self) -> Option<char> {
+        let limit = if self.accept("{") { usize::MAX } else { 2 };
+        let digits = &self.rest()[..self.rest().bytes().take(limit).take_while(u8::is_ascii_hexdigit).count()];
+        self.at += digits.len();
+        let is_complete = if limit == 2 { digits.len() == 2 } else { self.accept("}") };
+        u32::from_str_radix(digits, 16).ok().and_then(char::from_u32).filter(|_| is_complete)
+    }
+
+    /// Reads what follows `[`.
+    fn class(&mut self, start: usize) -> Result<(), String> {
+        let opening = if self.accept("^") { "[^" } else { "[" };
+        self.out.push_str(opening);
+        // A closing bracket in first position is literal.
+        loop {
+            self.class_item(start)?;
+            if self.accept("]") {
+                self.out.push(']');
+                return Ok(());
+            }
+        }
+    }
+
+    fn class_item(&mut self, class_start: usize) -> Result<(), String> {
+        let start = self.at;
+        if let Some((name, _)) = self.rest().strip_prefix("[:").and_then(|rest| rest.split_once(":]")) {
+            self.at += name.len() + 4;
+            self.out.push_str(&self.pattern[start..self.at]);
+            let is_known = ASCII_CLASSES.contains(&name.strip_prefix('^').unwrap_or(name));
+            return if is_known { Ok(()) } else { Err(self.error("invalid character class range", start)) };
+        }
+        if self.accept("\\") && self.keep_escape("dDsSwWpP") {
+            return Ok(());
+        }
+        self.at = start;
+        let first = self.class_character(class_start)?;
+        self.literal(first);
+        if !self.rest().starts_with("-]") && self.accept("-") {
+            let last = self.class_character(class_start)?;
+            if last < first {
+                return Err(self.error("invalid character class range", start));
+            }
+            self.out.push('-');
+            self.literal(last);
+        }
+        Ok(())
+    }
+
+    fn class_character(&mut self, class_start: usize) -> Result<char, String> {
+        let start = self.at;
+        match self.next() {
+            None => Err(self.error("missing closing ]", class_start)),
+            Some('\\') => self.escaped_character(start),
+            Some(character) => Ok(character),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -164,6 +299,14 @@ mod tests {
         check("{2}", "missing argument to repetition operator: `{2}`");
         check("(?<n>a)", "invalid or unsupported Perl syntax: `(?<`");
         check("\\8", "invalid escape sequence: `\\8`");
+        check("(?u)a", "invalid or unsupported Perl syntax: `(?u`");
+        check("(?i-)a", "invalid or unsupported Perl syntax: `(?i-)`");
+        check("(?P<a.b>x)", "invalid named capture: `(?P<a.b>`");
+        check("(a{40}){40}", "invalid repeat count: `{40}`");
+        check("((a{30,}b)*){0,40}", "invalid repeat count: `{0,40}`");
+        check("[\\u0041]", "invalid escape sequence: `\\u`");
+        check("[z-a]", "invalid character class range: `z-a`");
+        check("[[:nope:]]", "invalid character class range: `[:nope:]`");
         for good in [
             "",
             "^a.*[()]$",
@@ -182,4 +325,37 @@ mod tests {
             assert!(compile(good).is_ok(), "{good}");
         }
     }
+
+    /// Consul 1.8.7 finds the same.
+    #[test]
+    fn patterns_mean_what_they_mean_to_go() {
+        let check = |pattern: &str, text: &str, expected: &str| {
+            let found = compile(pattern).map(|regex| regex.find(text).map(|found| found.as_str().to_owned()));
+            assert_eq!(found, Ok(Some(expected.to_owned())), "{pattern}");
+        };
+        check("a{,3}|b{01}|c{", "a b c{", "c{");
+        check("[a&&b]+", "x&ab", "&ab");
+        check("[[a]]", "a[]", "[]");
+        check(r"[\d-a]+", "x1-ab", "1-a");
+        check(r"\Qa.\E+", "ab a..", "a..");
+        check(r"\<\101\x42\x{43}\>", "<ABC>", "<ABC>");
+        check("(?P<1>a)(?P<1>b)(?)", "ab", "ab");
+        check("(?ii:a)a", "AA Aa", "Aa");
+        check("(?i-i)a", "Aa", "a");
+        check("((a{40}){0}){40}b", "b", "b");
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_pattern_panics(parts in proptest::collection::vec(proptest::sample::select(PARTS), 0..10)) {
+            if let Err(reason) = compile(&parts.concat()) {
+                assert!(reason.starts_with("error parsing regexp: "), "{reason}");
+            }
+        }
+    }
+
+    const PARTS: &[&str] = &[
+        "\\", "(", "(?", "(?P<", ">", ")", "[", "[:", ":]", "]", "{", "}", ",", "-", "^", "*", "?", "0", "7", "x", "Q",
+        "i", "é",
+    ];
 }
