@@ -135,8 +135,8 @@ impl<'a> Parser<'a> {
             return Err(SYNTAX);
         }
         if word.starts_with(|c: char| c.is_ascii_digit() || c == '-') {
-            let is_number = word[1..].bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-            return if is_number && word.parse::<f64>().is_ok() { Ok(word.to_owned()) } else { Err(SYNTAX) };
+            let number = integer(word).map(|number| number.to_string());
+            return number.or_else(|| fraction(word).map(|number| number.to_string())).ok_or(SYNTAX);
         }
         self.skip_blanks();
         if self.accept("(") {
@@ -162,7 +162,7 @@ impl<'a> Parser<'a> {
         if count != 1 {
             return Err(self.fault(start, format!("match: expected 1 arguments, got {count}")));
         }
-        let Ok(group) = arguments.trim().parse::<i64>() else {
+        let Some(group) = integer(arguments.trim()) else {
             return Err(self.fault(start, format!("match: {} is not the number of a group", arguments.trim())));
         };
         // Consul: a group that does not exist is empty.
@@ -177,6 +177,23 @@ impl<'a> Parser<'a> {
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         Error::Evaluation(line, column, reason)
     }
+}
+
+fn is_digits(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Consul: a leading zero makes the number octal, and a plus sign is no part of one.
+fn integer(word: &str) -> Option<i64> {
+    let (sign, digits) = word.strip_prefix('-').map_or((1, word), |digits| (-1, digits));
+    let radix = if digits.starts_with('0') { 8 } else { 10 };
+    i64::from_str_radix(digits, radix).ok().filter(|_| is_digits(digits)).map(|number| sign * number)
+}
+
+fn fraction(word: &str) -> Option<f64> {
+    let (whole, rest) = word.strip_prefix('-').unwrap_or(word).split_once('.')?;
+    let number = word.parse().ok().filter(|number: &f64| number.is_finite());
+    number.filter(|_| !whole.is_empty() && is_digits(whole) && is_digits(rest))
 }
 
 #[cfg(test)]
@@ -207,6 +224,7 @@ mod tests {
         check("${match(0)}.${match(1)}.${match (2)}.${match(3)}.${match(-1)}.", "geo-db-main.db.main...");
         check("é${name.prefix}é}", "égeo-é}");
         check("${1}${-1}${1.5}", "1-11.5");
+        check("${010}|${-0}|${1.}|${01.50}|${match(02)}", "8|0|1|1.5|main");
         check(r#"${"lit"}b${"a\nb\"\\\x}"}"#, "litba\nb\"\\\\x}");
         check(r#"${"a${"b"}${name.prefix}$${c"}"#, "abgeo-${c");
         for (text, expected) in
@@ -221,6 +239,12 @@ mod tests {
         for text in ["${", "${}", "a${name.full", "${1 2}", "${*}", "${\"a}", "${match(1}", "${-}"] {
             refused(text, "parse error: syntax error");
         }
+        // Consul cannot restore a snapshot with one of these.
+        for text in ["${08}", "${-.5}", "${99999999999999999999}"] {
+            refused(text, "parse error: syntax error");
+        }
+        refused("${match(08)}", "1:3: match: 08 is not the number of a group");
+        refused("${match(+1)}", "1:3: match: +1 is not the number of a group");
         refused("${nope}", "1:3: unknown variable accessed: nope");
         refused("a\nbé${ nope}", "2:6: unknown variable accessed: nope");
         refused("${upper(1)}", "1:3: unknown function called: upper");
