@@ -155,12 +155,14 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut pairs: Vec<(String, String)> = Vec::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {
-        let word = rest.split(char::is_whitespace).next().unwrap_or_default();
-        let Some((key, _)) = word.split_once('=').filter(|(key, _)| !key.is_empty()) else {
+        let Some((key, value)) = split_key(rest) else {
             let place = pairs.last().map_or_else(|| "at the beginning".to_owned(), |(key, _)| format!("after {key}=…"));
             return Err(format!("{place}: expected key=value; a value with spaces needs double quotes"));
         };
-        let (key, value) = (key.to_owned(), &rest[key.len() + 1..]);
+        let key = key.to_owned();
+        // Spaces may follow the sign, but `a= b=c` has an empty value.
+        let is_empty = !value.trim_start().starts_with(['"', '\'']) && split_key(value.trim_start()).is_some();
+        let value = if is_empty { value } else { value.trim_start() };
         let unclosed = || format!("missing closing quote after {key}=");
         let (value, after) = match value.chars().next() {
             Some('"') => unquote(&value[1..]).ok_or_else(unclosed)?,
@@ -180,6 +182,12 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
         rest = after.trim_start();
     }
     Ok(pairs)
+}
+
+/// Splits `key=rest` or `key =rest`.
+fn split_key(text: &str) -> Option<(&str, &str)> {
+    let (key, rest) = text.split_once('=')?;
+    Some((key.trim_end(), rest)).filter(|(key, _)| !key.is_empty() && !key.contains(char::is_whitespace))
 }
 
 /// Splits behind the closing quote. A backslash escapes a quote or a backslash.
@@ -222,6 +230,8 @@ mod tests {
     fn providers_parse_with_their_settings() {
         assert_eq!(JoinTarget::parse("10.0.0.1:8301"), Ok(JoinTarget::Address("10.0.0.1:8301".to_owned())));
         check("provider=file path=/a", &[("path", "/a")]);
+        check("provider=mdns service = _a._tcp v6 =f v4= t", &[("service", "_a._tcp"), ("v6", "f"), ("v4", "t")]);
+        check("provider=file path = \"/a=b\"", &[("path", "/a=b")]);
         check("provider=file path=\"/a b\"", &[("path", "/a b")]);
         check(r#"provider=file path="/a \"b\" \\ \c""#, &[("path", r#"/a "b" \ \c"#)]);
         check("provider=mdns service=_quorate._tcp v6= v4=f", &[("service", "_quorate._tcp"), ("v4", "f")]);
