@@ -3,6 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared::cluster::mark::Mark;
+use shared::event::Pool;
 use shared::format;
 use shared::text::{t, translate};
 
@@ -10,6 +11,7 @@ use super::Scene;
 use crate::connection::{AgentKind, ConnectionState};
 use crate::model::Recording;
 use crate::model::history::Moment;
+use crate::model::member::Member;
 use crate::model::screens::SCREENS;
 use crate::msg::Action;
 use crate::text_width;
@@ -75,7 +77,12 @@ fn describe_agent(scene: Scene<'_>) -> String {
             Some(version) => format!("{role}, agent {version} (Consul API {api})"),
             None => format!("{role}, Consul API {api}"),
         },
-        Some(AgentKind::HashiCorp) => t!("{role}, Consul {api}, polled", role, api),
+        // Ours is polled too, if the token may not read its events.
+        Some(AgentKind::HashiCorp) => {
+            let own = scene.model.members.find(Pool::Lan, &identity.node).and_then(Member::program);
+            let program = own.unwrap_or_else(|| format!("Consul {api}"));
+            t!("{role}, {program}, polled", role, program)
+        }
         None => String::new(),
     }
 }
