@@ -99,6 +99,9 @@ fn leadership_is_transferred_and_a_peer_removed() {
     // A letter right after escape would form another key.
     console.wait_until_gone("[ Close  esc ]");
     console.wait_until("a later term", |screen| leads_since(&screen.contents(), 2));
+    // A new leader's first reports of health may differ, and a dialog then asks anew.
+    let has_settled = |contents: String| (6..100).any(|seconds| contents.contains(&format!(" for {seconds}s")));
+    console.wait_until("six seconds of its term", |screen| has_settled(screen.contents()));
     let peer_to_remove = || {
         console.wait_for_text("Remove (locked)");
         let contents = console.contents();
