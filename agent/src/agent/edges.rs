@@ -74,7 +74,7 @@ fn start_dns(
 
 /// Executes queries for DNS, which has no tokens. The HTTP API gives it the token of each request.
 fn prepared_queries(config: &Config, backend: &Backend, lan: &Gossip) -> PreparedQueries {
-    let (backend, lan) = (backend.with_token(""), Some(lan.clone()));
+    let (backend, lan) = (backend.for_dns(), Some(lan.clone()));
     PreparedQueries { backend, lan, node_name: config.node_name.clone() }
 }
 

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where and ends")]
 
 mod access_limits;
+mod agent_tokens;
 mod anti_entropy;
 mod bad_input;
 mod catalog;

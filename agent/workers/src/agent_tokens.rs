@@ -23,19 +23,21 @@ pub enum TokenKind {
     Agent,
     /// Known to this agent alone.
     AgentMaster,
-    /// For requests without a token, and for DNS.
+    /// For requests without a token.
     Default,
+    Dns,
     Replication,
 }
 
 impl TokenKind {
-    const ALL: [Self; 4] = [Self::Agent, Self::AgentMaster, Self::Default, Self::Replication];
+    const ALL: [Self; 5] = [Self::Agent, Self::AgentMaster, Self::Default, Self::Dns, Self::Replication];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Agent => "agent",
             Self::AgentMaster => "agent_master",
             Self::Default => "default",
+            Self::Dns => "dns",
             Self::Replication => "replication",
         }
     }
@@ -74,6 +76,8 @@ struct Persisted {
     #[serde(skip_serializing_if = "String::is_empty")]
     default: String,
     #[serde(skip_serializing_if = "String::is_empty")]
+    dns: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
     replication: String,
 }
 
@@ -89,6 +93,7 @@ impl Persisted {
             TokenKind::Agent => &mut self.agent,
             TokenKind::AgentMaster => &mut self.agent_master,
             TokenKind::Default => &mut self.default,
+            TokenKind::Dns => &mut self.dns,
             TokenKind::Replication => &mut self.replication,
         }
     }
@@ -99,6 +104,7 @@ fn token_of(tokens: &mut AclTokens, kind: TokenKind) -> &mut String {
         TokenKind::Agent => &mut tokens.agent,
         TokenKind::AgentMaster => &mut tokens.agent_master,
         TokenKind::Default => &mut tokens.default,
+        TokenKind::Dns => &mut tokens.dns,
         TokenKind::Replication => &mut tokens.replication,
     }
 }

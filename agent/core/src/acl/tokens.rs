@@ -11,6 +11,7 @@ pub struct AclTokens {
     pub agent: String,
     /// For requests without a token.
     pub default: String,
+    pub dns: String,
     pub replication: String,
 }
 
@@ -18,6 +19,10 @@ impl AclTokens {
     /// The token for the agent's own work.
     pub fn for_agent(&self) -> &str {
         if self.agent.is_empty() { &self.default } else { &self.agent }
+    }
+
+    pub fn for_dns(&self) -> &str {
+        if self.dns.is_empty() { &self.default } else { &self.dns }
     }
 }
 

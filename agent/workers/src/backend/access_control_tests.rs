@@ -124,6 +124,17 @@ async fn the_rate_limit_does_not_bring_in_the_down_policy() {
 }
 
 #[tokio::test]
+async fn the_rate_limit_does_not_extend_a_remembered_token() {
+    let cluster = Cluster::open().await;
+    let client = cluster.client(DownPolicy::ExtendCache);
+    cluster.set_reachable(true, &client).await;
+    client.set_rate_limit(RateLimit { per_second: Some(0.001), burst: 1 });
+    assert_eq!(decision(&client, TOKEN).await, "true");
+    assert_eq!(decision(&client, TOKEN).await, "RPC rate limit exceeded");
+    cluster.server.end().await;
+}
+
+#[tokio::test]
 async fn a_client_without_servers_goes_by_its_down_policy() {
     let cluster = Cluster::open().await;
     let unknown = "ACL not found";

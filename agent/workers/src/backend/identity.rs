@@ -21,6 +21,8 @@ pub(super) enum Identity {
     AgentToken,
     /// A client without a token: the agent's `default` token counts, or else the anonymous one.
     NoToken,
+    /// A client of DNS: the agent's `dns` token counts, or else the same as without a token.
+    Dns,
     /// The secret of a token. Empty: the anonymous one.
     Token(Arc<str>),
     /// A token that executes the prepared query with this ID. If the query has a token of its own, that one reads the
@@ -43,6 +45,7 @@ impl Identity {
         match self {
             Self::Agent | Self::AgentToken => tokens().for_agent().into(),
             Self::NoToken => tokens().default.as_str().into(),
+            Self::Dns => tokens().for_dns().into(),
             Self::Token(secret) | Self::Execution { token: secret, .. } => Arc::clone(secret),
         }
     }
@@ -79,14 +82,12 @@ impl Rights<'_> {
     }
 }
 
-/// The token of a prepared query, if it has one and `read` is a read of its service. The services that a template reads
-/// depend on the name that it is executed with.
+/// The token of a prepared query, if it has one and `read` is a read of its service.
 fn token_of_query(view: &Store, id: Uuid, read: &Query) -> Option<String> {
     let Query::ServiceHealth { service, .. } = read else { return None };
     let Answer::PreparedQueries(found) = view.query(&Query::PreparedQuery { id }).1 else { return None };
     let fields = &found.first()?.fields;
-    let reads_service = fields.is_template() || fields.service.service == *service;
-    (reads_service && !fields.token.is_empty()).then(|| fields.token.clone())
+    (fields.may_read(service) && !fields.token.is_empty()).then(|| fields.token.clone())
 }
 
 impl Backend {
@@ -94,9 +95,11 @@ impl Backend {
         match self.identity {
             _ if self.access.settings().is_none() => Rights::ALL,
             Identity::Agent => Rights::ALL,
-            Identity::AgentToken | Identity::NoToken | Identity::Token(_) | Identity::Execution { .. } => {
-                Rights(Some((&self.identity, &self.access)))
-            }
+            Identity::AgentToken
+            | Identity::NoToken
+            | Identity::Dns
+            | Identity::Token(_)
+            | Identity::Execution { .. } => Rights(Some((&self.identity, &self.access))),
         }
     }
 
@@ -113,6 +116,11 @@ impl Backend {
     pub fn with_token(&self, secret: &str) -> Self {
         let identity = if secret.is_empty() { Identity::NoToken } else { Identity::Token(secret.into()) };
         Self { identity, ..self.clone() }
+    }
+
+    /// The same backend with the rights of DNS queries.
+    pub fn for_dns(&self) -> Self {
+        Self { identity: Identity::Dns, ..self.clone() }
     }
 
     /// The same backend with the rights of a token that another agent sent. Empty: the anonymous one.

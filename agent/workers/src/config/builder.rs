@@ -21,6 +21,7 @@ pub(super) fn build(settings: &Settings, dev: bool, host: &Host) -> (Config, Vec
     let mut values = Values::new(settings, host, dev);
     let mut config = config(&mut values);
     (config.services, config.node_checks) = super::definition_parser::parse(&mut values, &config.checks);
+    acl::add_registration_token(&values, &mut config);
     check_unused_keys(&mut values);
     config.encrypt = encryption_key(&mut values);
     super::validate::check(&mut values, &mut config);

@@ -25,6 +25,18 @@ impl PreparedQueryFields {
         !self.template.kind.is_empty()
     }
 
+    /// Whether an execution may read this service. For a template, the text around its expressions must match.
+    pub fn may_read(&self, service: &str) -> bool {
+        let own = self.service.service.as_str();
+        match own.split_once('$').filter(|_| self.is_template()) {
+            Some((before, rest)) => {
+                let after = rest.rsplit(['}', '$']).next().unwrap_or_default();
+                service.strip_prefix(before).is_some_and(|rest| rest.ends_with(after))
+            }
+            None => own == service,
+        }
+    }
+
     /// The name to which rules for queries apply. None: the query is known only by its ID, which is enough. A template
     /// without a name answers for every name, so it needs the rights for the empty one.
     pub fn acl_name(&self) -> Option<&str> {
@@ -59,4 +71,31 @@ pub struct PreparedQuery {
     pub fields: PreparedQueryFields,
     pub create_index: u64,
     pub modify_index: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_reads_only_services_that_it_can_name() {
+        let check = |kind: &str, own: &str, service: &str, expected: bool| {
+            let mut query = PreparedQueryFields::default();
+            (query.template.kind, query.service.service) = (kind.to_owned(), own.to_owned());
+            assert_eq!(query.may_read(service), expected, "{own} and {service}");
+        };
+        check("", "web", "web", true);
+        check("", "${name.full}", "web", false);
+        for (own, service, expected) in [
+            ("web", "web", true),
+            ("web", "vault", false),
+            ("${name.suffix}", "vault", true),
+            ("db-${match(1)}-ro", "db-shop-ro", true),
+            ("db-${match(1)}-ro", "db-shop", false),
+            ("db-${match(1)}-ro", "vault-ro", false),
+            ("a$$b", "a$b", true),
+        ] {
+            check("name_prefix_match", own, service, expected);
+        }
+    }
 }

@@ -1,0 +1,40 @@
+//! The agent's tokens for DNS and for the services of its configuration files.
+
+use std::net::UdpSocket;
+use std::time::Duration;
+
+use hickory_proto::op::Message;
+use serde_json::json;
+
+use crate::dns::questions;
+use crate::support::{Agent, eventually, scratch};
+
+const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
+
+fn count_records(agent: &Agent, question: &str) -> Option<usize> {
+    let socket = UdpSocket::bind("127.0.0.1:0").ok()?;
+    socket.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
+    socket.send_to(&questions(question)[0].bytes(), agent.http().replace(":8500", ":8600")).ok()?;
+    let mut response = [0; 1232];
+    let length = socket.recv(&mut response).ok()?;
+    Some(Message::from_vec(&response[..length]).ok()?.answers.len())
+}
+
+#[test]
+fn dns_and_services_of_files_need_no_default_token() {
+    let dir = scratch();
+    let tokens =
+        json!({ "master": MASTER, "agent": MASTER, "dns": MASTER, "config_file_service_registration": MASTER });
+    let config = json!({
+        "acl": { "enabled": true, "default_policy": "deny", "tokens": tokens },
+        "bootstrap": true,
+        "data_dir": dir.path().join("data"),
+        "server": true,
+        "service": { "name": "web", "port": 80, "check": { "ttl": "1h", "status": "passing" } },
+    });
+    let file = dir.path().join("config.json");
+    std::fs::write(&file, config.to_string()).expect("written");
+    let agent = Agent::start(dir.path(), &["-config-file", &file.to_string_lossy()]);
+    eventually("the service in DNS", || count_records(&agent, "web.service.consul SRV"), |count| *count == Some(1));
+    assert_eq!(agent.get("/v1/catalog/service/web").json(), json!([]), "HTTP has neither token");
+}
