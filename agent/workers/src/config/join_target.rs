@@ -84,7 +84,7 @@ impl JoinTarget {
     }
 
     pub fn parse(text: &str) -> Result<Self, String> {
-        if !text.contains("provider=") {
+        if !names_provider(text) {
             return Ok(Self::Address(text.to_owned()));
         }
         let mut pairs = pairs(text)?;
@@ -116,9 +116,13 @@ impl JoinTarget {
     }
 }
 
+fn names_provider(text: &str) -> bool {
+    text.split("provider").skip(1).any(|after| after.trim_start().starts_with('='))
+}
+
 /// An entry as it may be printed, also if it is invalid.
 pub(super) fn without_secrets(text: &str) -> String {
-    if !text.contains("provider=") {
+    if !names_provider(text) {
         return text.to_owned();
     }
     match pairs(text) {
@@ -160,8 +164,9 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
             return Err(format!("{place}: expected key=value; a value with spaces needs double quotes"));
         };
         let key = key.to_owned();
-        // Spaces may follow the sign, but `a= b=c` has an empty value.
-        let is_empty = !value.trim_start().starts_with(['"', '\'']) && split_key(value.trim_start()).is_some();
+        // Spaces may surround the sign, but `a= b=c` has an empty value.
+        let is_key_next = !value.trim_start().starts_with(['"', '\'']) && split_key(value.trim_start()).is_some();
+        let is_empty = is_key_next && rest[key.len()..].starts_with('=');
         let value = if is_empty { value } else { value.trim_start() };
         let unclosed = || format!("missing closing quote after {key}=");
         let (value, after) = match value.chars().next() {
@@ -231,7 +236,8 @@ mod tests {
         assert_eq!(JoinTarget::parse("10.0.0.1:8301"), Ok(JoinTarget::Address("10.0.0.1:8301".to_owned())));
         check("provider=file path=/a", &[("path", "/a")]);
         check("provider=mdns service = _a._tcp v6 =f v4= t", &[("service", "_a._tcp"), ("v6", "f"), ("v4", "t")]);
-        check("provider=file path = \"/a=b\"", &[("path", "/a=b")]);
+        check("provider=file path= \"/a=b\"", &[("path", "/a=b")]);
+        check("provider = packet project = p auth_token = a==", &[("project", "p"), ("auth_token", "a==")]);
         check("provider=file path=\"/a b\"", &[("path", "/a b")]);
         check(r#"provider=file path="/a \"b\" \\ \c""#, &[("path", r#"/a "b" \ \c"#)]);
         check("provider=mdns service=_quorate._tcp v6= v4=f", &[("service", "_quorate._tcp"), ("v4", "f")]);
