@@ -20,7 +20,7 @@ pub fn compile(pattern: &str) -> Result<Regex, String> {
         let built = RegexBuilder::new(&translated).size_limit(BYTES_MAX).build();
         built.map_err(|error| error.to_string().replace('\n', " "))
     };
-    let translator = Translator { pattern, at: 0, out: String::new() };
+    let translator = Translator { pattern, at: 0, out: String::new(), last_name_end: pattern.rfind(":]") };
     translator.translate().and_then(build).map_err(|reason| format!("error parsing regexp: {reason}"))
 }
 
@@ -38,6 +38,8 @@ struct Translator<'a> {
     pattern: &'a str,
     at: usize,
     out: String,
+    /// The offset of the last `:]`. No `[:` after it searches the rest of the pattern.
+    last_name_end: Option<usize>,
 }
 
 impl<'a> Translator<'a> {
@@ -65,6 +67,8 @@ impl<'a> Translator<'a> {
                     self.out.push(next);
                 }
                 '[' => self.class(start)?,
+                // Writes nothing, so that an operator after it would join what is before it.
+                '\\' if self.accept(r"Q\E") => previous = Previous::None,
                 '\\' => self.escape(start)?,
                 '|' | '^' | '$' | '.' => self.out.push(next),
                 _ => self.literal(next),
@@ -241,7 +245,8 @@ impl<'a> Translator<'a> {
 
     fn class_item(&mut self, class_start: usize) -> Result<(), String> {
         let start = self.at;
-        if let Some((name, _)) = self.rest().strip_prefix("[:").and_then(|rest| rest.split_once(":]")) {
+        let named = self.rest().strip_prefix("[:").filter(|_| Some(start) < self.last_name_end);
+        if let Some((name, _)) = named.and_then(|rest| rest.split_once(":]")) {
             self.at += name.len() + 4;
             self.out.push_str(&self.pattern[start..self.at]);
             let is_known = ASCII_CLASSES.contains(&name.strip_prefix('^').unwrap_or(name));
@@ -305,6 +310,7 @@ mod tests {
         check("(a{40}){40}", "invalid repeat count: `{40}`");
         check("((a{30,}b)*){0,40}", "invalid repeat count: `{0,40}`");
         check("[\\u0041]", "invalid escape sequence: `\\u`");
+        check(r"(\Q\E?i)a", "missing argument to repetition operator: `?`");
         check("[z-a]", "invalid character class range: `z-a`");
         check("[[:nope:]]", "invalid character class range: `[:nope:]`");
         for good in [
