@@ -10,8 +10,10 @@ pub(crate) fn unused(files: &[(String, String)]) -> Vec<String> {
     let mut used = Vec::new();
     for member in members {
         let names = dependencies(manifest(format!("{member}/Cargo.toml")).unwrap_or_default(), "dependencies]");
-        let folder = format!("{member}/");
-        let sources = files.iter().filter(|(file, _)| file.starts_with(&folder) && file.ends_with(".rs"));
+        // Not those of the packages within it.
+        let folders = ["src", "tests", "benches"].map(|folder| format!("{member}/{folder}/"));
+        let is_own = |file: &str| folders.iter().any(|folder| file.starts_with(folder)) && file.ends_with(".rs");
+        let sources = files.iter().filter(|(file, _)| is_own(file));
         let words: std::collections::BTreeSet<String> =
             sources.flat_map(|(_, text)| tokens(&blank(text))).map(|token| token.text).collect();
         let idle = names.iter().filter(|name| !words.contains(&name.replace('-', "_")));
@@ -49,6 +51,7 @@ fn unused_dependencies_are_found() {
             "[dependencies]\nserde-json.workspace = true\n\n[dev-dependencies]\nrand = { workspace = true }",
         ),
         file("agent/src/lib.rs", "use serde_json::Value; // rand"),
+        file("agent/core/src/lib.rs", "use rand::Rng;"),
     ];
     assert_eq!(unused(&files), ["agent/Cargo.toml: no source file uses `rand`", "Cargo.toml: no member uses `old`"]);
 }

@@ -511,8 +511,10 @@ fn names_other_crate(krate: &str, here: &str, row: &Row, words: &[String]) -> bo
     let path = words.join("::");
     let is_agent_abroad = krate == "console" && words[0] == "agent" && here != "demo";
     let is_backwards = krate == "agent" && words[0] == "console";
+    // The rules apply to paths from `crate`.
+    let is_bypass = here != "lib" && ["agent_core", "agent_engine", "agent_workers"].contains(&words[0].as_str());
     let world: &[&str] = if row.layer == 1 { WORLD } else { &[] };
-    is_agent_abroad || is_backwards || row.not.iter().chain(world).any(|not| holds(not, &path))
+    is_agent_abroad || is_backwards || is_bypass || row.not.iter().chain(world).any(|not| holds(not, &path))
 }
 
 #[cfg(test)]

@@ -56,6 +56,11 @@ fn decisions_touch_no_world() {
         &["agent/src/dns/answer.rs:1: `dns::answer` must not name `super::responder::Context`"],
     );
     check("agent/core/src/swim/mod.rs", "#[cfg(test)]\nmod tests { use tokio::time; }\n", &[]);
+    check(
+        "agent/src/dns/mod.rs",
+        "use agent_engine::raft;",
+        &["agent/src/dns/mod.rs:1: `dns` must not name `agent_engine::raft`"],
+    );
     check("agent/core/src/swim/tests.rs", "use tokio::time;", &[]);
 }
 
