@@ -75,6 +75,7 @@ const SET_AGENT_TOKEN: Command = Command {
     description: "  Sets a token that the agent uses itself:\n\n    \
             default        for requests without a token, and for services without one\n    \
             agent          to register its node and the checks of the node\n    \
+            dns            for DNS queries\n    \
             master         known to this agent alone, and valid without any server\n    \
             replication    has no effect, since there is no other datacenter\n\n  \
             The agent forgets it with its process unless acl.enable_token_persistence\n  is set.",
@@ -113,7 +114,7 @@ async fn set_agent_token(call: &Call) -> Result<Output, Output> {
     };
     let name = match kind {
         "master" => "agent_master",
-        "default" | "agent" | "replication" => kind,
+        "default" | "agent" | "dns" | "replication" => kind,
         _ => return Err(Output::failure("Unknown token type")),
     };
     let client = call.client()?;

@@ -37,7 +37,7 @@ pub(super) const SERVICE: &[Key] = &[
     refused("socket_path", Text, LATER),
     works("tagged_addresses", Block, "", "Further addresses of the service, by tag."),
     works("tags", TextList, "", "Tags of the service."),
-    works("token", Text, "(same as acl.tokens.default)", "Token that writes the service to the catalog."),
+    works("token", Text, "", "Token that writes the service to the catalog; unset: one of acl.tokens."),
     works("weights", Block, "", "DNS weights of the service."),
 ];
 

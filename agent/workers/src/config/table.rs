@@ -53,7 +53,7 @@ pub(super) const KEYS: &[Key] = &[
         "Token that only this agent knows, for its own endpoints while no server answers.").reloadable(),
     works("acl.tokens.agent_recovery", Text, "", "Name of acl.tokens.agent_master since Consul 1.11.").reloadable(),
     works("acl.tokens.config_file_service_registration", Text, "",
-        "Token for the services and checks of configuration files; unset: that of acl.tokens.default.").reloadable(),
+        "Token for the services and checks of configuration files that have none.").reloadable(),
     works("acl.tokens.default", Text, "", "Token for requests without one.").reloadable(),
     works("acl.tokens.dns", Text, "", "Token for DNS queries; unset: that of acl.tokens.default.").reloadable(),
     works("acl.tokens.initial_management", Text, "", "Name of acl.tokens.master since Consul 1.11."),
