@@ -400,5 +400,6 @@ impl Drop for PidFile {
 #[cfg(test)]
 fn dev_config() -> crate::config::Config {
     let arguments = ["-dev", "-bootstrap", "-node", "one"].map(str::to_owned);
+    // The flags are fixed, and only tests call this.
     crate::config::load(&arguments, &crate::config::Host::default()).expect("valid flags").config
 }

@@ -13,6 +13,8 @@ mod counters;
 mod domain;
 #[cfg(feature = "encrypted-dns")]
 mod encrypted;
+#[cfg(not(feature = "encrypted-dns"))]
+mod encrypted_disabled;
 mod handle;
 mod lookup;
 mod record;
@@ -27,17 +29,15 @@ mod server;
 mod tcp;
 #[cfg(test)]
 mod tests;
-#[cfg(not(feature = "encrypted-dns"))]
-mod unencrypted;
 mod upstream;
 mod wire;
 
 pub use counters::Counters;
 #[cfg(feature = "encrypted-dns")]
 pub use encrypted::{Encrypted, encrypted_addresses, serve_encrypted};
+#[cfg(not(feature = "encrypted-dns"))]
+pub use encrypted_disabled::{Encrypted, encrypted_addresses, serve_encrypted};
 pub use handle::Handle;
 pub use recursor::recursors;
 pub use responder::Context;
 pub use server::{Sockets, serve};
-#[cfg(not(feature = "encrypted-dns"))]
-pub use unencrypted::{Encrypted, encrypted_addresses, serve_encrypted};

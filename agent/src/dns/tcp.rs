@@ -1,7 +1,7 @@
 //! DNS over TCP: the queries of a connection, and their limits.
 //!
-//! hickory's stream of messages, which DNS over TLS uses, is not: it ends a connection at an empty message, and
-//! cannot close one without losing the last responses. Consul does neither.
+//! Unlike DNS over TLS, this does not use hickory's stream of messages, which ends a connection at an empty message
+//! and cannot close one without losing the last responses. Consul does neither.
 
 use std::io;
 use std::net::SocketAddr;

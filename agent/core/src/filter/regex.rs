@@ -20,7 +20,7 @@ pub fn compile(pattern: &str) -> Result<Regex, String> {
         let built = RegexBuilder::new(&translated).size_limit(BYTES_MAX).build();
         built.map_err(|error| error.to_string().replace('\n', " "))
     };
-    let translator = Translator { pattern, at: 0, out: String::new(), last_name_end: pattern.rfind(":]") };
+    let translator = Translator { pattern, at: 0, out: String::new(), last_ascii_class_end: pattern.rfind(":]") };
     translator.translate().and_then(build).map_err(|reason| format!("error parsing regexp: {reason}"))
 }
 
@@ -38,8 +38,8 @@ struct Translator<'a> {
     pattern: &'a str,
     at: usize,
     out: String,
-    /// The offset of the last `:]`. No `[:` after it searches the rest of the pattern.
-    last_name_end: Option<usize>,
+    /// The offset of the last `:]`. Without it, each later `[:` would search the rest of the pattern in vain.
+    last_ascii_class_end: Option<usize>,
 }
 
 impl<'a> Translator<'a> {
@@ -67,7 +67,7 @@ impl<'a> Translator<'a> {
                     self.out.push(next);
                 }
                 '[' => self.class(start)?,
-                // Writes nothing, so that an operator after it would join what is before it.
+                // An empty quotation writes nothing: `(\Q\E?i)` must not become the flag group `(?i)`.
                 '\\' if self.accept(r"Q\E") => previous = Previous::None,
                 '\\' => self.escape(start)?,
                 '|' | '^' | '$' | '.' => self.out.push(next),
@@ -245,7 +245,7 @@ impl<'a> Translator<'a> {
 
     fn class_item(&mut self, class_start: usize) -> Result<(), String> {
         let start = self.at;
-        let named = self.rest().strip_prefix("[:").filter(|_| Some(start) < self.last_name_end);
+        let named = self.rest().strip_prefix("[:").filter(|_| Some(start) < self.last_ascii_class_end);
         if let Some((name, _)) = named.and_then(|rest| rest.split_once(":]")) {
             self.at += name.len() + 4;
             self.out.push_str(&self.pattern[start..self.at]);
@@ -353,10 +353,11 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_pattern_panics(parts in proptest::collection::vec(proptest::sample::select(PARTS), 0..10)) {
-            if let Err(reason) = compile(&parts.concat()) {
-                assert!(reason.starts_with("error parsing regexp: "), "{reason}");
-            }
+        fn no_pattern_panics_or_hides_an_unclosed_group(parts in proptest::collection::vec(proptest::sample::select(PARTS), 0..10)) {
+            // After `\Q` the parenthesis may be literal.
+            let pattern = parts.concat();
+            let is_valid = compile(&pattern).is_ok();
+            assert!(!is_valid || pattern.contains(r"\Q") || compile(&format!("{pattern}(")).is_err(), "{pattern}");
         }
     }
 

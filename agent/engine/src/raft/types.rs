@@ -29,7 +29,7 @@ type Runtime = openraft::impls::TokioRuntime;
 #[cfg(test)]
 type Runtime = super::sim::runtime::Runtime;
 
-// Not openraft's aliases: other crates would take an `impl From<_>` for such a projection as one for any type.
+// Written out: with openraft's aliases, our `impl From<_>` for these types conflicts with generic ones in other crates.
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId<u64>>;
 pub(crate) type Vote = openraft::Vote<LeaderId<u64, ServerId>>;
 

@@ -37,7 +37,8 @@ pub(super) const SERVICE: &[Key] = &[
     refused("socket_path", Text, LATER),
     works("tagged_addresses", Block, "", "Further addresses of the service, by tag."),
     works("tags", TextList, "", "Tags of the service."),
-    works("token", Text, "", "Token that writes the service to the catalog; unset: one of acl.tokens."),
+    works("token", Text, "", "Token that writes the service to the catalog; \
+        unset: acl.tokens.config_file_service_registration, else acl.tokens.default."),
     works("weights", Block, "", "DNS weights of the service."),
 ];
 

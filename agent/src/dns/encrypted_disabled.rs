@@ -15,7 +15,9 @@ pub enum Encrypted {}
 pub fn encrypted_addresses(listen: &Listen) -> Result<Vec<(Encrypted, SocketAddr)>, String> {
     let ports = [("ports.dns_tls", &listen.dns_tls), ("ports.dns_https", &listen.dns_https)];
     match ports.into_iter().find(|(_, addresses)| !addresses.is_empty()) {
-        Some((key, _)) => Err(format!("{key}: this build lacks encrypted DNS; use the program \"agent\"")),
+        Some((key, _)) => {
+            Err(format!("{key}: this build lacks encrypted DNS; remove the key, or run the program agent"))
+        }
         None => Ok(Vec::new()),
     }
 }
