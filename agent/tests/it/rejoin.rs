@@ -30,9 +30,14 @@ fn a_killed_agent_goes_back_to_its_pool_by_itself() {
     let is_whole = |text: &String| places.iter().all(|line| text.contains(line));
     eventually("the file names all", || snapshot(&data), is_whole);
     pool.at(1).stop(Signal::KILL);
+    // The others are paused: an agent that one of them reaches first makes no attempt of its own.
+    let attempt = "Attempting re-join to previously known node";
+    [0, 2].into_iter().for_each(|other| pool.at(other).signal(Signal::STOP));
     pool.at(1).start_again();
+    eventually("its attempt", || pool.said(attempt), |count| *count > 0);
+    [0, 2].into_iter().for_each(|other| pool.at(other).signal(Signal::CONT));
     pool.all_see(&[]);
-    assert_eq!(pool.said("Attempting re-join to previously known node"), 1);
+    assert_eq!(pool.said(attempt), 1);
     // The server rejoins too, and continues its Lamport time.
     pool.at(0).stop(Signal::KILL);
     pool.at(0).start_again();
