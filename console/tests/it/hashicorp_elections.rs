@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use console::connection::{AgentId, ConnectionError, ConnectionState};
+use console::model::post_mortem;
 use console::msg::{DiscoveredServer, Effect, ListedServer, Msg};
 use console::polled::Polled;
 use console::update::refresh_derived;
@@ -23,7 +24,10 @@ const RAFT: &str = "agent.server.raft:";
 
 /// srv-3, the leader, dies at 20 s. srv-1 stands at 27 s, srv-2 at the same time, and srv-2 wins at 33 s.
 fn killed_leader() -> Scenario {
-    let mut scenario = fixture::hashicorp_three();
+    lose_leader(fixture::hashicorp_three())
+}
+
+fn lose_leader(mut scenario: Scenario) -> Scenario {
     stats(&mut scenario, 0, 18_000, 2, "100ms", "172.20.20.12:8300");
     stats(&mut scenario, 1, 24_000, 2, "4.1s", "172.20.20.12:8300");
     for (agent, id, node, at) in [(0, IDS[0], "172.20.20.10", 27_000), (1, IDS[1], "172.20.20.11", 27_010)] {
@@ -90,6 +94,7 @@ fn refusal_in_a_voters_log_belongs_to_the_candidates_election() {
     let refused = "rejecting vote request since we have a leader: from=172.20.20.11:8300 leader=172.20.20.12:8300";
     scenario.log_line(20_000, &format!("[WARN]  {RAFT} {refused}"));
     scenario.log_line_of(1, 19_990, &format!("[INFO]  {RAFT} entering candidate state: node=x term=3"));
+    scenario.log_line_of(1, 19_990, &format!("[DEBUG] {RAFT} votes: needed=2"));
     assert_eq!(election(&scenario, 3, "srv-2").votes, BTreeMap::from([("srv-1".to_owned(), Refused)]));
     assert!(scenario.model.raft.has_leader(), "the agent in use still follows its leader");
 }
@@ -111,7 +116,162 @@ fn other_clusters_do_not_mix_with_the_displayed_one() {
     let agent = scenario.model.agents[1].identity.as_mut().expect("an identity");
     agent.node = "elsewhere".into();
     scenario.log_line_of(1, 20_000, &format!("[INFO]  {RAFT} entering candidate state: node=x term=3"));
+    scenario.log_line_of(1, 20_000, &format!("[DEBUG] {RAFT} votes: needed=2"));
     assert!(scenario.model.raft.elections.is_empty());
+}
+
+fn causes(scenario: &Scenario) -> Vec<&str> {
+    scenario.model.raft.elections.newest().map(|election| election.cause.as_str()).collect()
+}
+
+fn lose_connection(scenario: &mut Scenario, ms: i64, error: ConnectionError) {
+    scenario.send(Msg::Connection { agent: AgentId(2), at: t(ms), state: ConnectionState::Unobserved { error } });
+}
+
+const GOSSIP_FAILS: &str = "[INFO]  agent.server.serf.lan: serf: EventMemberFailed: srv-3 172.20.20.12";
+
+#[test]
+fn death_of_the_leader_is_the_cause_of_all_attempts_and_heads_the_post_mortem() {
+    let mut scenario = fixture::hashicorp_three();
+    lose_connection(&mut scenario, 12_000, ConnectionError::Refused);
+    for ms in [13_000, 14_000, 15_000] {
+        let suspect = "memberlist: Suspect srv-3 has failed, no acks received";
+        scenario.log_line(ms, &format!("[INFO]  agent.server.memberlist.lan: {suspect}"));
+    }
+    let mut scenario = lose_leader(scenario);
+    assert_eq!(causes(&scenario), ["leader srv-3 died"; 3]);
+    scenario.press("3 tab");
+    let effects = scenario.press("Y");
+    let [Effect::Copy(text)] = effects.as_slice() else { panic!("{effects:?}") };
+    assert_eq!(text.lines().next(), Some("# Election of term 4: srv-2 won (leader srv-3 died)"));
+    assert!(!text.contains('=') && !text.contains("memberlist"), "no raw log line: {text}");
+    assert_eq!(text.matches("suspected by srv-1").count(), 1, "{text}");
+}
+
+#[test]
+fn gossip_names_the_cause_after_the_election() {
+    let mut scenario = killed_leader();
+    lose_connection(&mut scenario, 34_000, ConnectionError::TimedOut);
+    scenario.log_line(36_000, GOSSIP_FAILS);
+    assert_eq!(causes(&scenario), ["leader srv-3 failed"; 3]);
+}
+
+#[test]
+fn leader_that_answers_the_console_or_dies_later_is_not_the_cause() {
+    let timeouts = ["election timeout", "heartbeat timeout", "heartbeat timeout"];
+    let mut scenario = killed_leader();
+    scenario.log_line(36_000, GOSSIP_FAILS);
+    assert_eq!(causes(&scenario), timeouts);
+    let mut scenario = killed_leader();
+    lose_connection(&mut scenario, 40_000, ConnectionError::Refused);
+    assert_eq!(causes(&scenario), timeouts);
+}
+
+/// Sends Raft's lines of one server. `{1}` is the ID of srv-1, `{@1}` its address.
+fn raft_lines(scenario: &mut Scenario, agent: u8, ms: i64, lines: &[&str]) {
+    for line in lines {
+        let mut line = line.replacen("] ", &format!("] {RAFT} "), 1);
+        for (n, id) in (1..).zip(IDS) {
+            line = line
+                .replace(&format!("{{{n}}}"), id)
+                .replace(&format!("{{@{n}}}"), &format!("172.20.20.1{}:8300", n - 1));
+        }
+        scenario.log_line_of(agent, ms, &line);
+    }
+}
+
+const HEARTBEAT_LOST: &str =
+    "[WARN] heartbeat timeout reached, starting election: last-leader-addr={@3} last-leader-id={3}";
+const ENTERS: &str = r#"[INFO] entering candidate state: node="Node at {@2} [Candidate]" term=3"#;
+const NEEDS: &str = "[DEBUG] calculated votes needed: needed=2 term=3";
+const ASKS_FOR_PRE_VOTES: [&str; 7] = [
+    ENTERS,
+    "[DEBUG] asking for pre-vote: term=3 from={1} address={@1}",
+    "[DEBUG] pre-voting for self: term=3 id={2}",
+    "[DEBUG] asking for pre-vote: term=3 from={3} address={@3}",
+    NEEDS,
+    "[DEBUG] pre-vote received: from={2} term=3 tally=0",
+    "[DEBUG] pre-vote granted: from={2} term=3 tally=1",
+];
+const ASKS_FOR_VOTES: [&str; 3] = [
+    "[DEBUG] asking for vote: term=3 from={1} address={@1}",
+    "[DEBUG] voting for self: term=3 id={2}",
+    "[DEBUG] asking for vote: term=3 from={3} address={@3}",
+];
+const WINS: [&str; 3] = [
+    "[DEBUG] vote granted: from={2} term=3 tally=1",
+    "[DEBUG] vote granted: from={1} term=3 tally=2",
+    "[INFO] election won: term=3 tally=2",
+];
+
+/// srv-2 has no link to srv-3, the leader, and fails 200 pre-votes from 20 s on. Then the link returns.
+fn failed_pre_votes() -> Scenario {
+    let mut scenario = fixture::hashicorp_three();
+    stats(&mut scenario, 0, 18_000, 2, "10ms", "172.20.20.12:8300");
+    for round in 0..200 {
+        let ms = 20_000 + round * 7_000;
+        let timeout = if round == 0 { HEARTBEAT_LOST } else { "[WARN] Election timeout reached, restarting election" };
+        let refusal = "[WARN] rejecting pre-vote request since we have a leader: from={@2} leader={@3} leader-id={3}";
+        raft_lines(&mut scenario, 0, ms + 1, &[refusal]);
+        raft_lines(&mut scenario, 1, ms, &[timeout]);
+        raft_lines(&mut scenario, 1, ms, &ASKS_FOR_PRE_VOTES);
+        let answers = [
+            "[DEBUG] pre-vote received: from={1} term=2 tally=1",
+            "[DEBUG] pre-vote denied: from={1} term=2 tally=1",
+            r#"[ERROR] failed to make requestVote RPC: target="{Voter {3} {@3}}" error="i/o timeout" term=3"#,
+            "[DEBUG] pre-vote received: from={3} term=3 tally=1",
+            "[DEBUG] pre-vote denied: from={3} term=3 tally=1",
+            "[INFO] pre-vote campaign failed, waiting for election timeout: term=3 tally=1 refused=2 votesNeeded=2",
+        ];
+        raft_lines(&mut scenario, 1, ms + 2, &answers);
+    }
+    let follows =
+        r#"[INFO] entering follower state: follower="Node at {@2} [Follower]" leader-address={@3} leader-id={3}"#;
+    raft_lines(&mut scenario, 1, 1_415_000, &[follows]);
+    scenario
+}
+
+#[test]
+fn failed_pre_votes_are_one_row_with_their_voters_and_begin_no_term() {
+    let scenario = failed_pre_votes();
+    let rows: Vec<_> = scenario.model.raft.elections.newest().collect();
+    let [row] = rows.as_slice() else { panic!("{rows:?}") };
+    assert_eq!((row.outcome, row.at, row.cause.as_str()), (Outcome::PreVote, t(20_000), "heartbeat timeout"));
+    assert_eq!(row.votes.values().copied().collect::<Vec<_>>(), [Refused, Granted, Silent]);
+    assert_eq!((row.tally, row.need, scenario.model.raft.term), (Some(1), Some(2), Some(2)));
+    assert!(row.steps.iter().any(|step| step.text == "pre-vote refused by srv-1: term 3, we have a leader"), "{row:?}");
+}
+
+#[test]
+fn election_long_after_failed_pre_votes_has_its_own_time_cause_and_votes() {
+    let mut scenario = failed_pre_votes();
+    let ms = 9_000_000;
+    lose_connection(&mut scenario, ms - 5_000, ConnectionError::Refused);
+    raft_lines(&mut scenario, 1, ms, &[HEARTBEAT_LOST]);
+    raft_lines(&mut scenario, 1, ms, &ASKS_FOR_PRE_VOTES);
+    let granted = [
+        "[DEBUG] pre-vote received: from={1} term=3 tally=1",
+        "[DEBUG] pre-vote granted: from={1} term=3 tally=2",
+        "[INFO] pre-vote successful, starting election: term=3 tally=2 refused=0 votesNeeded=2",
+    ];
+    raft_lines(&mut scenario, 1, ms + 2, &granted);
+    assert_eq!((scenario.model.raft.term, election(&scenario, 3, "srv-2").votes.len()), (Some(3), 0));
+    raft_lines(&mut scenario, 1, ms + 3, &ASKS_FOR_VOTES);
+    raft_lines(&mut scenario, 1, ms + 9, &WINS);
+    assert_eq!(causes(&scenario), ["leader srv-3 died", "heartbeat timeout"]);
+    let won = election(&scenario, 3, "srv-2");
+    assert_eq!((won.outcome, won.at, won.tally, won.need), (Outcome::Won, t(ms), Some(2), Some(2)));
+    let report = post_mortem::markdown(&scenario.model, won);
+    assert!(!report.contains("Attempts") && !report.contains("pre-vote failed"), "{report}");
+}
+
+#[test]
+fn transfer_is_the_cause_even_without_the_leaders_log() {
+    let mut scenario = failed_pre_votes();
+    for lines in [&[ENTERS][..], &ASKS_FOR_VOTES, &[NEEDS], &WINS] {
+        raft_lines(&mut scenario, 1, 2_000_000, lines);
+    }
+    assert_eq!(causes(&scenario), ["leadership transfer", "heartbeat timeout"]);
 }
 
 fn discovered(node: &str, address: &str, error: Option<ConnectionError>) -> DiscoveredServer {

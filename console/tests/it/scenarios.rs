@@ -79,10 +79,7 @@ fn leader_failure_and_election_are_shown() {
     scenario.tick(38_000);
     assert_shows(&mut scenario, &["QUORUM OK", "srv-3 leads term 43", "first commit in term 43: no writes for 6.4s"]);
     scenario.press("3");
-    assert_shows(
-        &mut scenario,
-        &["Elections 2", "43 10:00:36.400 srv-3", "election won: term 43, tally 2 of 2 needed"],
-    );
+    assert_shows(&mut scenario, &["Elections 2", "43 10:00:36.400 srv-3", "election won: term 43, 2 votes, 2 needed"]);
 }
 
 #[test]
@@ -343,7 +340,7 @@ fn election_is_read_from_a_hashicorp_log() {
     scenario.press("3");
     assert_shows(
         &mut scenario,
-        &["QUORUM OK", "vm leads term 3 for 4s", "Elections 1", "heartbeat timeout", "won", "40ms", "votes: needed=1"],
+        &["QUORUM OK", "vm leads term 3 for 4s", "Elections 1", "heartbeat timeout", "won", "40ms", "1 vote, 1 needed"],
     );
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Filled from the election events of Quorate agents, or from the log of a HashiCorp agent, which covers only its
 //! own side. Unobserved votes are absent and displayed as `?`.
+//!
+//! A server stands at most once in a term, but it can fail any number of pre-votes for that term, days apart. Each
+//! series of pre-votes is therefore a row of its own, unless the election follows at once.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,10 +14,14 @@ use crate::event::{ElectionEvent, ElectionRecord, ElectionResult, VoteAnswer};
 use crate::time::WallTime;
 
 const ELECTIONS_MAX: usize = 100;
+/// Rows of pre-votes among them, so that a server with a bad link does not displace the elections.
+const PRE_VOTES_MAX: usize = 20;
 const STEPS_MAX: usize = 64;
+/// A round of pre-votes, with the reports of all servers about it, takes at most this long.
+const ROUND_US: u64 = 2_000_000;
 
-/// Term and candidate. A term can have several candidates.
-pub type ElectionKey = (u64, String);
+/// Term, candidate, and for pre-votes their start.
+pub type ElectionKey = (u64, String, Option<WallTime>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
@@ -93,8 +100,11 @@ pub struct Election {
     pub term: u64,
     pub candidate: String,
     pub at: WallTime,
+    /// Time of the latest step, also of a repeated one.
+    pub until: WallTime,
     /// Empty if unknown.
     pub cause: String,
+    /// For pre-votes, the latest answers.
     pub votes: BTreeMap<String, VoteAnswer>,
     pub tally: Option<u32>,
     pub need: Option<u32>,
@@ -106,7 +116,35 @@ pub struct Election {
 
 impl Election {
     pub fn key(&self) -> ElectionKey {
-        (self.term, self.candidate.clone())
+        (self.term, self.candidate.clone(), self.is_pre_vote().then_some(self.at))
+    }
+
+    pub fn is_pre_vote(&self) -> bool {
+        self.outcome == Outcome::PreVote
+    }
+
+    /// Appends a step unless it is known.
+    pub fn step(&mut self, at: WallTime, node: &str, text: String) {
+        self.until = self.until.max(at);
+        if self.steps.len() < STEPS_MAX && !self.steps.iter().any(|step| step.node == node && step.text == text) {
+            // Steps of several servers can arrive out of order.
+            let index = self.steps.partition_point(|step| step.at <= at);
+            self.steps.insert(index, Step { at, node: node.to_owned(), text });
+        }
+    }
+
+    /// Counts an answer. A pre-vote that arrives after the election began is no vote.
+    pub fn count(&mut self, vote: &Vote<'_>) {
+        if vote.pre_vote != self.is_pre_vote() {
+            return;
+        }
+        if let Some(answer) = vote.answer {
+            self.votes.insert(vote.voter.to_owned(), answer);
+        }
+        if let Some((tally, need)) = vote.tally {
+            self.tally = Some(tally);
+            self.need = need.or(self.need);
+        }
     }
 }
 
@@ -131,8 +169,18 @@ impl ElectionLog {
         self.rows.iter().rev()
     }
 
+    /// The rows that began at `at` or later, oldest first.
+    pub fn since_mut(&mut self, at: WallTime) -> impl Iterator<Item = &mut Election> {
+        self.rows.iter_mut().filter(move |election| election.at >= at)
+    }
+
+    /// The election in which this server stood in this term; never its pre-votes.
     pub fn find(&self, term: u64, candidate: &str) -> Option<&Election> {
-        self.rows.iter().rev().find(|election| election.term == term && election.candidate == candidate)
+        self.position(term, candidate, false).map(|index| &self.rows[index])
+    }
+
+    fn position(&self, term: u64, candidate: &str, is_pre_vote: bool) -> Option<usize> {
+        self.rows.iter().rposition(|it| it.term == term && it.candidate == candidate && it.is_pre_vote() == is_pre_vote)
     }
 
     /// The newest election of this candidate, if it is open.
@@ -140,7 +188,7 @@ impl ElectionLog {
         self.newest_of(candidate).filter(|election| election.outcome == Outcome::Open)
     }
 
-    /// The newest election of this candidate.
+    /// The newest election or series of pre-votes of this candidate.
     pub fn newest_of(&mut self, candidate: &str) -> Option<&mut Election> {
         self.rows.iter_mut().rev().find(|election| election.candidate == candidate)
     }
@@ -152,26 +200,60 @@ impl ElectionLog {
             let granted = election.votes.iter().filter(|(_, answer)| **answer == VoteAnswer::Granted);
             granted.map(|(voter, _)| voter.clone()).collect()
         };
-        let of_term = || self.rows.iter().filter(|election| election.term == term);
-        let granted: Vec<(String, String)> = of_term()
+        let is_of_term = |election: &Election| election.term == term && !election.is_pre_vote();
+        let granted: Vec<(String, String)> = (self.rows.iter().filter(|election| is_of_term(election)))
             .flat_map(|election| votes(election).into_iter().map(|voter| (voter, election.candidate.clone())))
             .collect();
-        for election in self.rows.iter_mut().filter(|election| election.term == term) {
+        for election in self.rows.iter_mut().filter(|election| is_of_term(election)) {
             for (voter, _) in granted.iter().filter(|(_, candidate)| *candidate != election.candidate) {
                 election.votes.entry(voter.clone()).or_insert(VoteAnswer::Refused);
             }
         }
     }
 
-    /// The election with this term and candidate; inserted if unknown.
+    /// The election with this term and candidate; inserted if unknown. Pre-votes that have just begun are its first
+    /// steps.
     pub fn entry(&mut self, term: u64, candidate: &str, at: WallTime) -> &mut Election {
-        let known = self.rows.iter().position(|election| election.term == term && election.candidate == candidate);
-        let index = known.unwrap_or_else(|| self.insert(term, candidate, at));
-        &mut self.rows[index]
+        if let Some(index) = self.position(term, candidate, false) {
+            return &mut self.rows[index];
+        }
+        let Some(index) = self.recent_pre_vote(term, candidate, at) else {
+            return self.insert(term, candidate, at, Outcome::Open);
+        };
+        let election = &mut self.rows[index];
+        (election.outcome, election.tally) = (Outcome::Open, None);
+        election.votes.clear();
+        election
     }
 
-    /// Inserts in order of term and time, and returns the index.
-    fn insert(&mut self, term: u64, candidate: &str, at: WallTime) -> usize {
+    /// The row for a pre-vote: the election if that has begun, otherwise the latest series; inserted if unknown.
+    pub fn pre_vote(&mut self, term: u64, candidate: &str, at: WallTime) -> &mut Election {
+        match self.position(term, candidate, false).or_else(|| self.position(term, candidate, true)) {
+            Some(index) => &mut self.rows[index],
+            None => self.insert(term, candidate, at, Outcome::PreVote),
+        }
+    }
+
+    /// Begins a series of pre-votes. Reports of other servers may have begun it already.
+    pub fn begin_pre_vote(&mut self, term: u64, candidate: &str, at: WallTime) -> &mut Election {
+        match self.position(term, candidate, false).or_else(|| self.recent_pre_vote(term, candidate, at)) {
+            Some(index) => &mut self.rows[index],
+            None => self.insert(term, candidate, at, Outcome::PreVote),
+        }
+    }
+
+    fn recent_pre_vote(&self, term: u64, candidate: &str, at: WallTime) -> Option<usize> {
+        self.position(term, candidate, true).filter(|index| at.micros_since(self.rows[*index].at) < ROUND_US)
+    }
+
+    /// Inserts in order of term and time.
+    fn insert(&mut self, term: u64, candidate: &str, at: WallTime, outcome: Outcome) -> &mut Election {
+        if outcome == Outcome::PreVote
+            && self.rows.iter().filter(|row| row.is_pre_vote()).count() >= PRE_VOTES_MAX
+            && let Some(oldest) = self.rows.iter().position(Election::is_pre_vote)
+        {
+            self.rows.remove(oldest);
+        }
         if self.rows.len() >= ELECTIONS_MAX {
             self.rows.pop_front();
         }
@@ -182,16 +264,17 @@ impl ElectionLog {
                 term,
                 candidate: candidate.to_owned(),
                 at,
+                until: at,
                 cause: String::new(),
                 votes: BTreeMap::new(),
                 tally: None,
                 need: None,
-                outcome: Outcome::Open,
+                outcome,
                 outage: None,
                 steps: Vec::new(),
             },
         );
-        index
+        &mut self.rows[index]
     }
 
     /// Records that a server stands in this term, or asks whether it may.
@@ -203,29 +286,18 @@ impl ElectionLog {
         need: u32,
         pre_vote: bool,
     ) -> &mut Election {
-        let election = self.entry(term, candidate, at);
+        let election =
+            if pre_vote { self.begin_pre_vote(term, candidate, at) } else { self.entry(term, candidate, at) };
         cause.clone_into(&mut election.cause);
         election.need = Some(need);
-        election.outcome = if pre_vote { Outcome::PreVote } else { Outcome::Open };
         election
     }
 
     /// Records a request for a vote, or its answer.
     pub fn vote(&mut self, at: WallTime, vote: &Vote<'_>) -> &mut Election {
-        let is_new = self.find(vote.term, vote.candidate).is_none();
-        let election = self.entry(vote.term, vote.candidate, at);
-        if is_new && vote.pre_vote {
-            election.outcome = Outcome::PreVote;
-        }
-        if !vote.pre_vote {
-            if let Some(answer) = vote.answer {
-                election.votes.insert(vote.voter.to_owned(), answer);
-            }
-            if let Some((tally, need)) = vote.tally {
-                election.tally = Some(tally);
-                election.need = need.or(election.need);
-            }
-        }
+        let Vote { term, candidate, .. } = *vote;
+        let election = if vote.pre_vote { self.pre_vote(term, candidate, at) } else { self.entry(term, candidate, at) };
+        election.count(vote);
         election
     }
 
@@ -260,17 +332,6 @@ impl ElectionLog {
     }
 }
 
-impl Election {
-    /// Appends a step unless it is known.
-    pub fn step(&mut self, at: WallTime, node: &str, text: String) {
-        if self.steps.len() < STEPS_MAX && !self.steps.iter().any(|step| step.node == node && step.text == text) {
-            // Steps of several servers can arrive out of order.
-            let index = self.steps.partition_point(|step| step.at <= at);
-            self.steps.insert(index, Step { at, node: node.to_owned(), text });
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -282,6 +343,50 @@ mod tests {
             elections.entry(term, "one", WallTime::from_micros(term as i64));
         }
         assert_eq!((elections.len(), elections.newest().next().map(|e| e.term)), (100, Some(150)));
+    }
+
+    fn seconds(s: i64) -> WallTime {
+        WallTime::from_micros(s * 1_000_000)
+    }
+
+    fn answer(voter: &str, answer: VoteAnswer, pre_vote: bool) -> Vote<'_> {
+        Vote { term: 3, candidate: "one", voter, answer: Some(answer), tally: None, pre_vote, reason: "" }
+    }
+
+    #[test]
+    fn failed_pre_votes_keep_their_voters_and_do_not_absorb_a_later_election() {
+        let mut elections = ElectionLog::default();
+        for (at, cause, two) in [(10, "first", VoteAnswer::Refused), (500, "second", VoteAnswer::Granted)] {
+            elections.start(seconds(at), (3, "one"), cause, 2, true);
+            elections.vote(seconds(at), &answer("two", two, true));
+        }
+        assert_eq!(elections.find(3, "one"), None);
+        elections.start(seconds(500), (3, "one"), "second", 2, false);
+        // It arrives after the election began.
+        elections.vote(seconds(500), &answer("three", VoteAnswer::Granted, true));
+        let rows: Vec<_> = elections.newest().map(|it| (it.at, &*it.cause, it.outcome, it.votes.clone())).collect();
+        let refused = BTreeMap::from([("two".to_owned(), VoteAnswer::Refused)]);
+        let election = (seconds(500), "second", Outcome::Open, BTreeMap::new());
+        assert_eq!(rows, [election, (seconds(10), "first", Outcome::PreVote, refused)]);
+    }
+
+    #[test]
+    fn pre_votes_do_not_displace_elections() {
+        let mut elections = ElectionLog::default();
+        elections.entry(2, "two", seconds(0));
+        for series in 1..=500 {
+            elections.start(seconds(series * 10), (3, "one"), "", 2, true);
+        }
+        assert_eq!((elections.len(), elections.find(2, "two").is_some()), (PRE_VOTES_MAX + 1, true));
+    }
+
+    #[test]
+    fn a_granted_pre_vote_refuses_no_other_candidate() {
+        let mut elections = ElectionLog::default();
+        elections.vote(seconds(1), &answer("three", VoteAnswer::Granted, true));
+        elections.entry(3, "two", seconds(1));
+        elections.complete_votes(3);
+        assert_eq!(elections.find(3, "two").map(|election| election.votes.len()), Some(0));
     }
 
     #[test]

@@ -10,20 +10,33 @@ pub fn vote(vote: &Vote<'_>) -> String {
     let Vote { term, candidate, voter, reason, .. } = *vote;
     let what = if vote.pre_vote { t!("pre-vote") } else { t!("vote") };
     match (vote.answer, vote.tally) {
-        (Some(VoteAnswer::Granted), Some((tally, Some(need)))) => {
-            t!("{what} granted by {voter}: term {term}, {tally} of {need}", what, voter, term, tally, need)
-        }
-        (Some(VoteAnswer::Granted), Some((tally, None))) => {
-            t!("{what} granted by {voter}: term {term}, tally {tally}", what, voter, term, tally)
+        (Some(VoteAnswer::Granted), Some((votes, need))) => {
+            t!("{what} granted by {voter}: term {term}, {tally}", what, voter, term, tally = tally(Some(votes), need))
         }
         (Some(VoteAnswer::Granted), None) => {
             t!("{voter} grants its {what} to {candidate}: term {term}", voter, what, candidate, term)
+        }
+        (Some(VoteAnswer::Refused), _) if reason.is_empty() => {
+            t!("{what} refused by {voter}: term {term}", what, voter, term)
         }
         (Some(VoteAnswer::Refused), _) => {
             t!("{what} refused by {voter}: term {term}, {reason}", what, voter, term, reason)
         }
         (Some(VoteAnswer::Silent), _) => t!("no response from {voter}: term {term}", voter, term),
         (None, _) => t!("{what} requested from {voter}: term {term}", what, voter, term),
+    }
+}
+
+/// `3 votes, 2 needed`. Votes also arrive after the majority, so the first number may be the greater one.
+pub fn tally(votes: Option<u32>, need: Option<u32>) -> String {
+    let votes = match votes {
+        Some(1) => t!("1 vote").to_owned(),
+        Some(count) => t!("{count} votes", count),
+        None => t!("{count} votes", count = "?"),
+    };
+    match need {
+        Some(need) => t!("{votes}, {need} needed", votes, need),
+        None => votes,
     }
 }
 
@@ -51,17 +64,16 @@ pub fn candidacy(candidate: &str, term: u64, (need, voters): (u32, u32), pre_vot
 }
 
 pub fn result(record: &ElectionRecord) -> (Mark, String) {
-    let ElectionRecord { term, tally, need, .. } = record;
-    match record.result {
-        ElectionResult::Won => {
-            (Mark::Leader, t!("election won: term {term}, tally {tally} of {need} needed", term, tally, need))
-        }
-        ElectionResult::Lost => {
-            (Mark::Candidate, t!("election lost: term {term}, tally {tally} of {need} needed", term, tally, need))
-        }
-        ElectionResult::TimedOut => {
-            (Mark::Candidate, t!("election timed out: term {term}, tally {tally} of {need} needed", term, tally, need))
-        }
+    let mark = if record.result == ElectionResult::Won { Mark::Leader } else { Mark::Candidate };
+    (mark, ended(record.result, record.term, &tally(Some(record.tally), Some(record.need))))
+}
+
+/// `election won: term 3, 2 votes, 2 needed`
+pub fn ended(result: ElectionResult, term: u64, tally: &str) -> String {
+    match result {
+        ElectionResult::Won => t!("election won: term {term}, {tally}", term, tally),
+        ElectionResult::Lost => t!("election lost: term {term}, {tally}", term, tally),
+        ElectionResult::TimedOut => t!("election timed out: term {term}, {tally}", term, tally),
     }
 }
 
@@ -99,5 +111,19 @@ pub fn line(event: &ElectionEvent) -> (Mark, String) {
         ElectionEvent::VoteAsked { .. } | ElectionEvent::VoteGranted { .. } | ElectionEvent::VoteRefused { .. } => {
             (Mark::Candidate, String::new())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tally_above_the_majority_is_no_fraction() {
+        assert_eq!(tally(Some(1), Some(2)), "1 vote, 2 needed");
+        assert_eq!(tally(None, None), "? votes");
+        let (candidate, voter) = ("one".to_owned(), "two".to_owned());
+        let late = ElectionEvent::VoteGranted { term: 4, candidate, voter, tally: 3, need: 2, pre_vote: false };
+        assert_eq!(line(&late).1, "vote granted by two: term 4, 3 votes, 2 needed");
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 use shared::cluster::election::{Election, OutageDuration};
+use shared::cluster::election_text;
 use shared::cluster::wording::{outcome_word, vote_answer_word};
 use shared::event::VoteAnswer;
 use shared::format;
@@ -59,7 +60,7 @@ fn row(scene: &Scene<'_>, election: &Election, voters: &BTreeSet<&str>) -> Marku
             th .tight scope="row" { a href=(scene.links.node(&election.candidate)) { (text(&election.candidate)) } }
             td .wide .rank-2 { (text(&election.cause)) }
             @for voter in voters { td .tight .rank-1 { (vote(election.votes.get(*voter).copied())) } }
-            td .number .tight .rank-3 { (votes(election)) }
+            td .number .tight .rank-3 { (election_text::tally(election.tally, election.need)) }
             td .tight { (marked(mark, word)) }
             td .number .tight { (outage(election.outage)) }
         }
@@ -69,15 +70,6 @@ fn row(scene: &Scene<'_>, election: &Election, voters: &BTreeSet<&str>) -> Marku
 fn vote(answer: Option<VoteAnswer>) -> Markup {
     let class = if answer == Some(VoteAnswer::Granted) { "" } else { "faint" };
     html! { span .(class) { (vote_answer_word(answer)) } }
-}
-
-/// `2 of 2 needed`
-fn votes(election: &Election) -> String {
-    match (election.tally, election.need) {
-        (Some(tally), Some(need)) => format!("{tally} / {need}"),
-        (Some(tally), None) => tally.to_string(),
-        (None, _) => "?".to_owned(),
-    }
 }
 
 fn outage(outage: Option<OutageDuration>) -> String {

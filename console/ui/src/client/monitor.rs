@@ -7,7 +7,7 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use shared::http::Answer;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::agent_session::{AgentSession, sleep_or_refresh};
 use super::backoff::{Backoff, LONGEST_PAUSE};
@@ -21,6 +21,9 @@ const LINE_BYTES_MAX: usize = 8 << 10;
 /// Timeout for the response head.
 /// Consul: 1.8.7 sends it with the first log line. This console's own requests soon cause one.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
+/// A stream that lasted this long is opened again without a pause, because lines in between are lost.
+/// Consul: `http_config.write_timeout` ends it, after 30 seconds in 1.22 and 15 minutes since 2.0.
+const LASTING: Duration = Duration::from_secs(2);
 /// Endpoints that this console polls. A test compares them with the code.
 const POLLED_PATHS: [&str; 14] = [
     "/v1/agent/events",
@@ -45,7 +48,7 @@ const POLLED_PREFIX: &str = "/v1/health/service/";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lines {
     All,
-    /// Raft and gossip: all that is shown of an agent that is not in use.
+    /// Raft, autopilot and gossip: all that is shown of an agent that is not in use.
     Cluster,
 }
 
@@ -55,27 +58,34 @@ pub(super) async fn follow(session: &AgentSession, selected: Lines) -> Connectio
     let mut rng = SmallRng::from_os_rng();
     let mut refresh = session.refresh_signal();
     loop {
-        let poll_error = match open(session).await {
+        let stream = match open(session).await {
             Ok(answer) => {
                 backoff.succeeded();
+                let opened = Instant::now();
                 read(session, answer, selected).await;
-                None
+                Ok(opened.elapsed())
             }
             // The polls of leader and members decide whether the agent is lost.
-            Err(RequestError::Connection(_)) => Some(PollError::Failed),
-            Err(RequestError::Endpoint(poll_error)) => Some(poll_error),
+            Err(RequestError::Connection(_)) => Err(PollError::Failed),
+            Err(RequestError::Endpoint(poll_error)) => Err(poll_error),
         };
-        if let Some(poll_error) = poll_error
+        if let Err(poll_error) = stream
             && let Err(reason) = session.report_poll_error(Source::Monitor, poll_error).await
         {
             return reason;
         }
-        let wait = match poll_error {
-            Some(PollError::NotOffered) => return std::future::pending().await,
-            Some(PollError::Forbidden) => FORBIDDEN_PAUSE,
-            Some(PollError::Failed) | None => backoff.failed(&mut rng, LONGEST_PAUSE),
-        };
+        let Some(wait) = pause(stream, &mut backoff, &mut rng) else { return std::future::pending().await };
         sleep_or_refresh(wait, &mut refresh).await;
+    }
+}
+
+/// The pause after a stream of this duration, or after an error. `None` if the agent offers no log.
+fn pause(stream: Result<Duration, PollError>, backoff: &mut Backoff, rng: &mut SmallRng) -> Option<Duration> {
+    match stream {
+        Ok(lasted) if lasted >= LASTING => Some(Duration::ZERO),
+        Ok(_) | Err(PollError::Failed) => Some(backoff.failed(rng, LONGEST_PAUSE)),
+        Err(PollError::Forbidden) => Some(FORBIDDEN_PAUSE),
+        Err(PollError::NotOffered) => None,
     }
 }
 
@@ -127,7 +137,7 @@ impl LineSplitter {
 }
 
 fn is_about_cluster(line: &str) -> bool {
-    ["raft: ", "memberlist"].into_iter().any(|part| line.contains(part))
+    ["raft: ", "memberlist", "autopilot: ", "error getting server health"].into_iter().any(|part| line.contains(part))
 }
 
 /// Whether a line is about a request that this console makes. The same request of another client is hidden too: the
@@ -136,7 +146,14 @@ pub(super) fn is_own_request(line: &str) -> bool {
     // Consul: `agent.http: Request finished: method=GET url=/v1/… from=… latency=…`, or before 1.7
     // `http: Request GET /v1/… (1ms) from=…`. Failed requests are logged as `Request error: …`; the pane that needs
     // the data shows the error.
-    let prefixes = ["Request finished: method=GET url=", "Request error: method=GET url=", "http: Request GET "];
+    let prefixes = [
+        "Request finished: method=GET url=",
+        "Request error: method=GET url=",
+        "http: Request GET ",
+        // Consul: since 1.20, for every request without a body.
+        "request content-type is not supported: request-path=",
+        "response content-type header not explicitly set.: request-path=",
+    ];
     let Some((_, path)) = prefixes.into_iter().find_map(|prefix| line.split_once(prefix)) else { return false };
     let path = path.trim_start_matches('"');
     let end = path.find([' ', '?', '"']).unwrap_or(path.len());
@@ -171,6 +188,30 @@ mod tests {
         check("… [DEBUG] agent.http: Request finished: method=GET url=/v1/kv/a from=x", false);
         check("… [DEBUG] agent.http: Request finished: method=PUT url=/v1/agent/self from=x", false);
         check("… [INFO]  agent.server.raft: election won: tally=2", false);
+    }
+
+    #[test]
+    fn content_type_warnings_about_own_requests_are_hidden() {
+        for warning in ["request content-type is not supported", "response content-type header not explicitly set."] {
+            let line = |path: &str| format!("… [DEBUG] agent: warning: {warning}: request-path={path}");
+            check(&line("/v1/status/leader"), true);
+            check(&line("\"/v1/health/state/any?index=5&wait=60s\""), true);
+            check(&line("/v1/kv/a"), false);
+        }
+    }
+
+    #[test]
+    fn autopilot_lines_are_read_from_every_server() {
+        assert!(is_about_cluster("… [INFO]  agent.server.autopilot: removed server: id=c1e05d70"));
+        assert!(is_about_cluster("… [WARN]  agent.server: error getting server health from server: server=a error=b"));
+        assert!(!is_about_cluster("… [INFO]  agent: Synced node info"));
+    }
+
+    #[test]
+    fn stream_that_the_write_timeout_ended_is_opened_again_at_once() {
+        let after = |lasted| pause(Ok(lasted), &mut Backoff::default(), &mut SmallRng::seed_from_u64(1));
+        assert_eq!(after(Duration::from_secs(30)), Some(Duration::ZERO));
+        assert!(after(Duration::from_millis(5)) >= Some(Duration::from_millis(500)), "no busy loop");
     }
 
     #[test]

@@ -1,9 +1,11 @@
-//! The log of elections with the state of its table.
+//! The log of elections with the state of its table, and the reports that belong to no election yet.
 
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
 use shared::cluster::election::{Election, ElectionKey, ElectionLog};
+use shared::time::WallTime;
 
 use super::table_state::TableState;
 
@@ -14,6 +16,68 @@ pub struct Elections {
     pub table: TableState<ElectionKey>,
     /// Voters with a column of their own. Derived.
     pub voters: Vec<String>,
+    /// By the name of the server.
+    pub candidacies: BTreeMap<String, Candidacy>,
+    /// Refused votes whose election is not known so far. Each server has a log of its own.
+    pub refusals: Vec<Refusal>,
+    /// The latest leader, also while there is none.
+    pub last_leader: Option<String>,
+    pub loss: Option<LeaderLoss>,
+}
+
+/// The first lines of a candidacy in a server's log. Only the next line tells a pre-vote from an election.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Candidacy {
+    pub timeout: Option<Timeout>,
+    /// Time and term of `entering candidate state`.
+    pub entered: Option<(WallTime, u64)>,
+}
+
+/// The timeout that makes a server a candidate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Timeout {
+    /// `leader` is empty if the server had none.
+    Heartbeat {
+        at: WallTime,
+        leader: String,
+    },
+    Election,
+}
+
+/// A vote that a server refused, from its log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// By the voter's clock.
+    pub at: WallTime,
+    /// By the console's clock.
+    pub received: WallTime,
+    pub voter: String,
+    pub candidate: String,
+    pub reason: String,
+    pub is_pre_vote: bool,
+}
+
+/// A leader that its followers lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderLoss {
+    pub leader: String,
+    /// The first sign. The elections from then on follow from the loss.
+    pub at: WallTime,
+    /// The latest sign, by the console's clock.
+    pub received: WallTime,
+    /// Its Raft port refused a candidate's connection.
+    pub refuses_candidates: bool,
+    pub fate: Option<Fate>,
+}
+
+/// What the console saw happen to a lost leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fate {
+    /// Its host refuses connections to its ports.
+    Died,
+    /// Gossip declared it failed: it may also be paused or cut off.
+    Failed,
+    Left,
 }
 
 impl Deref for Elections {

@@ -14,21 +14,11 @@ const CONTACTS_MAX: usize = 256;
 /// Repeated reports of one contact differ by the latency of the request.
 const SAME_CONTACT_US: u64 = 50_000;
 
-/// A missed heartbeat that a server logged.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeartbeatLost {
-    /// By the server's clock.
-    pub at: WallTime,
-    /// By the console's clock.
-    pub received: WallTime,
-    pub text: String,
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderContact {
     contacts: VecDeque<WallTime>,
-    /// Servers without a leader, by node name.
-    pub lost: BTreeMap<String, HeartbeatLost>,
+    /// Servers without a leader, by node name, and when they logged its loss.
+    pub lost: BTreeMap<String, WallTime>,
 }
 
 impl LeaderContact {

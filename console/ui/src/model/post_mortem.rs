@@ -1,7 +1,7 @@
 //! A Markdown report about an election: its cause, its votes, how long it took, and what happened around it.
 
 use shared::cluster::election::{Election, Outcome};
-use shared::cluster::wording;
+use shared::cluster::{election_text, wording};
 use shared::format;
 use shared::text::t;
 use shared::time::WallTime;
@@ -9,6 +9,7 @@ use shared::time::WallTime;
 use super::Model;
 use super::event_log::Kind;
 use super::lists::{self, List};
+use crate::connection::AgentKind;
 
 /// Events this long before the first failed attempt belong to the story.
 const BEFORE_US: i64 = 30_000_000;
@@ -19,10 +20,15 @@ const LINES_MAX: usize = 100;
 /// The report, with all attempts since the last leader was elected.
 pub fn markdown(model: &Model, election: &Election) -> String {
     let earlier = model.raft.elections.newest().skip_while(|it| it.key() != election.key()).skip(1);
-    let mut attempts: Vec<&Election> = earlier.take_while(|it| it.outcome != Outcome::Won).collect();
+    // Pre-votes also fail while a leader works.
+    let is_related = |it: &&Election| !it.is_pre_vote() || it.until.micros() >= election.at.micros() - BEFORE_US;
+    let mut attempts: Vec<&Election> = earlier.take_while(|it| it.outcome != Outcome::Won).filter(is_related).collect();
     attempts.reverse();
     attempts.push(election);
-    let mut text = format!("# {}\n\n", title(election));
+    let mut text = match election.cause.as_str() {
+        "" => format!("# {}\n\n", title(election)),
+        cause => format!("# {} ({})\n\n", title(election), escaped(cause)),
+    };
     let cause = if election.cause.is_empty() { t!("unknown") } else { &election.cause };
     let mut facts = vec![
         (t!("Time"), election.at.to_string()),
@@ -57,9 +63,8 @@ fn title(election: &Election) -> String {
     }
 }
 
-/// `2 of 2 needed: srv-1 yes, srv-2 no answer`
+/// `2 votes, 2 needed: srv-1 yes, srv-2 no answer`
 fn votes(model: &Model, election: &Election) -> String {
-    let number = |n: Option<u32>| n.map_or("?".to_owned(), |n| n.to_string());
     let answer = |voter: &String| {
         let word = match wording::vote_answer_word(election.votes.get(voter).copied()) {
             "-" => t!("no answer"),
@@ -69,8 +74,7 @@ fn votes(model: &Model, election: &Election) -> String {
         format!("{} {word}", escaped(voter))
     };
     let answers: Vec<String> = model.raft.elections.voters.iter().map(answer).collect();
-    let (tally, need, answers) = (number(election.tally), number(election.need), answers.join(", "));
-    t!("{tally} of {need} needed: {answers}", tally, need, answers)
+    format!("{}: {}", election_text::tally(election.tally, election.need), answers.join(", "))
 }
 
 /// Title of the list's column with the length of the outage.
@@ -108,14 +112,25 @@ fn timeline(model: &Model, attempts: &[&Election]) -> Vec<(WallTime, String, Str
     let start = attempts.iter().map(|it| it.at.micros()).min().unwrap_or(0) - BEFORE_US;
     let last = lines.iter().map(|(at, ..)| at.micros()).chain(attempts.iter().map(|it| it.at.micros())).max();
     let end = last.unwrap_or(0) + AFTER_US;
+    // Their gossip entries are raw log lines, repeated for every probe and pool. The members have them in words.
+    let is_from_log = model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::HashiCorp));
     let events = model.event_log.newest().filter(|entry| {
-        let is_related =
-            matches!(entry.kind, Kind::Gossip | Kind::Action) || entry.kind == Kind::Raft && lines.is_empty();
+        let is_related = match entry.kind {
+            Kind::Action => true,
+            Kind::Gossip => !is_from_log,
+            Kind::Raft => lines.is_empty(),
+            _ => false,
+        };
         is_related && (start..=end).contains(&entry.at.micros())
     });
     let events: Vec<_> =
         events.take(LINES_MAX).map(|entry| (entry.at, entry.node.to_string(), entry.text.to_string())).collect();
     lines.extend(events);
+    for server in model.members.lan().filter(|member| is_from_log && member.is_server()) {
+        let mut changes: Vec<_> = server.changes.iter().filter(|it| (start..=end).contains(&it.at.micros())).collect();
+        changes.dedup_by_key(|change| change.sentence());
+        lines.extend(changes.iter().map(|change| (change.at, server.state.name.clone(), change.sentence())));
+    }
     lines.sort_by_key(|(at, ..)| *at);
     lines.truncate(LINES_MAX);
     lines

@@ -16,15 +16,6 @@ use super::raft_metrics::{AutopilotLimits, ContactSamples, LogSyncTimes};
 use super::table_state::TableState;
 use super::timeline::Timeline;
 
-/// A vote that a server refused, from its log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refusal {
-    pub received: WallTime,
-    pub voter: String,
-    pub candidate: String,
-    pub reason: String,
-}
-
 /// The new leader may report its election slightly later than its voters do.
 const REPORT_DELAY_US: i64 = 1_000_000;
 const SAMPLES_MAX: usize = 120;
@@ -51,10 +42,6 @@ pub struct Raft {
     pub restart_window: Option<(WallTime, Option<WallTime>)>,
     /// Contact of HashiCorp's servers with their leader.
     pub leader_contact: LeaderContact,
-    /// Refused votes whose election is not known so far. Each server has a log of its own.
-    pub refusals: Vec<Refusal>,
-    /// The server that the leader asked to replace it.
-    pub transfer_to: Option<String>,
     /// Commit index by second, oldest first.
     pub commits: VecDeque<(WallTime, u64)>,
     pub contacts: ContactSamples,

@@ -224,7 +224,7 @@ fn raft(model: &mut Model, time: WallTime, node: &str, event: RaftEvent, is_dupl
             if model.raft.elections.find(term, &leader).is_some() {
                 let election = model.raft.elections.entry(term, &leader, time);
                 // A new leader implies a won election, even without events from the candidate.
-                if matches!(election.outcome, Outcome::Open | Outcome::PreVote) {
+                if election.outcome == Outcome::Open {
                     election.outcome = Outcome::Won;
                 }
             }

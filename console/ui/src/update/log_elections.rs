@@ -1,19 +1,21 @@
 //! Follows elections in the logs of HashiCorp's servers. Each server logs only its own part: a candidate the votes that
 //! it gets, a voter its refusals. Together they give the whole election.
 
-use shared::cluster::election::{Election, OutageDuration, Outcome};
+use shared::cluster::election::{Election, OutageDuration, Outcome, Vote};
+use shared::cluster::election_text;
 use shared::cluster::raft::Leader;
 use shared::event::{ElectionResult, VoteAnswer};
 use shared::text::t;
 use shared::time::WallTime;
 
+use super::election_cause::{self, ELECTION_TIMEOUT, HEARTBEAT_TIMEOUT, TRANSFER};
 use super::log_parser::Fact;
 use crate::model::Model;
-use crate::model::leader_contact::HeartbeatLost;
-use crate::model::raft::{Raft, Refusal};
+use crate::model::elections::{Candidacy, Elections, Refusal, Timeout};
+use crate::model::raft::Raft;
 use crate::model::timeline::Phase;
 
-/// A refusal belongs to an election that began at most this long before it. Lines of two logs can arrive in either
+/// A refusal belongs to an election whose latest step is at most this old. Lines of two logs can arrive in either
 /// order.
 const REFUSAL_DELAY_US: u64 = 2_000_000;
 const REFUSALS_MAX: usize = 64;
@@ -32,53 +34,50 @@ pub(super) struct Reporter<'a> {
 }
 
 /// Applies a line about an election. Returns false if it is about something else.
-pub(super) fn apply(model: &mut Model, from: &Reporter<'_>, message: &str, fact: Fact<'_>) -> bool {
+pub(super) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> bool {
     let (node, at) = (from.node, from.at);
     match fact {
-        Fact::HeartbeatLost { .. } => heartbeat_lost(&mut model.raft, from, message),
-        Fact::BecameCandidate { term } => candidate(&mut model.raft, from, message, term),
-        Fact::VotesNeeded(need) => {
-            if let Some(election) = model.raft.elections.running(node) {
-                election.need = Some(need);
-                election.step(at, node, message.to_owned());
-            }
+        Fact::HeartbeatLost { last_leader } => heartbeat_lost(model, from, last_leader),
+        Fact::BecameCandidate { term } => {
+            model.raft.timeline.record(node, at, Phase::Candidate);
+            candidacy(&mut model.raft.elections, node).entered = Some((at, term));
         }
+        Fact::Requests { is_pre_vote: true, .. } => begin_pre_vote(&mut model.raft.elections, node),
+        Fact::Requests { term, is_pre_vote: false } | Fact::PreVoteWon { term } => {
+            begin_election(&mut model.raft, from, term);
+        }
+        Fact::VotesNeeded(need) => votes_needed(&mut model.raft, from, need),
         Fact::VoteGranted { from: voter, term, tally } => {
             let voter = name_of(model, voter);
-            let election = model.raft.elections.entry(term, node, at);
-            election.votes.insert(voter, VoteAnswer::Granted);
-            election.tally = Some(tally);
-            election.step(at, node, message.to_owned());
+            let election = begin_election(&mut model.raft, from, term);
+            count(election, from, (&voter, VoteAnswer::Granted), tally, false);
             model.raft.elections.complete_votes(term);
         }
-        Fact::VoteRefused { candidate, reason } => {
-            let candidate = node_at(model, candidate);
-            let (voter, reason) = (node.to_owned(), reason.to_owned());
-            if model.raft.refusals.len() < REFUSALS_MAX {
-                model.raft.refusals.push(Refusal { received: from.received, voter, candidate, reason });
+        Fact::VoteRefused { candidate, reason, is_pre_vote } => {
+            let (candidate, voter, reason) = (node_at(model, candidate), node.to_owned(), reason.to_owned());
+            let refusals = &mut model.raft.elections.refusals;
+            if refusals.len() < REFUSALS_MAX {
+                refusals.push(Refusal { at, received: from.received, voter, candidate, reason, is_pre_vote });
             }
         }
-        Fact::NoAnswer { voter } => {
-            let voter = name_of(model, voter);
-            if let Some(election) = model.raft.elections.newest_of(node) {
-                election.votes.entry(voter.clone()).or_insert(VoteAnswer::Silent);
-                election.step(at, node, t!("no response from {voter}", voter));
-            }
+        Fact::NoAnswer { voter, is_refused } => no_answer(model, from, voter, is_refused),
+        Fact::PreVoteAnswered { from: voter, is_granted, tally } => pre_vote(model, from, voter, is_granted, tally),
+        Fact::PreVoteUnsupported { voter } => {
+            let text = t!("{voter} has no pre-votes and counts as granting", voter = name_of(model, voter));
+            step(&mut model.raft.elections, from, text);
         }
-        Fact::PreVote => {
-            if let Some(election) = model.raft.elections.running(node) {
-                election.step(at, node, message.to_owned());
-            }
+        Fact::PreVoteFailed => step(&mut model.raft.elections, from, t!("pre-vote failed").to_owned()),
+        Fact::PreVoteOutdated { term } => {
+            step(&mut model.raft.elections, from, t!("pre-vote failed: a voter is in term {term}", term));
         }
         Fact::TimedOut => {
+            candidacy(&mut model.raft.elections, node).timeout = Some(Timeout::Election);
             if let Some(election) = model.raft.elections.running(node) {
-                election.outcome = ElectionResult::TimedOut.into();
-                election.step(at, node, message.to_owned());
+                end(election, from, ElectionResult::TimedOut);
             }
         }
-        Fact::Won { term, tally } => won(model, from, message, term, tally),
-        Fact::BecameFollower { leader } => follower(&mut model.raft, from, message, leader),
-        Fact::TransfersLeadership { to } => model.raft.transfer_to = Some(name_of(model, to)),
+        Fact::Won { term, tally } => won(model, from, term, tally),
+        Fact::BecameFollower { leader } => follower(&mut model.raft, from, leader),
         Fact::SteppedDown if !from.is_active => model.raft.timeline.record(node, at, Phase::NoLeader),
         Fact::SteppedDown => {
             if model.raft.leader_name() == Some(node) {
@@ -87,15 +86,17 @@ pub(super) fn apply(model: &mut Model, from: &Reporter<'_>, message: &str, fact:
             }
         }
         Fact::NewLeader { node: leader } if from.is_active => new_leader(&mut model.raft, from, leader),
-        Fact::NewLeader { .. } => {}
+        Fact::NewLeader { .. } | Fact::PreVoteReceived | Fact::TransfersLeadership => {}
         _ => return false,
     }
-    apply_refusals(&mut model.raft, from.received);
+    apply_refusals(&mut model.raft.elections, from.received);
     true
 }
 
-fn heartbeat_lost(raft: &mut Raft, from: &Reporter<'_>, message: &str) {
+fn heartbeat_lost(model: &mut Model, from: &Reporter<'_>, last_leader: &str) {
     let Reporter { node, is_active, at, received } = *from;
+    let leader = node_at(model, last_leader);
+    let raft = &mut model.raft;
     if is_active {
         // The line does not contain the term of the lost leader.
         raft.set_leaderless(at);
@@ -103,32 +104,140 @@ fn heartbeat_lost(raft: &mut Raft, from: &Reporter<'_>, message: &str) {
     } else {
         raft.timeline.record(node, at, Phase::NoLeader);
     }
-    raft.leader_contact.lost.insert(node.to_owned(), HeartbeatLost { at, received, text: message.to_owned() });
+    raft.leader_contact.lost.insert(node.to_owned(), received);
+    if !leader.is_empty() {
+        election_cause::leader_lost(&mut raft.elections, &leader, at, received);
+    }
+    candidacy(&mut raft.elections, node).timeout = Some(Timeout::Heartbeat { at, leader });
 }
 
-fn candidate(raft: &mut Raft, from: &Reporter<'_>, message: &str, term: u64) {
-    let (node, at) = (from.node, from.at);
-    raft.observe_term(term);
-    raft.timeline.record(node, at, Phase::Candidate);
-    let previous = raft.elections.newest_of(node).map(|election| (election.at, election.outcome));
-    let lost = raft.leader_contact.lost.get(node).filter(|lost| previous.is_none_or(|(at, _)| at < lost.at)).cloned();
-    let cause = match previous {
-        _ if lost.is_some() => "heartbeat timeout",
-        Some((_, Outcome::TimedOut)) => "election timeout",
-        _ if raft.transfer_to.take().as_deref() == Some(node) => "leadership transfer",
-        _ => "",
+fn candidacy<'a>(elections: &'a mut Elections, node: &str) -> &'a mut Candidacy {
+    elections.candidacies.entry(node.to_owned()).or_default()
+}
+
+/// Begins a round of pre-votes, unless it is under way. Rounds without a leader between them share a row.
+fn begin_pre_vote(elections: &mut Elections, node: &str) {
+    let Some(Candidacy { timeout, entered: Some((at, term)) }) = elections.candidacies.remove(node) else { return };
+    let election = match timeout {
+        Some(Timeout::Heartbeat { .. }) => elections.begin_pre_vote(term, node, at),
+        Some(Timeout::Election) | None => elections.pre_vote(term, node, at),
     };
-    let election = raft.elections.entry(term, node, at);
-    election.cause = cause.to_owned();
-    if let Some(lost) = lost {
-        election.step(lost.at, node, lost.text);
+    if election.is_pre_vote() {
+        election.votes.clear();
     }
-    election.step(at, node, message.to_owned());
-    raft.elections.complete_votes(term);
+    if let Some(timeout) = timeout {
+        record_timeout(election, timeout);
+    }
+    election.step(at, node, t!("{node} requests pre-votes in term {term}", node, term));
+}
+
+/// Returns the election of this term, and begins it if this is its first line.
+fn begin_election<'a>(raft: &'a mut Raft, from: &Reporter<'_>, term: u64) -> &'a mut Election {
+    let node = from.node;
+    let Candidacy { timeout, entered } = raft.elections.candidacies.remove(node).unwrap_or_default();
+    let at = entered.map_or(from.at, |(at, _)| at);
+    if raft.elections.find(term, node).is_some() {
+        return raft.elections.entry(term, node, at);
+    }
+    raft.observe_term(term);
+    let pre_vote = raft.elections.newest_of(node).filter(|it| it.is_pre_vote() && it.term == term);
+    let pre_vote = pre_vote.map(|it| (it.cause.clone(), it.need));
+    let election = raft.elections.entry(term, node, at);
+    match (timeout, entered) {
+        (Some(timeout), _) => record_timeout(election, timeout),
+        // Only the leader's request makes a server a candidate without a timeout.
+        (None, Some(_)) => TRANSFER.clone_into(&mut election.cause),
+        (None, None) => (election.cause, election.need) = pre_vote.unwrap_or_default(),
+    }
+    election.step(at, node, t!("{node} is a candidate in term {term}", node, term));
+    election
+}
+
+/// Sets the cause, unless an earlier round did.
+fn record_timeout(election: &mut Election, timeout: Timeout) {
+    let cause = match timeout {
+        Timeout::Heartbeat { at, leader } => {
+            let text = election_text::heartbeat_lost(election.term.saturating_sub(1), &leader, "");
+            election.step(at, &election.candidate.clone(), text);
+            HEARTBEAT_TIMEOUT
+        }
+        Timeout::Election => ELECTION_TIMEOUT,
+    };
+    if election.cause.is_empty() {
+        cause.clone_into(&mut election.cause);
+    }
+}
+
+/// Consul: the requests of a pre-vote are logged before this line. Without them, it is the first line of an election.
+fn votes_needed(raft: &mut Raft, from: &Reporter<'_>, need: u32) {
+    let election = match raft.elections.candidacies.get(from.node).and_then(|candidacy| candidacy.entered) {
+        Some((_, term)) => Some(begin_election(raft, from, term)),
+        None => raft.elections.newest_of(from.node),
+    };
+    if let Some(election) = election {
+        election.need = Some(need);
+    }
+}
+
+fn pre_vote(model: &mut Model, from: &Reporter<'_>, voter: &str, is_granted: bool, tally: u32) {
+    let voter = name_of(model, voter);
+    begin_pre_vote(&mut model.raft.elections, from.node);
+    let Some(election) = model.raft.elections.newest_of(from.node) else { return };
+    if is_granted {
+        count(election, from, (&voter, VoteAnswer::Granted), tally, true);
+    } else if !election.votes.contains_key(&voter) {
+        // Otherwise it is known not to have answered, or why it refused.
+        count(election, from, (&voter, VoteAnswer::Refused), tally, true);
+    }
+}
+
+/// Counts an answer in the candidate's log.
+fn count(
+    election: &mut Election,
+    from: &Reporter<'_>,
+    (voter, answer): (&str, VoteAnswer),
+    tally: u32,
+    pre_vote: bool,
+) {
+    let (answer, tally) = (Some(answer), Some((tally, election.need)));
+    let vote = Vote { term: election.term, candidate: from.node, voter, answer, tally, pre_vote, reason: "" };
+    election.count(&vote);
+    election.step(from.at, from.node, election_text::vote(&vote));
+}
+
+fn no_answer(model: &mut Model, from: &Reporter<'_>, voter: &str, is_refused: bool) {
+    let voter = name_of(model, voter);
+    let elections = &mut model.raft.elections;
+    if let Some(loss) = elections.loss.as_mut().filter(|loss| loss.leader == voter) {
+        loss.refuses_candidates |= is_refused;
+    }
+    // Consul: in 1.8 a request can fail before the next line of the candidacy is logged.
+    if let Some((_, term)) = elections.candidacies.get(from.node).and_then(|candidacy| candidacy.entered) {
+        begin_election(&mut model.raft, from, term);
+    }
+    let Some(election) = model.raft.elections.newest_of(from.node) else { return };
+    election.votes.entry(voter.clone()).or_insert(VoteAnswer::Silent);
+    let text = match is_refused {
+        true => t!("no response from {voter}: connection refused", voter),
+        false => t!("no response from {voter}", voter),
+    };
+    election.step(from.at, from.node, text);
+}
+
+fn step(elections: &mut Elections, from: &Reporter<'_>, text: String) {
+    if let Some(election) = elections.newest_of(from.node) {
+        election.step(from.at, from.node, text);
+    }
+}
+
+fn end(election: &mut Election, from: &Reporter<'_>, result: ElectionResult) {
+    election.outcome = result.into();
+    let tally = election_text::tally(election.tally, election.need);
+    election.step(from.at, from.node, election_text::ended(result, election.term, &tally));
 }
 
 /// A candidate that becomes a follower has lost.
-fn follower(raft: &mut Raft, from: &Reporter<'_>, message: &str, leader: &str) {
+fn follower(raft: &mut Raft, from: &Reporter<'_>, leader: &str) {
     let Reporter { node, is_active, at, .. } = *from;
     match leader {
         "" if is_active => raft.set_leaderless(at),
@@ -138,12 +247,12 @@ fn follower(raft: &mut Raft, from: &Reporter<'_>, message: &str, leader: &str) {
         }
     }
     if let Some(election) = raft.elections.running(node) {
-        election.outcome = Outcome::Lost;
-        election.step(at, node, message.to_owned());
+        end(election, from, ElectionResult::Lost);
     }
+    raft.elections.candidacies.remove(node);
 }
 
-fn won(model: &mut Model, from: &Reporter<'_>, message: &str, term: Option<u64>, tally: u32) {
+fn won(model: &mut Model, from: &Reporter<'_>, term: Option<u64>, tally: u32) {
     let Reporter { node, is_active, at, received } = *from;
     let raft = &mut model.raft;
     let outage = outage_before(raft, from);
@@ -154,10 +263,9 @@ fn won(model: &mut Model, from: &Reporter<'_>, message: &str, term: Option<u64>,
             None => return,
         },
     };
-    election.outcome = Outcome::Won;
     election.tally = Some(tally);
     election.outage = outage;
-    election.step(at, node, message.to_owned());
+    end(election, from, ElectionResult::Won);
     let term = election.term;
     raft.record_outage(at, outage);
     raft.timeline.record_leader(node, term, at, false);
@@ -171,7 +279,7 @@ fn won(model: &mut Model, from: &Reporter<'_>, message: &str, term: Option<u64>,
         info.term = Some(term).max(info.term);
     }
     // The other servers follow this leader now.
-    raft.leader_contact.lost.retain(|_, lost| lost.received > received);
+    raft.leader_contact.lost.retain(|_, lost| *lost > received);
 }
 
 /// Applies a "New leader elected" line of the agent in use. The term is known if the winner's log was read.
@@ -179,8 +287,7 @@ fn new_leader(raft: &mut Raft, from: &Reporter<'_>, leader: &str) {
     if raft.leader_name() == Some(leader) {
         return;
     }
-    let end = |election: &Election| election.steps.last().map_or(election.at, |step| step.at);
-    let is_recent = |election: &&mut Election| from.at.micros_since(end(election)) < VICTORY_KNOWN_US;
+    let is_recent = |election: &&mut Election| from.at.micros_since(election.until) < VICTORY_KNOWN_US;
     let election = raft.elections.newest_of(leader).filter(|election| election.outcome == Outcome::Won);
     let (term, outage) = election.filter(is_recent).map_or((0, None), |election| (election.term, election.outage));
     let outage = outage.or_else(|| outage_before(raft, from));
@@ -193,24 +300,30 @@ fn new_leader(raft: &mut Raft, from: &Reporter<'_>, leader: &str) {
 /// Time without writes that ends now: since the old leader's last contact with any server.
 fn outage_before(raft: &Raft, from: &Reporter<'_>) -> Option<OutageDuration> {
     let contact = &raft.leader_contact;
-    let noticed = contact.lost.get(from.node).map(|lost| lost.received);
-    let noticed = noticed.map(|noticed| contact.outage_ms(noticed, from.received));
+    let noticed = contact.lost.get(from.node).map(|noticed| contact.outage_ms(*noticed, from.received));
     noticed.map(OutageDuration::Millis).or_else(|| raft.no_writes_until(from.at))
 }
 
 /// Adds refused votes to the elections that they belong to.
-fn apply_refusals(raft: &mut Raft, now: WallTime) {
-    let Raft { refusals, elections, .. } = raft;
+fn apply_refusals(elections: &mut Elections, now: WallTime) {
+    let mut refusals = std::mem::take(&mut elections.refusals);
     refusals.retain(|refusal| {
-        let Refusal { received, voter, candidate, reason } = refusal;
-        let election = elections.newest_of(candidate);
-        let Some(election) = election.filter(|election| received.micros_since(election.at) < REFUSAL_DELAY_US) else {
+        let Refusal { at, received, voter, candidate, reason, is_pre_vote } = refusal;
+        let is_recent = |election: &&mut Election| at.micros_since(election.until) < REFUSAL_DELAY_US;
+        // The candidate's log has not reached the election yet.
+        let is_early = |election: &&mut Election| election.is_pre_vote() && !is_pre_vote;
+        let Some(election) = elections.newest_of(candidate).filter(|it| is_recent(it) && !is_early(it)) else {
             return now.micros_since(*received) < REFUSAL_DELAY_US;
         };
-        election.votes.entry(voter.clone()).or_insert(VoteAnswer::Refused);
-        election.step(*received, voter, t!("vote refused by {voter}: {reason}", voter, reason));
+        let (term, answer) = (election.term, Some(VoteAnswer::Refused));
+        let vote = Vote { term, candidate, voter, answer, tally: None, pre_vote: *is_pre_vote, reason };
+        if election.votes.get(voter) != Some(&VoteAnswer::Granted) {
+            election.count(&vote);
+        }
+        election.step(*at, voter, election_text::vote(&vote));
         false
     });
+    elections.refusals = refusals;
 }
 
 /// Node name of a Raft server ID.

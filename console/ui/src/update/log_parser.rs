@@ -1,6 +1,6 @@
 //! Parses lines of `/v1/agent/monitor`, the only place where HashiCorp's agents report votes and suspicions. Pure.
 //!
-//! Supports Consul 1.8 to 1.2x: `TIME [LEVEL]  logger: message: key=value …`.
+//! Supports Consul 1.8 to 2.1: `TIME [LEVEL]  logger: message: key=value …`.
 
 use shared::event::Level;
 use shared::time::WallTime;
@@ -22,9 +22,14 @@ pub(super) enum Fact<'a> {
     HeartbeatLost {
         last_leader: &'a str,
     },
-    /// This server became a candidate.
+    /// This server became a candidate. Consul: since 1.20 a pre-vote comes first, and `term` may never begin.
     BecameCandidate {
         term: u64,
+    },
+    /// This server requests a vote or a pre-vote, of itself or of another one. Consul: not in the log of 1.8.
+    Requests {
+        term: u64,
+        is_pre_vote: bool,
     },
     VotesNeeded(u32),
     VoteGranted {
@@ -36,13 +41,36 @@ pub(super) enum Fact<'a> {
     VoteRefused {
         candidate: &'a str,
         reason: &'a str,
+        is_pre_vote: bool,
     },
     /// The request for a vote failed: that server is down or unreachable.
     NoAnswer {
         voter: &'a str,
+        /// Its host refused the connection.
+        is_refused: bool,
     },
-    /// A step of a pre-vote, which changes no term.
-    PreVote,
+    /// An answer arrived; the next line has its content.
+    PreVoteReceived,
+    /// A server that does not answer is logged as refusing. The line's term is the voter's.
+    PreVoteAnswered {
+        from: &'a str,
+        is_granted: bool,
+        tally: u32,
+    },
+    /// A server of an earlier version, which counts as granting.
+    PreVoteUnsupported {
+        voter: &'a str,
+    },
+    /// The term begins.
+    PreVoteWon {
+        term: u64,
+    },
+    /// A majority refused or did not answer.
+    PreVoteFailed,
+    /// A voter is in a later term, so this server follows again.
+    PreVoteOutdated {
+        term: u64,
+    },
     /// The election had no result; the next one follows.
     TimedOut,
     Won {
@@ -54,15 +82,20 @@ pub(super) enum Fact<'a> {
     BecameFollower {
         leader: &'a str,
     },
-    /// This server, the leader, asks another one to start an election.
-    TransfersLeadership {
-        to: &'a str,
-    },
+    /// This server, the leader, asks another one to start an election. Consul: the line has pointers for its ID and
+    /// address.
+    TransfersLeadership,
     /// This server lost the leadership.
     SteppedDown,
     NewLeader {
         node: &'a str,
     },
+    /// Autopilot cannot ask this server for its state, and repeats the last figures.
+    HealthUnknown {
+        server: &'a str,
+    },
+    /// Autopilot promotes, demotes or removes a server, or declines to.
+    Reconfigures,
     Suspect {
         node: &'a str,
     },
@@ -122,15 +155,54 @@ pub(super) fn field<'a>(message: &'a str, key: &str) -> Option<&'a str> {
 pub(super) fn fact<'a>(line: &Line<'a>) -> Option<Fact<'a>> {
     let message = line.message;
     if line.logger.ends_with(".raft") {
-        raft(message)
+        pre_vote(message).or_else(|| raft(message))
     } else if line.logger.contains("memberlist") {
         memberlist(message)
     } else if line.logger.contains(".serf.lan") {
         serf(message)
+    } else if line.logger.ends_with(".autopilot") {
+        let changes = ["Promoting server", "Demoting server", "removed server", "will not remove server"];
+        changes.iter().any(|head| message.starts_with(head)).then_some(Fact::Reconfigures)
+    } else if message.starts_with("error getting server health from server") {
+        Some(Fact::HealthUnknown { server: field(message, "server")? })
     } else {
         let node = message.strip_prefix("New leader elected: ").and_then(|_| field(message, "payload"))?;
         Some(Fact::NewLeader { node })
     }
+}
+
+fn pre_vote(message: &str) -> Option<Fact<'_>> {
+    let term = || field(message, "term")?.parse().ok();
+    let starts = |head: &str| message.starts_with(head);
+    if starts("pre-voting for self") || starts("asking for pre-vote") {
+        Some(Fact::Requests { term: term()?, is_pre_vote: true })
+    } else if starts("pre-vote received") {
+        Some(Fact::PreVoteReceived)
+    } else if starts("pre-vote denied: found newer term") {
+        Some(Fact::PreVoteOutdated { term: term()? })
+    } else if starts("pre-vote granted") || starts("pre-vote denied") {
+        let (from, tally) = (field(message, "from")?, field(message, "tally")?.parse().ok()?);
+        Some(Fact::PreVoteAnswered { from, is_granted: starts("pre-vote granted"), tally })
+    } else if starts("pre-vote successful") {
+        Some(Fact::PreVoteWon { term: term()? })
+    } else if starts("pre-vote campaign failed") {
+        Some(Fact::PreVoteFailed)
+    } else if starts("target does not support pre-vote RPC") {
+        Some(Fact::PreVoteUnsupported { voter: target(message)? })
+    } else {
+        refusal(message.strip_prefix("rejecting pre-vote request since ")?, true)
+    }
+}
+
+/// `REASON: candidate=ADDRESS …`
+fn refusal(rest: &str, is_pre_vote: bool) -> Option<Fact<'_>> {
+    let candidate = field(rest, "candidate").or_else(|| field(rest, "from"))?;
+    Some(Fact::VoteRefused { candidate, reason: rest.split(": ").next().unwrap_or(rest), is_pre_vote })
+}
+
+/// The ID in `target="{Voter ID ADDRESS}"`.
+fn target(message: &str) -> Option<&str> {
+    field(message, "target")?.split(' ').nth(1)
 }
 
 fn raft(message: &str) -> Option<Fact<'_>> {
@@ -142,18 +214,16 @@ fn raft(message: &str) -> Option<Fact<'_>> {
         Some(Fact::HeartbeatLost { last_leader: text(["last-leader", "last-leader-addr"]) })
     } else if starts("entering candidate state") {
         Some(Fact::BecameCandidate { term: term()? })
+    } else if starts("voting for self") || starts("asking for vote") {
+        Some(Fact::Requests { term: term()?, is_pre_vote: false })
     } else if starts("votes: ") || starts("calculated votes needed") {
         Some(Fact::VotesNeeded(number("needed")?))
     } else if starts("vote granted") {
         Some(Fact::VoteGranted { from: field(message, "from")?, term: term()?, tally: number("tally")? })
     } else if let Some(rest) = message.strip_prefix("rejecting vote request since ") {
-        let candidate = ["candidate", "from"].into_iter().find_map(|key| field(message, key))?;
-        Some(Fact::VoteRefused { candidate, reason: rest.split(": ").next().unwrap_or(rest) })
+        refusal(rest, false)
     } else if starts("failed to make requestVote RPC") {
-        // `target="{Voter ID ADDRESS}"`
-        Some(Fact::NoAnswer { voter: field(message, "target")?.split(' ').nth(1)? })
-    } else if starts("pre-vote") || starts("asking for pre-vote") {
-        Some(Fact::PreVote)
+        Some(Fact::NoAnswer { voter: target(message)?, is_refused: message.contains("connection refused") })
     } else if starts("Election timeout reached") {
         Some(Fact::TimedOut)
     } else if starts("election won") {
@@ -161,7 +231,7 @@ fn raft(message: &str) -> Option<Fact<'_>> {
     } else if starts("entering follower state") {
         Some(Fact::BecameFollower { leader: text(["leader", "leader-address"]) })
     } else if starts("starting leadership transfer") {
-        Some(Fact::TransfersLeadership { to: text(["id", "address"]) })
+        Some(Fact::TransfersLeadership)
     } else if starts("failed to contact quorum of nodes, stepping down") || starts("peer has newer term, stopping") {
         Some(Fact::SteppedDown)
     } else {
@@ -226,17 +296,21 @@ mod tests {
         );
         check(
             "agent.server.raft: rejecting vote request since we have a leader: from=10.32.3.60:8300 leader=10.32.9.122:8300",
-            Some(Fact::VoteRefused { candidate: "10.32.3.60:8300", reason: "we have a leader" }),
+            Some(Fact::VoteRefused { candidate: "10.32.3.60:8300", reason: "we have a leader", is_pre_vote: false }),
         );
         check(
             "agent.server.raft: rejecting vote request since our last term is greater: candidate=10.98.0.9:8300 \
              last-term=301 last-candidate-term=299",
-            Some(Fact::VoteRefused { candidate: "10.98.0.9:8300", reason: "our last term is greater" }),
+            Some(Fact::VoteRefused {
+                candidate: "10.98.0.9:8300",
+                reason: "our last term is greater",
+                is_pre_vote: false,
+            }),
         );
         check(
             "agent.server.raft: failed to make requestVote RPC: target=\"{Voter 69062c45 10.98.1.245:8300}\" \
              error=\"dial tcp 10.98.1.245:8300: connection refused\"",
-            Some(Fact::NoAnswer { voter: "69062c45" }),
+            Some(Fact::NoAnswer { voter: "69062c45", is_refused: true }),
         );
         check("agent.server.raft: election won: tally=2", Some(Fact::Won { term: None, tally: 2 }));
         check("agent.server.raft: Election timeout reached, restarting election", Some(Fact::TimedOut));
@@ -259,15 +333,11 @@ mod tests {
              triggering a leader election",
             None,
         );
-        check(
-            "agent.server.raft: asking for pre-vote: term=3 from=c1e05d70 address=10.0.0.2:8300",
-            Some(Fact::PreVote),
-        );
-        check("agent.server.raft: pre-vote granted: from=c1e05d70 term=3 tally=1", Some(Fact::PreVote));
-        check(
-            "agent.server.raft: pre-vote successful, starting election: term=3 tally=2 refused=0 votesNeeded=2",
-            Some(Fact::PreVote),
-        );
+        for line in
+            ["voting for self: term=3 id=5f0c11a2", "asking for vote: term=3 from=c1e05d70 address=10.0.0.2:8300"]
+        {
+            check(&format!("agent.server.raft: {line}"), Some(Fact::Requests { term: 3, is_pre_vote: false }));
+        }
         check("agent.server.raft: calculated votes needed: needed=2 term=3", Some(Fact::VotesNeeded(2)));
         check(
             "agent.server.raft: vote granted: from=c1e05d70 term=3 tally=2",
@@ -276,12 +346,12 @@ mod tests {
         check(
             "agent.server.raft: rejecting vote request since we have a leader: from=10.0.0.3:8300 leader=10.0.0.1:8300 \
              leader-id=5f0c11a2",
-            Some(Fact::VoteRefused { candidate: "10.0.0.3:8300", reason: "we have a leader" }),
+            Some(Fact::VoteRefused { candidate: "10.0.0.3:8300", reason: "we have a leader", is_pre_vote: false }),
         );
         check(
             "agent.server.raft: failed to make requestVote RPC: target=\"{Voter 5f0c11a2 10.0.0.1:8300}\" \
-             error=\"connection refused\" term=3",
-            Some(Fact::NoAnswer { voter: "5f0c11a2" }),
+             error=\"dial tcp 10.0.0.1:8300: i/o timeout\" term=3",
+            Some(Fact::NoAnswer { voter: "5f0c11a2", is_refused: false }),
         );
         check("agent.server.raft: election won: term=3 tally=2", Some(Fact::Won { term: Some(3), tally: 2 }));
         check(
@@ -289,9 +359,70 @@ mod tests {
             Some(Fact::BecameFollower { leader: "10.0.0.2:8300" }),
         );
         check(
-            "agent.server.raft: starting leadership transfer: id=c1e05d70 address=10.0.0.2:8300",
-            Some(Fact::TransfersLeadership { to: "c1e05d70" }),
+            "agent.server.raft: starting leadership transfer: id=0xc000a1c2d0 address=0xc000a1c2e0",
+            Some(Fact::TransfersLeadership),
         );
+        check(
+            "agent.server.raft: starting leadership transfer: id=<nil> address=<nil>",
+            Some(Fact::TransfersLeadership),
+        );
+    }
+
+    #[test]
+    fn pre_vote_lines_are_parsed() {
+        let requests = Fact::Requests { term: 3, is_pre_vote: true };
+        let answered = |is_granted, tally| Fact::PreVoteAnswered { from: "c1e05d70", is_granted, tally };
+        for (line, fact) in [
+            ("pre-voting for self: term=3 id=5f0c11a2", requests),
+            ("asking for pre-vote: term=3 from=c1e05d70 address=10.0.0.2:8300", requests),
+            ("pre-vote received: from=c1e05d70 term=3 tally=1", Fact::PreVoteReceived),
+            ("pre-vote granted: from=c1e05d70 term=3 tally=2", answered(true, 2)),
+            ("pre-vote denied: from=c1e05d70 term=2 tally=1", answered(false, 1)),
+            ("pre-vote denied: found newer term, falling back to follower: term=7", Fact::PreVoteOutdated { term: 7 }),
+            (
+                "pre-vote successful, starting election: term=3 tally=2 refused=0 votesNeeded=2",
+                Fact::PreVoteWon { term: 3 },
+            ),
+            (
+                "pre-vote campaign failed, waiting for election timeout: term=2 tally=1 refused=2 votesNeeded=2",
+                Fact::PreVoteFailed,
+            ),
+            (
+                "target does not support pre-vote RPC, treating as granted: target=\"{Voter c1e05d70 10.0.0.2:8300}\" \
+                 error=\"unexpected command\" term=3",
+                Fact::PreVoteUnsupported { voter: "c1e05d70" },
+            ),
+        ] {
+            check(&format!("agent.server.raft: {line}"), Some(fact));
+        }
+        for (reason, fields) in [
+            ("we have a leader", "from=10.0.0.3:8300 leader=10.0.0.1:8300 leader-id=5f0c11a2"),
+            ("node is not in configuration", "from=10.0.0.3:8300"),
+            ("node is not a voter", "from=10.0.0.3:8300"),
+            ("our last term is greater", "candidate=10.0.0.3:8300 last-term=3 last-candidate-term=2"),
+            ("our last index is greater", "candidate=10.0.0.3:8300 last-index=31 last-candidate-index=30"),
+        ] {
+            check(
+                &format!("agent.server.raft: rejecting pre-vote request since {reason}: {fields}"),
+                Some(Fact::VoteRefused { candidate: "10.0.0.3:8300", reason, is_pre_vote: true }),
+            );
+        }
+    }
+
+    #[test]
+    fn autopilot_lines_are_parsed() {
+        check(
+            r#"agent.server: error getting server health from server: server=srv-3 error="context deadline exceeded""#,
+            Some(Fact::HealthUnknown { server: "srv-3" }),
+        );
+        for line in [
+            "Promoting server: id=c1e05d70 address=10.0.0.2:8300 name=srv-2",
+            "Demoting server: id=c1e05d70 address=10.0.0.2:8300 name=srv-2",
+            "removed server: id=c1e05d70",
+            "will not remove server node as a removal of a majority of servers is not safe: id=c1e05d70",
+        ] {
+            check(&format!("agent.server.autopilot: {line}"), Some(Fact::Reconfigures));
+        }
     }
 
     #[test]

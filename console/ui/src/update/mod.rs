@@ -12,6 +12,7 @@ mod connection;
 mod derived;
 mod dialog;
 mod discovery;
+mod election_cause;
 mod event;
 mod history;
 mod log_elections;
@@ -162,6 +163,7 @@ fn apply(model: &mut Model, msg: Msg) {
             dialog::probed(model, &probe, result)
         }
     };
+    election_cause::update(model);
 }
 
 /// Records contact with an agent. Returns whether it is the active one, whose data is on screen.

@@ -33,10 +33,8 @@ pub(super) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: 
     let fact = log_parser::fact(&line);
     if let Some(fact) = fact {
         suspicion(model, received, &node, fact);
-    }
-    if let Some(fact) = fact {
         let reporter = Reporter { node: &node, is_active, at, received };
-        if !log_elections::apply(model, &reporter, line.message, fact) && is_active {
+        if !log_elections::apply(model, &reporter, fact) && is_active {
             apply(model, at, &node, fact);
         }
     }
@@ -72,10 +70,12 @@ fn suspicion(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
     }
 }
 
-/// Selects elections and suspicions. The agent in use already reports joins and failures.
+/// Selects elections, changes of the voters and suspicions. The agent in use already reports joins and failures.
 fn is_shown_of_others(model: &Model, fact: Option<Fact<'_>>) -> bool {
     match fact {
         None | Some(Fact::Joined { .. } | Fact::Left { .. } | Fact::Failed { .. } | Fact::NewLeader { .. }) => false,
+        // Logged every 2 seconds, or followed by a line with more content.
+        Some(Fact::HealthUnknown { .. } | Fact::PreVoteReceived) => false,
         // Not the WAN pool.
         Some(Fact::Suspect { node } | Fact::MarkedFailed { node, .. }) => {
             model.members.find(Pool::Lan, node).is_some_and(|member| member.state.status != MemberStatus::Failed)
@@ -87,7 +87,7 @@ fn is_shown_of_others(model: &Model, fact: Option<Fact<'_>>) -> bool {
 /// Kind and mark of the event log entry.
 fn classify(line: &Line<'_>) -> (Kind, Mark) {
     let kind = match line.logger {
-        logger if logger.ends_with(".raft") => Kind::Raft,
+        logger if logger.ends_with(".raft") || logger.ends_with(".autopilot") => Kind::Raft,
         logger if logger.contains("memberlist") || logger.contains(".serf.") => Kind::Gossip,
         "agent.server" | "agent.client" if line.message.starts_with("New leader elected") => Kind::Raft,
         "agent" | "agent.server" | "agent.client" => Kind::Agent,
@@ -100,7 +100,14 @@ fn classify(line: &Line<'_>) -> (Kind, Mark) {
             | Fact::VotesNeeded(_)
             | Fact::VoteGranted { .. }
             | Fact::VoteRefused { .. }
-            | Fact::PreVote
+            | Fact::Requests { .. }
+            | Fact::PreVoteReceived
+            | Fact::PreVoteAnswered { .. }
+            | Fact::PreVoteUnsupported { .. }
+            | Fact::PreVoteWon { .. }
+            | Fact::PreVoteFailed
+            | Fact::PreVoteOutdated { .. }
+            | Fact::TransfersLeadership
             | Fact::TimedOut,
         ) => Mark::Candidate,
         Some(Fact::Suspect { .. } | Fact::Refuted { .. }) => Mark::Suspect,

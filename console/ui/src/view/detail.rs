@@ -2,6 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared::cluster::election_text;
 use shared::cluster::member::status_word;
 use shared::cluster::wording;
 use shared::event::{MemberStatus, Pool};
@@ -218,14 +219,12 @@ fn check(scene: Scene<'_>) -> (String, Details) {
 fn election(scene: Scene<'_>) -> (String, Details) {
     let model = scene.model;
     let Some(election) = model.raft.elections.selected() else { return no_row() };
-    let number = |n: Option<u32>| n.map_or("?".to_owned(), |n| n.to_string());
-    let (tally, need) = (number(election.tally), number(election.need));
     let cause = if election.cause.is_empty() { "?" } else { election.cause.as_str() };
     let mut details = vec![
         detail(t!("candidate"), election.candidate.clone()),
         detail(t!("at"), format::when(election.at, model.now, model.setup.utc_offset_s)),
         detail(t!("cause"), cause),
-        detail(t!("tally"), t!("{tally} of {need} needed", tally, need)),
+        detail(t!("tally"), election_text::tally(election.tally, election.need)),
         detail(t!("result"), wording::outcome_word(election.outcome).0),
         detail(t!("no leader"), wording::gap(election.outage)),
     ];

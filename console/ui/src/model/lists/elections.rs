@@ -81,8 +81,8 @@ impl Rows for ElectionRows {
         row.key()
     }
 
-    fn is(row: &Election, (term, candidate): &ElectionKey) -> bool {
-        row.term == *term && row.candidate == *candidate
+    fn is(row: &Election, key: &ElectionKey) -> bool {
+        row.key() == *key
     }
 
     fn mark(_: &Model, _: &Election) -> Option<Mark> {
