@@ -25,7 +25,7 @@ use shared::http::Settings;
 use shared::text::{t, translate};
 
 use console::configuration::Configuration;
-use console::msg::DemoAction;
+use console::msg::{DemoAction, DemoFault, FaultKind};
 use console::options::Options;
 use console::runtime::{self, DemoControl, Launch};
 use console::{clock, terminal};
@@ -215,7 +215,7 @@ impl Demo {
             let dropped = others.filter(|(_, is_isolated)| node.is_isolated || *is_isolated);
             let addresses: Vec<String> = dropped.map(|(address, _)| address.to_string()).collect();
             let line = format!("{}\n", addresses.join(" "));
-            if !matches!(node.process.try_wait(), Ok(None)) {
+            if !node.is_running() {
                 continue;
             }
             let written = node.process.stdin.as_mut().map(|stdin| stdin.write_all(line.as_bytes()));
@@ -313,7 +313,7 @@ impl DemoControl for Demo {
         let Some(node) = self.nodes.iter_mut().find(|known| known.name == node) else {
             return Err(t!("is not a node of this demo").to_owned());
         };
-        let is_running = matches!(node.process.try_wait(), Ok(None));
+        let is_running = node.is_running();
         match action {
             DemoAction::Kill if is_running => {
                 let _ = node.process.kill();
@@ -356,18 +356,26 @@ impl DemoControl for Demo {
         }
     }
 
-    fn hidden_faults(&self) -> Vec<String> {
-        let describe = |node: &Node| match (node.is_isolated, node.is_paused) {
-            (false, false) => None,
-            (true, false) => Some(t!("{node} is isolated (C)", node = node.name)),
-            (false, true) => Some(t!("{node} is paused (H)", node = node.name)),
-            (true, true) => Some(t!("{node} is isolated (C) and paused (H)", node = node.name)),
-        };
-        self.nodes.iter().filter_map(describe).collect()
+    fn faults(&mut self) -> Vec<DemoFault> {
+        let mut faults = Vec::new();
+        for node in &mut self.nodes {
+            let kinds = [
+                (FaultKind::Killed, !node.is_running()),
+                (FaultKind::Paused, node.is_paused),
+                (FaultKind::Isolated, node.is_isolated),
+            ];
+            let kinds = kinds.into_iter().filter(|(_, is_present)| *is_present);
+            faults.extend(kinds.map(|(kind, _)| DemoFault { node: node.name.clone(), kind }));
+        }
+        faults
     }
 }
 
 impl Node {
+    fn is_running(&mut self) -> bool {
+        matches!(self.process.try_wait(), Ok(None))
+    }
+
     fn signal(&self, signal: Signal) {
         // The process was not waited for, so its ID cannot belong to another one.
         if let Some(pid) = i32::try_from(self.process.id()).ok().and_then(Pid::from_raw) {

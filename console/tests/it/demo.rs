@@ -49,6 +49,40 @@ fn demo_shows_an_election_and_removes_its_files() {
     assert!(!directory.exists());
 }
 
+/// Waits until the guide names a node after these words, and returns it.
+fn guided_node(console: &Console, words: &str) -> String {
+    let named = |contents: &str| Some(contents.split_once(words)?.1.get(..5)?.to_owned());
+    let node = std::cell::RefCell::new(None);
+    console.wait_until(words, |screen| {
+        *node.borrow_mut() = named(&screen.contents()).filter(|node| node.starts_with("srv-"));
+        node.borrow().is_some()
+    });
+    node.into_inner().expect("it was shown")
+}
+
+#[test]
+fn guide_leads_through_three_failures_by_its_own_keys() {
+    let console = console(&["demo"]);
+    for (words, key, effect) in [
+        ("; K kills the leader ", "K", "was killed"),
+        ("shows the votes; B starts ", "B", "was started again"),
+        ("; C cuts the leader ", "C", "is isolated from all"),
+        ("both sides; C reconnects ", "C", "is reconnected"),
+        ("a lost quorum; K kills ", "K", "was killed"),
+        ("still a quorum; K kills ", "K", "was killed"),
+        ("without them; B starts ", "B", "was started again"),
+        ("still missing; B starts ", "B", "was started again"),
+    ] {
+        let node = guided_node(&console, words);
+        if words.contains("the leader") {
+            console.wait_for_text(&format!("▸★ {node}"));
+        }
+        console.press(key);
+        console.wait_for_text(&format!("{node} {effect}"));
+    }
+    console.wait_for_text("Done: all three servers are back");
+}
+
 /// Whether the screen shows a leader of at least this term, as in `leads term 2`.
 fn leads_since(contents: &str, term: u64) -> bool {
     let terms = contents.split("leads term ").skip(1);

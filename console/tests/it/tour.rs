@@ -1,59 +1,160 @@
-//! The guided demo follows what the operator does.
+//! The guided demo selects the node that it names, and goes on only when the event of a step has happened.
 
-use console::model::tour::Tour;
-use console::msg::Msg;
+use console::msg::{DemoAction, DemoFault, Effect, FaultKind, Msg};
 use shared::event::*;
 
-use crate::fixture::{self, Scenario, member, t};
+use crate::fixture::{self, IDS, Scenario, member, raft_state, t};
 use crate::scenarios::{assert_hides, assert_shows};
 
-/// Three servers, of which srv-1 leads; all are up.
-fn demo() -> Scenario {
-    let mut scenario = fixture::three();
-    scenario.model.setup.demo = true;
-    report(&mut scenario, 60_100, 2, MemberStatus::Alive);
-    scenario.tick(60_200);
-    scenario
+/// Plays the demo's cluster. The agent in use is srv-1.
+struct Demo {
+    scenario: Scenario,
+    ms: i64,
+    term: u64,
+    leader: usize,
+    faults: Vec<DemoFault>,
 }
 
-fn report(scenario: &mut Scenario, ms: i64, at: usize, status: MemberStatus) {
-    let name = format!("srv-{}", at + 1);
-    let report = MemberReport::from(member(&name, &format!("172.20.20.1{at}"), fixture::IDS[at], status));
-    let event = if status == MemberStatus::Alive { MemberEvent::Joined(report) } else { MemberEvent::Failed(report) };
-    scenario.event(ms, "srv-1", Body::Member(event));
-    if status == MemberStatus::Alive {
-        scenario.event(ms, "srv-1", fixture::progress(at, 0, 18_204, 10));
+impl Demo {
+    /// Three servers that are up. The leader srv-3 is not the first row.
+    fn new() -> Self {
+        let mut demo = Self { scenario: fixture::three(), ms: 60_000, term: 41, leader: 0, faults: Vec::new() };
+        demo.scenario.model.setup.demo = true;
+        demo.shows("Try 1 of 3: waiting for three servers and a leader");
+        demo.elect(2);
+        demo.report(2, MemberStatus::Alive);
+        demo
+    }
+
+    #[track_caller]
+    fn shows(&mut self, text: &str) {
+        // Each frame makes one step.
+        for _ in 0..2 {
+            self.ms += 10;
+            self.scenario.tick(self.ms);
+        }
+        assert_shows(&mut self.scenario, &[text]);
+        let line = self.scenario.model.tour_text().expect("the guide");
+        assert!(line.chars().count() <= 78, "{line}");
+    }
+
+    fn report(&mut self, at: usize, status: MemberStatus) {
+        let report =
+            MemberReport::from(member(&format!("srv-{}", at + 1), &format!("172.20.20.1{at}"), IDS[at], status));
+        let is_alive = status == MemberStatus::Alive;
+        let event = if is_alive { MemberEvent::Joined(report) } else { MemberEvent::Failed(report) };
+        self.scenario.event(self.ms, "srv-1", Body::Member(event));
+        if is_alive {
+            self.scenario.event(self.ms, "srv-1", fixture::progress(at, self.leader, 18_204, 10));
+        }
+    }
+
+    fn elect(&mut self, leader: usize) {
+        (self.term, self.leader) = (self.term + 1, leader);
+        let role = if leader == 0 { Role::Leader } else { Role::Follower };
+        let state = raft_state(3, role, self.term, Some(leader), Some(self.ms));
+        self.scenario.event(self.ms, "srv-1", Body::Raft(RaftEvent::State(state)));
+    }
+
+    /// Presses a key of the demo, which must refer to this node.
+    #[track_caller]
+    fn press(&mut self, key: &str, expected: &str) {
+        let effects = self.scenario.press(key);
+        let [Effect::Demo { node, action }] = &effects[..] else { panic!("{effects:?}") };
+        assert_eq!(node, expected);
+        let kind = match action {
+            DemoAction::Kill | DemoAction::Start => FaultKind::Killed,
+            DemoAction::Pause => FaultKind::Paused,
+            DemoAction::Isolate => FaultKind::Isolated,
+        };
+        let fault = DemoFault { node: node.clone(), kind };
+        match self.faults.contains(&fault) {
+            true => self.faults.retain(|other| *other != fault),
+            false => self.faults.push(fault),
+        }
+        let (node, faults) = (node.clone(), self.faults.clone());
+        self.scenario.send(Msg::DemoDone { at: t(self.ms), node, result: Ok("changed".into()), faults });
+    }
+
+    fn goto(&mut self, node: &str) {
+        self.scenario.type_text(&format!(":goto {node}"));
+        self.scenario.press("enter");
     }
 }
 
-fn fault(scenario: &mut Scenario, ms: i64, faults: &[&str]) {
-    let faults = faults.iter().map(|fault| (*fault).to_owned()).collect();
-    scenario.send(Msg::DemoDone { at: t(ms), node: "srv-2".into(), result: Ok("changed".into()), faults });
-    scenario.tick(ms + 10);
+#[test]
+fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
+    let mut demo = Demo::new();
+    demo.shows("Try 1 of 3: a crash; K kills the leader srv-3");
+    demo.shows("▸★ srv-3");
+    demo.press("K", "srv-3");
+    demo.report(2, MemberStatus::Failed);
+    demo.shows("waiting for the others to replace srv-3");
+    demo.elect(1);
+    demo.shows("srv-2 leads now, 3 shows the votes; B starts srv-3");
+    demo.scenario.press("3");
+    demo.press("B", "srv-3");
+    demo.shows("Try 2 of 3: waiting for three servers");
+    demo.report(2, MemberStatus::Alive);
+    demo.shows("C cuts the leader srv-2 off");
+    demo.press("C", "srv-2");
+    demo.shows("waiting for the others to replace srv-2");
+    demo.elect(0);
+    demo.shows("srv-1 leads the others, 7 compares both sides; C reconnects srv-2");
+    demo.press("C", "srv-2");
+    demo.shows("Try 3 of 3: a lost quorum; K kills srv-2");
+    demo.press("K", "srv-2");
+    demo.shows("K kills srv-3");
+    demo.press("K", "srv-3");
+    demo.shows("waiting for the quorum to be lost");
+    (1..3).for_each(|at| demo.report(at, MemberStatus::Failed));
+    demo.shows("no quorum, o shows the way back without them; B starts srv-2");
+    demo.press("B", "srv-2");
+    demo.report(1, MemberStatus::Alive);
+    demo.shows("one server is still missing; B starts srv-3");
+    demo.press("B", "srv-3");
+    demo.shows("Try 3 of 3: waiting for three servers");
+    demo.report(2, MemberStatus::Alive);
+    demo.shows("Done: all three servers are back");
+    demo.scenario.tick(130_000);
+    assert_hides(&mut demo.scenario, &["Done:"]);
 }
 
 #[test]
-fn each_step_waits_for_the_operator() {
-    let mut scenario = demo();
-    assert_shows(&mut scenario, &["Try 1 of 3: K kills the leader"]);
-    report(&mut scenario, 61_000, 1, MemberStatus::Failed);
-    scenario.tick(61_000);
-    assert_shows(&mut scenario, &["B on srv-2 starts it again"]);
-    report(&mut scenario, 62_000, 1, MemberStatus::Alive);
-    scenario.tick(62_000);
-    assert_shows(&mut scenario, &["Try 2 of 3: C cuts the leader"]);
-    fault(&mut scenario, 63_000, &["srv-2 is isolated (C)"]);
-    assert_shows(&mut scenario, &["C on it reconnects it"]);
-    fault(&mut scenario, 64_000, &[]);
-    assert_shows(&mut scenario, &["Try 3 of 3: K on two servers"]);
-    report(&mut scenario, 65_000, 1, MemberStatus::Failed);
-    report(&mut scenario, 65_000, 2, MemberStatus::Failed);
-    scenario.tick(65_000);
-    assert_shows(&mut scenario, &["NO QUORUM", "o shows the way back"]);
-    report(&mut scenario, 66_000, 1, MemberStatus::Alive);
-    scenario.tick(66_000);
-    assert_shows(&mut scenario, &["Done: nothing was lost"]);
-    assert_eq!(scenario.model.tour, Tour::Finished(t(66_000)));
-    scenario.tick(130_000);
-    assert_hides(&mut scenario, &["Done:"]);
+fn killing_a_follower_does_not_count() {
+    let mut demo = Demo::new();
+    demo.shows("K kills the leader srv-3");
+    demo.goto("srv-2");
+    demo.shows("type :goto srv-3, then K kills the leader srv-3");
+    demo.press("K", "srv-2");
+    demo.report(1, MemberStatus::Failed);
+    demo.shows("Try 1 of 3: the guide waits; B starts srv-2");
+    demo.press("B", "srv-2");
+    demo.report(1, MemberStatus::Alive);
+    demo.shows("Try 1 of 3: a crash; K kills the leader srv-3");
+    demo.press("K", "srv-3");
+}
+
+#[test]
+fn leader_that_returns_before_an_election_does_not_count() {
+    let mut demo = Demo::new();
+    demo.shows("K kills the leader srv-3");
+    demo.press("K", "srv-3");
+    demo.shows("waiting for the others");
+    demo.press("B", "srv-3");
+    demo.shows("Try 1 of 3: a crash; K kills the leader srv-3");
+}
+
+#[test]
+fn selection_follows_a_new_leader_unless_the_operator_filters() {
+    let mut demo = Demo::new();
+    demo.shows("K kills the leader srv-3");
+    demo.elect(1);
+    demo.shows("a crash; K kills the leader srv-2");
+    demo.scenario.type_text("2/db-1");
+    demo.scenario.press("enter");
+    demo.elect(0);
+    demo.shows("type :goto srv-1");
+    demo.press("H", "db-1");
+    demo.shows("the guide waits; H resumes db-1");
 }

@@ -53,7 +53,7 @@ pub enum Msg {
         node: String,
         result: Result<String, String>,
         #[serde(default)]
-        faults: Vec<String>,
+        faults: Vec<DemoFault>,
     },
     /// Result of [`Effect::Probe`].
     Probed { at: WallTime, probe: AddressProbe, result: ProbeResult },
@@ -328,6 +328,20 @@ pub enum DemoAction {
     Start,
     /// Drops all traffic between this node and the others; the second time, restores it.
     Isolate,
+}
+
+/// A fault that a node of the demo has now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DemoFault {
+    pub node: String,
+    pub kind: FaultKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FaultKind {
+    Killed,
+    Paused,
+    Isolated,
 }
 
 /// A key press in an open dialog.

@@ -23,7 +23,7 @@ use crate::configuration::Configuration;
 use crate::connection::ConnectionState;
 use crate::model::history::Chapter;
 use crate::model::{Model, Preferences, Recording, Setup, TerminalCapabilities};
-use crate::msg::{Action, DemoAction, Effect, Motion, Msg, Seek};
+use crate::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
 use crate::options::Options;
 use crate::terminal::{self, Guard, StarReport};
 use crate::{clock, editor, keymap, recording, token_prompt, update, view};
@@ -120,8 +120,8 @@ pub trait DemoControl {
     /// Returns what was done, or why it failed, as the rest of a sentence that begins with the node's name.
     fn apply(&mut self, node: &str, action: DemoAction) -> std::result::Result<String, String>;
 
-    /// Faults that the cluster view does not show as such, one phrase per node.
-    fn hidden_faults(&self) -> Vec<String>;
+    /// The faults that the nodes have now.
+    fn faults(&mut self) -> Vec<DemoFault>;
 }
 
 /// The state when the screen was closed.
@@ -497,7 +497,7 @@ impl Console<'_> {
 
     fn apply_to_demo(&mut self, node: String, action: DemoAction) -> Result<()> {
         let Some(demo) = &mut self.demo else { return Ok(()) };
-        let (result, faults) = (demo.apply(&node, action), demo.hidden_faults());
+        let (result, faults) = (demo.apply(&node, action), demo.faults());
         self.handle(Msg::DemoDone { at: clock::now(), node, result, faults })
     }
 

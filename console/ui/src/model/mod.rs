@@ -50,7 +50,7 @@ use shared::event::{CertificateEnd, Event, Pool, Protection};
 use shared::time::WallTime;
 
 use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity, RetryJoin};
-use crate::msg::{Action, CatalogWatch, PollError, Screen, Seek, Source};
+use crate::msg::{Action, CatalogWatch, DemoFault, PollError, Screen, Seek, Source};
 use panes::{Layout, Pane, RowCounts};
 use services::{HealthCounts, Service};
 
@@ -244,9 +244,10 @@ pub struct Model {
     /// Operations that were started here, with their progress.
     pub operations: operation::Operations,
     pub status_message: Option<StatusMessage>,
-    /// Active demo faults that the member status does not show.
-    pub demo_faults: Vec<String>,
+    pub demo_faults: Vec<DemoFault>,
     pub tour: tour::Tour,
+    /// The node that the guided demo has selected for its current step.
+    pub tour_selection: Option<String>,
     /// Visible part of the timeline.
     pub span: timeline::Span,
     pub zoomed: bool,
@@ -437,7 +438,7 @@ impl Model {
     /// The line of the guided demo, if it is one.
     pub fn tour_text(&self) -> Option<String> {
         let has_room = self.setup.demo && self.moment.is_none() && self.layout() != Layout::Tiny;
-        has_room.then(|| self.tour.text(self.now)).flatten()
+        has_room.then(|| self.tour.text(self)).flatten()
     }
 
     /// Height of the screen between header and footer lines.

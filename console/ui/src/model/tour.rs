@@ -1,12 +1,15 @@
-//! The guided demo: three failures to cause, each with what to look at. It follows what the operator does.
+//! The guided demo: three failures to cause, each with what to look at.
+//!
+//! A step names one key and one node. It counts when that node has the fault and the cluster has reacted to it. After
+//! any other fault the guide waits until the operator has removed it.
 
 use serde::{Deserialize, Serialize};
 use shared::cluster::quorum::Verdict;
-use shared::cluster::server::ServerRow;
 use shared::text::t;
 use shared::time::WallTime;
 
-use super::Model;
+use super::{Model, dialog};
+use crate::msg::{DemoFault, FaultKind};
 
 /// How long the last line stays.
 const FAREWELL_US: u64 = 60_000_000;
@@ -14,51 +17,182 @@ const FAREWELL_US: u64 = 60_000_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Tour {
     #[default]
-    KillLeader,
-    /// Start the killed server again.
+    AwaitCluster,
+    KillLeader(String),
+    /// The leader was killed, and the others have not replaced it yet.
+    AwaitElection(String),
     StartServer(String),
-    CutLeaderOff,
-    Reconnect,
+    AwaitRestart,
+    CutLeaderOff(String),
+    /// The leader is cut off, and the others have not replaced it yet.
+    AwaitSuccessor(String),
+    Reconnect(String),
+    AwaitReconnection,
     LoseQuorum,
     RestoreQuorum,
     Finished(WallTime),
 }
 
+/// The line of a step.
+struct Instruction {
+    /// The state of the cluster, or where to look.
+    remark: String,
+    /// The node that a key must refer to, and the sentence that names both.
+    order: Option<(String, String)>,
+}
+
 impl Tour {
-    /// The next step once the operator has done what this one asks for.
+    /// The next step, once the event of this one has happened.
     pub fn next(&self, model: &Model) -> Option<Self> {
-        let servers = &model.servers;
-        let is_down = |server: &&ServerRow| server.up == Some(false);
-        let has_leader = matches!(model.verdict(), Verdict::Ok(_) | Verdict::NoSpare(_));
-        let is_whole = matches!(model.verdict(), Verdict::Ok(_)) && !servers.iter().any(|server| is_down(&server));
-        let has_lost_quorum = matches!(model.verdict(), Verdict::NoQuorum { .. });
-        match self {
-            Self::KillLeader | Self::StartServer(_) | Self::LoseQuorum if has_lost_quorum => Some(Self::RestoreQuorum),
-            Self::KillLeader if !model.demo_faults.is_empty() => Some(Self::Reconnect),
-            Self::KillLeader if has_leader => {
-                servers.iter().find(is_down).map(|server| Self::StartServer(server.name().to_owned()))
-            }
-            Self::StartServer(_) if is_whole => Some(Self::CutLeaderOff),
-            Self::CutLeaderOff if !model.demo_faults.is_empty() => Some(Self::Reconnect),
-            Self::Reconnect if is_whole && model.demo_faults.is_empty() => Some(Self::LoseQuorum),
-            Self::RestoreQuorum if has_leader => Some(Self::Finished(model.now)),
-            _ => None,
-        }
+        let has = |node: &str, kind| model.demo_faults.iter().any(|fault| fault.node == node && fault.kind == kind);
+        let leader = leader_of_whole_cluster(model).map(str::to_owned);
+        let next = match self {
+            Self::KillLeader(node) if has(node, FaultKind::Killed) => Self::AwaitElection(node.clone()),
+            Self::AwaitCluster | Self::KillLeader(_) => leader.map_or(Self::AwaitCluster, Self::KillLeader),
+            Self::AwaitElection(node) if !has(node, FaultKind::Killed) => Self::AwaitCluster,
+            Self::AwaitElection(node) => successor(model, node).map(|_| Self::StartServer(node.clone()))?,
+            Self::StartServer(node) if !has(node, FaultKind::Killed) => Self::AwaitRestart,
+            Self::CutLeaderOff(node) if has(node, FaultKind::Isolated) => Self::AwaitSuccessor(node.clone()),
+            Self::AwaitRestart | Self::CutLeaderOff(_) => leader.map_or(Self::AwaitRestart, Self::CutLeaderOff),
+            Self::AwaitSuccessor(node) if !has(node, FaultKind::Isolated) => Self::AwaitRestart,
+            Self::AwaitSuccessor(node) => successor(model, node).map(|_| Self::Reconnect(node.clone()))?,
+            Self::Reconnect(node) if !has(node, FaultKind::Isolated) => Self::AwaitReconnection,
+            Self::AwaitReconnection if leader.is_some() => Self::LoseQuorum,
+            Self::LoseQuorum if killed_servers(model).count() >= 2 && has_lost_quorum(model) => Self::RestoreQuorum,
+            Self::RestoreQuorum if leader.is_some() => Self::Finished(model.now),
+            _ => return None,
+        };
+        (next != *self).then_some(next)
     }
 
-    /// Instruction of this step, and where its effect is visible. Fits 80 columns.
-    pub fn text(&self, now: WallTime) -> Option<String> {
-        Some(match self {
-            Self::KillLeader => t!("Try 1 of 3: K kills the leader ★; 3 shows votes and outage").to_owned(),
-            Self::StartServer(name) => t!("Try 1 of 3: the other servers go on; B on {name} starts it again", name),
-            Self::CutLeaderOff => t!("Try 2 of 3: C cuts the leader ★ off; 7 compares what both sides see").to_owned(),
-            Self::Reconnect => t!("Try 2 of 3: it still thinks that it leads; C on it reconnects it").to_owned(),
-            Self::LoseQuorum => t!("Try 3 of 3: K on two servers: no quorum, and since when (first line)").to_owned(),
-            Self::RestoreQuorum => t!("Try 3 of 3: o shows the way back without them; B starts one again").to_owned(),
-            Self::Finished(at) if now.micros_since(*at) < FAREWELL_US => {
-                t!("Done: nothing was lost. : finds every command, q ends the demo").to_owned()
+    /// The node that the key of this step must refer to.
+    pub fn target(&self, model: &Model) -> Option<String> {
+        let (node, _) = self.instruction(model).order.filter(|_| self.stray_fault(model).is_none())?;
+        Some(node)
+    }
+
+    /// The instruction of this step. Fits 80 columns.
+    pub fn text(&self, model: &Model) -> Option<String> {
+        let number = match self {
+            Self::AwaitCluster | Self::KillLeader(_) | Self::AwaitElection(_) | Self::StartServer(_) => 1,
+            Self::AwaitRestart | Self::CutLeaderOff(_) | Self::AwaitSuccessor(_) | Self::Reconnect(_) => 2,
+            Self::AwaitReconnection | Self::LoseQuorum | Self::RestoreQuorum => 3,
+            Self::Finished(at) => {
+                let text = t!("Done: all three servers are back. : finds every command, q ends the demo");
+                return (model.now.micros_since(*at) < FAREWELL_US).then(|| text.to_owned());
             }
-            Self::Finished(_) => return None,
+        };
+        let Instruction { remark, order } = match self.stray_fault(model) {
+            Some(fault) => Instruction { remark: t!("the guide waits").to_owned(), order: Some(removal(fault)) },
+            None => self.instruction(model),
+        };
+        Some(match order {
+            None => t!("Try {number} of 3: {remark}", number, remark),
+            Some((node, order)) if dialog::selected_member(model).as_ref() == Some(&node) => {
+                t!("Try {number} of 3: {remark}; {order}", number, remark, order)
+            }
+            Some((node, order)) => t!("Try {number} of 3: type :goto {node}, then {order}", number, node, order),
         })
     }
+
+    fn instruction(&self, model: &Model) -> Instruction {
+        let undo = |node: &str, kind| Some(removal(&DemoFault { node: node.to_owned(), kind }));
+        let waiting = || (t!("waiting for three servers and a leader").to_owned(), None);
+        let (remark, order) = match self {
+            Self::AwaitCluster | Self::AwaitRestart | Self::AwaitReconnection | Self::Finished(_) => waiting(),
+            Self::KillLeader(node) => {
+                (t!("a crash").to_owned(), Some((node.clone(), t!("K kills the leader {node}", node))))
+            }
+            Self::CutLeaderOff(node) => {
+                (t!("a partition").to_owned(), Some((node.clone(), t!("C cuts the leader {node} off", node))))
+            }
+            Self::AwaitElection(node) | Self::AwaitSuccessor(node) => {
+                (t!("waiting for the others to replace {node}", node), None)
+            }
+            Self::StartServer(node) => {
+                let name = successor(model, node).unwrap_or("?");
+                (t!("{name} leads now, 3 shows the votes", name), undo(node, FaultKind::Killed))
+            }
+            Self::Reconnect(node) => {
+                let name = successor(model, node).unwrap_or("?");
+                (t!("{name} leads the others, 7 compares both sides", name), undo(node, FaultKind::Isolated))
+            }
+            Self::LoseQuorum => match (killed_servers(model).count(), next_victim(model)) {
+                (0, Some(node)) => (t!("a lost quorum").to_owned(), Some(kill(node))),
+                (1, Some(node)) => (t!("two servers are still a quorum").to_owned(), Some(kill(node))),
+                _ => (t!("waiting for the quorum to be lost").to_owned(), None),
+            },
+            Self::RestoreQuorum => {
+                // A server that the leader has removed from Raft does not count for the quorum.
+                let is_removed = |node: &&str| !model.servers.iter().any(|row| row.node == *node && row.in_raft);
+                let remark = match killed_servers(model).count() {
+                    1 => t!("one server is still missing"),
+                    _ => t!("no quorum, o shows the way back without them"),
+                };
+                let node = killed_servers(model).min_by_key(is_removed);
+                node.map_or_else(waiting, |node| (remark.to_owned(), undo(node, FaultKind::Killed)))
+            }
+        };
+        Instruction { remark, order }
+    }
+
+    /// A fault that this step did not ask for.
+    fn stray_fault<'a>(&self, model: &'a Model) -> Option<&'a DemoFault> {
+        let is_asked = |fault: &DemoFault| match (self, fault.kind) {
+            (Self::AwaitElection(node) | Self::StartServer(node), FaultKind::Killed)
+            | (Self::AwaitSuccessor(node) | Self::Reconnect(node), FaultKind::Isolated) => fault.node == *node,
+            // Without any server, nothing reports the lost quorum.
+            (Self::LoseQuorum, FaultKind::Killed) => killed_servers(model).take(2).any(|node| node == fault.node),
+            (Self::RestoreQuorum, FaultKind::Killed) => is_server(model, &fault.node),
+            _ => false,
+        };
+        model.demo_faults.iter().find(|fault| !is_asked(fault))
+    }
+}
+
+fn kill(node: &str) -> (String, String) {
+    (node.to_owned(), t!("K kills {node}", node))
+}
+
+/// The order that removes a fault.
+fn removal(fault: &DemoFault) -> (String, String) {
+    let node = &fault.node;
+    let order = match fault.kind {
+        FaultKind::Killed => t!("B starts {node}", node),
+        FaultKind::Paused => t!("H resumes {node}", node),
+        FaultKind::Isolated => t!("C reconnects {node}", node),
+    };
+    (node.clone(), order)
+}
+
+/// The leader, if no node has a fault and a voter may fail.
+fn leader_of_whole_cluster(model: &Model) -> Option<&str> {
+    let has_spare = matches!(model.verdict(), Verdict::Ok(quorum) if quorum.spare() > 0);
+    model.raft.leader_name().filter(|_| has_spare && model.is_live() && model.demo_faults.is_empty())
+}
+
+/// The server that leads instead of this one.
+fn successor<'a>(model: &'a Model, node: &str) -> Option<&'a str> {
+    let newer = model.raft.newer_leader().and_then(|leader| model.raft.peer(&leader.id));
+    newer.map(|peer| peer.node.as_str()).or(model.raft.leader_name()).filter(|leader| *leader != node)
+}
+
+fn has_lost_quorum(model: &Model) -> bool {
+    matches!(model.verdict(), Verdict::NoQuorum { .. })
+}
+
+fn is_server(model: &Model, node: &str) -> bool {
+    model.members.lan().any(|member| member.state.name == node && member.is_server())
+}
+
+fn killed_servers(model: &Model) -> impl Iterator<Item = &str> {
+    let killed = model.demo_faults.iter().filter(|fault| fault.kind == FaultKind::Killed);
+    killed.map(|fault| fault.node.as_str()).filter(|node| is_server(model, node))
+}
+
+/// A running server. The one in use is spared, so that the console stays connected.
+fn next_victim(model: &Model) -> Option<&str> {
+    let is_running = |node: &&str| killed_servers(model).all(|killed| killed != *node);
+    let servers = model.servers.iter().map(|row| row.node.as_str());
+    servers.filter(is_running).filter(|node| *node != model.agent_node()).min()
 }

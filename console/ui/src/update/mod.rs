@@ -29,6 +29,7 @@ mod raft_configuration;
 mod recovery;
 mod server_names;
 mod server_stats;
+mod tour;
 
 use shared::cluster::mark::Mark;
 use shared::cluster::server;

@@ -14,7 +14,7 @@ use crate::model::discovery;
 use crate::model::members::Member;
 use crate::model::panes::Pane;
 use crate::model::{Overlay, Recording};
-use crate::msg::Screen;
+use crate::msg::{DemoFault, FaultKind, Screen};
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
@@ -48,7 +48,6 @@ pub(super) fn status(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 /// The next step of the guided demo. It has a line of its own, because the status line answers keys.
 pub(super) fn tour(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Some(text) = scene.model.tour_text() else { return };
-    let text = if scene.theme.is_ascii() { text.replace('★', "L") } else { text };
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
     line(buf, area, &[piece(text, scene.theme.part(Part::Strong))], scene.ellipsis());
 }
@@ -73,8 +72,9 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
 fn note(scene: Scene<'_>) -> String {
     let model = scene.model;
     let hashicorp = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
-    if !model.demo_faults.is_empty() {
-        return t!("In this demo: {faults}", faults = model.demo_faults.join(t!(", ")));
+    let faults: Vec<String> = model.demo_faults.iter().filter_map(hidden_fault).collect();
+    if !faults.is_empty() {
+        return t!("In this demo: {faults}", faults = faults.join(t!(", ")));
     }
     if model.is_live() && model.is_outside_raft() {
         return t!("The leader adds this server again within a minute; L (leave) removes it for good.").to_owned();
@@ -89,6 +89,15 @@ fn note(scene: Scene<'_>) -> String {
             }
         },
         _ => String::new(),
+    }
+}
+
+/// Describes a fault that the status of the member does not show.
+fn hidden_fault(DemoFault { node, kind }: &DemoFault) -> Option<String> {
+    match kind {
+        FaultKind::Killed => None,
+        FaultKind::Paused => Some(t!("{node} is paused (H)", node)),
+        FaultKind::Isolated => Some(t!("{node} is isolated (C)", node)),
     }
 }
 

@@ -9,13 +9,13 @@ use shared::event::{Level, Pool};
 use shared::text::t;
 use shared::time::WallTime;
 
-use super::{operation, panes};
+use super::{operation, panes, tour};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::dialog::{self, Dialog, Field, InsertResult, maintenance, raft_servers};
 use crate::model::event_log::{Kind, NewEntry};
 use crate::model::panes::Pane;
 use crate::model::{Model, Overlay, StatusMessage};
-use crate::msg::{DemoAction, DialogKey, Effect};
+use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
 
 /// Opens the dialog of an operation for the selected row, or reports why that is impossible.
 pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
@@ -337,8 +337,9 @@ pub(super) fn probed(model: &mut Model, probe: &AddressProbe, result: ProbeResul
     }
 }
 
-/// Re-evaluates the open dialog.
+/// Re-evaluates the open dialog, and the node that the demo's keys refer to.
 pub(super) fn refresh(model: &mut Model) {
+    tour::select_target(model);
     let Some(mut dialog) = model.dialog.take() else { return };
     dialog.refresh(model);
     model.dialog = Some(dialog);
@@ -361,7 +362,7 @@ pub(super) fn demo_done(
     at: WallTime,
     node: &str,
     result: Result<String, String>,
-    faults: Vec<String>,
+    faults: Vec<DemoFault>,
 ) -> bool {
     model.now = model.now.max(at);
     model.demo_faults = faults;
