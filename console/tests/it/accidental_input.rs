@@ -164,11 +164,11 @@ fn pasted_name_unlocks_a_dialog_but_does_not_confirm_it() {
 fn pasted_address_is_probed_but_not_joined() {
     let mut scenario = fixture::three();
     scenario.press("2 J");
-    let probe = AddressProbe::Gossip { address: "10.0.0.9:8301".into() };
+    let probe = AddressProbe::Gossip { addresses: vec!["10.0.0.9:8301".into()] };
     assert_eq!(scenario.paste("\u{feff} 10.0.0.9\r\n"), [Effect::Probe { agent: fixture::AGENT, probe }]);
     assert_shows(&mut scenario, &["Address  10.0.0.9"]);
     // Text that is too long is not cut: half an address can be another one.
-    assert_eq!(scenario.paste(&"10.0.0.9 ".repeat(40)), []);
+    assert_eq!(scenario.paste(&"10.0.0.9 ".repeat(400)), []);
     assert_shows(&mut scenario, &["Address  10.0.0.9", "too long for this field"]);
 }
 

@@ -1,6 +1,6 @@
 //! Operations on members: the confirmation dialog, the request, and how its result is followed.
 
-use console::change_request::{AddressProbe, ChangeRequest, ProbeResult, Response};
+use console::change_request::{AddressProbe, ChangeRequest, OpenPort, ProbeResult, Response};
 use console::connection::{AgentId, ConnectionError, ConnectionState, Destination, Identity};
 use console::msg::{Effect, Msg};
 use console::polled::Polled;
@@ -201,9 +201,9 @@ fn join_probes_the_address_and_ends_with_a_new_member() {
     assert_eq!(scenario.press("2 J"), []);
     assert_shows(&mut scenario, &["Join   through srv-1, 172.20.20.10:8500", "Join (locked)"]);
     let effects = scenario.type_text("10.0.0.9");
-    let probe = AddressProbe::Gossip { address: "10.0.0.9:8301".into() };
+    let probe = AddressProbe::Gossip { addresses: vec!["10.0.0.9:8301".into()] };
     assert_eq!(effects.last(), Some(&Effect::Probe { agent: AGENT, probe: probe.clone() }));
-    let result = ProbeResult::Accepts { address: "10.0.0.9:8301".into(), took_us: 700 };
+    let result = ProbeResult::Ports(vec![Ok(OpenPort { address: "10.0.0.9:8301".into(), took_us: 700 })]);
     scenario.send(Msg::Probed { at: t(60_100), probe, result });
     assert_shows(
         &mut scenario,
@@ -215,6 +215,39 @@ fn join_probes_the_address_and_ends_with_a_new_member() {
     send_response(&mut scenario, 60_200, 0, success());
     send_member(&mut scenario, 60_300, member("web-9", "10.0.0.9", "", MemberStatus::Alive));
     assert_shows(&mut scenario, &["web-9 is alive: 6 members, 1 of them new"]);
+}
+
+#[test]
+fn join_takes_several_addresses_and_reports_each() {
+    let mut scenario = fixture::three();
+    scenario.type_text(":join 10.0.0.8 10.0.0.9:9301");
+    let effects = scenario.press("enter");
+    let probe = AddressProbe::Gossip { addresses: vec!["10.0.0.8:8301".into(), "10.0.0.9:9301".into()] };
+    assert_eq!(effects.last(), Some(&Effect::Probe { agent: AGENT, probe: probe.clone() }));
+    let open = OpenPort { address: "10.0.0.9:9301".into(), took_us: 700 };
+    let result = ProbeResult::Ports(vec![Err(ConnectionError::Refused), Ok(open)]);
+    scenario.send(Msg::Probed { at: t(60_100), probe, result });
+    let command = "agent join -http-addr=172.20.20.10:8500 10.0.0.8 10.0.0.9:9301";
+    assert_shows(&mut scenario, &["10.0.0.8:8301 refused the connection", "10.0.0.9:9301 accepts", command]);
+    let send = |id, address: &str| Effect::Send {
+        id,
+        to: Destination { agent: AGENT, address: None },
+        request: ChangeRequest::Join { address: address.into(), wan: false },
+    };
+    assert_eq!(scenario.press("enter"), [send(0, "10.0.0.8"), send(1, "10.0.0.9:9301")]);
+    send_response(&mut scenario, 60_200, 0, Response::Answered { status: 500, text: "no route".into(), warning: None });
+    send_response(&mut scenario, 60_200, 1, success());
+    send_member(&mut scenario, 60_300, member("web-9", "10.0.0.9", "", MemberStatus::Alive));
+    assert_shows(&mut scenario, &["✖ 10.0.0.8: refused: 500 no route", "● 10.0.0.9:9301: web-9 is alive"]);
+}
+
+#[test]
+fn one_invalid_address_locks_the_join() {
+    let mut scenario = fixture::three();
+    scenario.press("2 J");
+    scenario.type_text("10.0.0.8 http://b");
+    assert_shows(&mut scenario, &["http://b is not a host or host:port", "Join (locked)"]);
+    assert_eq!(scenario.press("enter"), []);
 }
 
 #[test]

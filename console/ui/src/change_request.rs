@@ -24,19 +24,23 @@ pub enum Response {
 /// Address check of an open dialog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AddressProbe {
-    /// Does this address accept TCP connections on the gossip port?
-    Gossip { address: String },
+    /// Do these addresses accept TCP connections on the gossip port?
+    Gossip { addresses: Vec<String> },
     /// Finds out which agent answers HTTP at this address.
     Agent { address: String },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProbeResult {
-    /// A TCP connection to this address succeeded.
-    Accepts {
-        address: String,
-        took_us: u64,
-    },
+    /// One result for each address of [`AddressProbe::Gossip`].
+    Ports(Vec<Result<OpenPort, ConnectionError>>),
     Agent(Identity),
     Unreachable(ConnectionError),
+}
+
+/// A TCP connection to this address succeeded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenPort {
+    pub address: String,
+    pub took_us: u64,
 }

@@ -7,6 +7,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::http::escape;
+use crate::text::t;
+
+/// Addresses of one join. Their requests run at the same time.
+pub const JOIN_ADDRESSES_MAX: usize = 12;
 
 /// One call of Consul's API that changes the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -195,6 +199,41 @@ impl ChangeRequest {
     }
 }
 
+/// Why a text is no list of addresses to join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JoinError {
+    /// This word is no address, such as a pasted URL.
+    Invalid(String),
+    TooMany,
+}
+
+impl JoinError {
+    /// The reason in the reader's language.
+    pub fn text(&self) -> String {
+        match self {
+            Self::Invalid(address) => t!("{address} is not a host or host:port", address),
+            Self::TooMany => t!("at most {count} addresses can be joined at once", count = JOIN_ADDRESSES_MAX),
+        }
+    }
+}
+
+/// Splits a text into the addresses to join, at blanks and commas. Consul's API takes one address in each request.
+pub fn join_addresses(text: &str) -> Result<Vec<&str>, JoinError> {
+    let mut addresses = Vec::new();
+    for address in text.split(|c: char| c.is_whitespace() || c == ',').filter(|word| !word.is_empty()) {
+        if address.contains(['/', '?', '#', '@']) {
+            return Err(JoinError::Invalid(address.to_owned()));
+        }
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+        if addresses.len() > JOIN_ADDRESSES_MAX {
+            return Err(JoinError::TooMany);
+        }
+    }
+    Ok(addresses)
+}
+
 /// Quotes a text for a POSIX shell where necessary.
 pub fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
@@ -211,6 +250,15 @@ mod tests {
     #[track_caller]
     fn check(order: &ChangeRequest, line: &str, shell: &str) {
         assert_eq!((order.line().as_str(), order.shell("agent", "h:1").as_str()), (line, shell));
+    }
+
+    #[test]
+    fn addresses_to_join_are_split_at_blanks_and_commas() {
+        assert_eq!(join_addresses(" a:1  [::1]:2,b, a:1\n"), Ok(vec!["a:1", "[::1]:2", "b"]));
+        assert_eq!(join_addresses(" , "), Ok(Vec::new()));
+        assert_eq!(join_addresses("a http://b"), Err(JoinError::Invalid("http://b".into())));
+        let many: String = (0..=JOIN_ADDRESSES_MAX).map(|at| format!("h{at} ")).collect();
+        assert_eq!(join_addresses(&many), Err(JoinError::TooMany));
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! The dialog that joins this agent to another one.
+//! The dialog that joins this agent to other ones.
 
+use futures_util::future::join_all;
 use maud::html;
-use shared::cluster::change_request::ChangeRequest;
+use shared::cluster::change_request::{ChangeRequest, join_addresses};
 use shared::cluster::mark::Mark;
 use shared::text::t;
 
@@ -15,13 +16,10 @@ pub(in crate::web) async fn page(request: PageRequest) -> PageResult {
         (address, wan) = (fields.text("address").to_owned(), fields.text("pool") == "wan");
     }
     if matches!(request.submission, Submission::Genuine(_)) && !address.is_empty() {
-        match change::send(&request, &ChangeRequest::Join { address: address.clone(), wan }).await {
-            Outcome::Done(_) => {
-                let text = request.say(|| t!("joined through {address}", address));
-                return Ok(request.done(&request.links.page(&["nodes"]), Notice { mark: Mark::Good, text }));
-            }
-            Outcome::Refused(text) => notice = Some(Notice { mark: Mark::Failed, text }),
-            Outcome::Conflict => {}
+        match join(&request, &address, wan).await {
+            Some(failure @ Notice { mark: Mark::Failed, .. }) => notice = Some(failure),
+            Some(success) => return Ok(request.done(&request.links.page(&["nodes"]), success)),
+            None => {}
         }
     }
     let draw = move |scene: &Scene<'_>| {
@@ -32,7 +30,7 @@ pub(in crate::web) async fn page(request: PageRequest) -> PageResult {
                 div .field {
                     label for="address" { (t!("Address")) }
                     input #address name="address" value=(address) required autofocus autocomplete="off" spellcheck="false";
-                    span .faint { (t!("address of an agent: host, or host:port if it does not use the default port")) }
+                    span .faint { (t!("one or more agents, with blanks between: host or host:port")) }
                 }
                 @if scene.has_wan {
                     div .actions {
@@ -41,11 +39,41 @@ pub(in crate::web) async fn page(request: PageRequest) -> PageResult {
                         }
                     }
                 }
-                p { span .faint { (t!("command")) } " " code { "agent join ADDRESS" } }
+                p { span .faint { (t!("command")) } " " code { "agent join ADDRESS..." } }
                 (change::buttons(t!("Join"), &scene.links.page(&["nodes"])))
             }
         };
         Drawn { title: t!("Join").to_owned(), content }
     };
     View { notice, ..View::new("", draw) }.reply()
+}
+
+/// Joins every address of the text, and names those that failed. None without any address.
+///
+/// Consul: a join succeeds if one address answers.
+async fn join(request: &PageRequest, text: &str, wan: bool) -> Option<Notice> {
+    let addresses = match join_addresses(text) {
+        Ok(addresses) => addresses,
+        Err(error) => return Some(Notice { mark: Mark::Failed, text: request.say(|| error.text()) }),
+    };
+    let changes: Vec<_> = addresses.iter().map(|it| ChangeRequest::Join { address: (*it).to_owned(), wan }).collect();
+    let outcomes = join_all(changes.iter().map(|change| change::send(request, change))).await;
+    let (mut joined, mut texts) = (Vec::new(), Vec::new());
+    for (address, outcome) in addresses.into_iter().zip(outcomes) {
+        match outcome {
+            Outcome::Done(_) => joined.push(address),
+            Outcome::Refused(text) => texts.push(format!("{address}: {text}")),
+            Outcome::Conflict => {}
+        }
+    }
+    let mark = match (joined.is_empty(), texts.is_empty()) {
+        (true, true) => return None,
+        (true, false) => Mark::Failed,
+        (false, false) => Mark::Warning,
+        (false, true) => Mark::Good,
+    };
+    if !joined.is_empty() {
+        texts.insert(0, request.say(|| t!("joined through {address}", address = joined.join(", "))));
+    }
+    Some(Notice { mark, text: texts.join("; ") })
 }

@@ -80,9 +80,10 @@ fn members_join_are_forced_out_and_leave() {
     let alone = Agent::start(dir.path(), &["-ui", "-node=web-1", &data]);
     browser.open(&page(&alone, "dc1/nodes"));
     browser.press("J");
-    browser.fill("#address", &server.address);
+    // Nothing listens on port 1.
+    browser.fill("#address", &format!("127.0.0.1:1 {}", server.address));
     browser.click("main button");
-    browser.wait_for("joined through");
+    browser.wait_for(&format!("joined through {}; 127.0.0.1:1: refused: 500", server.address));
     browser.wait_for("srv-3");
 
     // Leave and maintenance act on the node's own agent, so the pages of others link to it.

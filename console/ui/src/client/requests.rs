@@ -4,8 +4,10 @@ use std::fs::File;
 use std::io::Write;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde_json::Value;
 use shared::api::query;
+use shared::cluster::change_request::JOIN_ADDRESSES_MAX;
 use shared::http::{self, Settings};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -16,7 +18,7 @@ use super::agent_self::parse_identity;
 use super::agent_session::REQUEST_TIMEOUT;
 use super::request_error::classify;
 use super::{check_policies, compare, discovery};
-use crate::change_request::{AddressProbe, ChangeRequest, Method, ProbeResult, Response};
+use crate::change_request::{AddressProbe, ChangeRequest, Method, OpenPort, ProbeResult, Response};
 use crate::clock;
 use crate::connection::{AgentId, ConnectionError, Destination};
 use crate::msg::{ListedServer, Msg, NodeAgent};
@@ -25,7 +27,7 @@ use crate::secret::Secret;
 /// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Tasks that may run when a change request starts. Further ones fail at once.
-const TASKS_MAX: usize = 16;
+const TASKS_MAX: usize = 16 + JOIN_ADDRESSES_MAX;
 /// Delay before an address is probed, so that it is not probed after each letter typed.
 const TYPING_PAUSE: Duration = Duration::from_millis(250);
 /// Files with the same name, told apart by a number.
@@ -142,7 +144,9 @@ impl RequestTasks {
         self.probe = Some(self.tasks.spawn(async move {
             tokio::time::sleep(TYPING_PAUSE).await;
             let result = match &probe {
-                AddressProbe::Gossip { address } => probe_port(address).await,
+                AddressProbe::Gossip { addresses } => {
+                    ProbeResult::Ports(join_all(addresses.iter().map(|address| probe_port(address))).await)
+                }
                 AddressProbe::Agent { .. } => probe_agent(settings).await,
             };
             let _ = messages.send(Msg::Probed { at: clock::now(), probe, result }).await;
@@ -225,15 +229,15 @@ async fn send_change(settings: &Settings, change: &ChangeRequest) -> Response {
 }
 
 /// Whether a TCP connection to this address succeeds from here.
-async fn probe_port(address: &str) -> ProbeResult {
+async fn probe_port(address: &str) -> Result<OpenPort, ConnectionError> {
     let begun = clock::now();
     match timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(stream)) => {
             let took_us = clock::now().micros_since(begun);
             let address = stream.peer_addr().map_or_else(|_| address.to_owned(), |peer| peer.to_string());
-            ProbeResult::Accepts { address, took_us }
+            Ok(OpenPort { address, took_us })
         }
-        Ok(Err(error)) => ProbeResult::Unreachable(match error.kind() {
+        Ok(Err(error)) => Err(match error.kind() {
             std::io::ErrorKind::ConnectionRefused => ConnectionError::Refused,
             std::io::ErrorKind::InvalidInput => {
                 ConnectionError::Other("is not a valid address: use host or host:port".into())
@@ -241,7 +245,7 @@ async fn probe_port(address: &str) -> ProbeResult {
             _ if error.raw_os_error().is_none() => ConnectionError::Unresolved,
             _ => ConnectionError::Unreachable(http::system_text(&error)),
         }),
-        Err(_) => ProbeResult::Unreachable(ConnectionError::TimedOut),
+        Err(_) => Err(ConnectionError::TimedOut),
     }
 }
 

@@ -101,7 +101,7 @@ impl Command {
             (None, Argument::None) => return self.name.clone(),
             (None, Argument::Node) => t!("node"),
             (None, Argument::Target) => t!("node, service, status"),
-            (None, Argument::Address) => t!("address"),
+            (None, Argument::Address) => t!("addresses"),
             (None, Argument::Filter) => t!("text"),
             (None, Argument::Context) => t!("name"),
         };

@@ -4,6 +4,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared::cluster::change_request::join_addresses;
 use shared::cluster::consequences::{self, Lead, Sentence};
 use shared::cluster::impact::QuorumImpact;
 use shared::cluster::mark::Mark;
@@ -16,9 +17,9 @@ use shared::text::t;
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};
-use crate::change_request::ProbeResult;
+use crate::change_request::{ChangeRequest, OpenPort, ProbeResult, quoted};
 use crate::connection::AgentKind;
-use crate::model::dialog::{Dialog, Field, address_error, agent_address, gossip_address};
+use crate::model::dialog::{Dialog, Field, agent_address, gossip_address};
 use crate::model::members::Member;
 use crate::model::operation::Operation;
 use crate::text_width;
@@ -37,11 +38,11 @@ pub(super) type Line = Vec<Piece<'static>>;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Some(dialog) = &scene.model.dialog else { return };
-    let operation = dialog.operation_id.and_then(|id| scene.model.operations.find(id));
+    let operations: Vec<&Operation> = dialog.operations(scene.model).collect();
     let view = DialogView { scene, dialog, columns: usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4) };
-    let (lines, footer, hint) = match operation {
-        Some(operation) => (view.progress(operation), vec![view.close()], t!("continues when closed")),
-        None => (view.lines(), view.footer(), t!("tab next field")),
+    let (lines, footer, hint) = match operations.is_empty() {
+        false => (view.progress_of_all(&operations), vec![view.close()], t!("continues when closed")),
+        true => (view.lines(), view.footer(), t!("tab next field")),
     };
     // Shows why a key was refused: in small terminals the dialog covers the status line.
     let remark = scene
@@ -149,11 +150,19 @@ impl DialogView<'_> {
             OperationKind::CreateKey | OperationKind::WriteKey | OperationKind::DeleteKey => self.key_change(),
         };
         lines.push(Vec::new());
-        let (to, request) = self.dialog.request(self.scene.model);
+        let (to, requests) = self.dialog.requests(self.scene.model);
         let to = to.address.unwrap_or_else(|| agent_address(self.scene.model).to_owned());
         let is_hashicorp = self.scene.model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
         let program = if is_hashicorp { "consul" } else { "agent" };
-        lines.extend(self.labelled(t!("command"), &request.shell(program, &to)));
+        // A join without an address yet shows the start of its command.
+        let no_address = ChangeRequest::Join { address: String::new(), wan: self.dialog.pool == Pool::Wan };
+        let mut command = requests.first().unwrap_or(&no_address).shell(program, &to);
+        for request in requests.iter().skip(1) {
+            if let ChangeRequest::Join { address, .. } = request {
+                command = format!("{command} {}", quoted(address));
+            }
+        }
+        lines.extend(self.labelled(t!("command"), &command));
         lines
     }
 
@@ -178,7 +187,7 @@ impl DialogView<'_> {
     }
 
     fn join(&self) -> Vec<Line> {
-        let (model, dialog, theme) = (self.scene.model, self.dialog, self.scene.theme);
+        let (dialog, theme) = (self.dialog, self.scene.theme);
         let mut first = self.field(t!("Address"), &dialog.address, Field::Address);
         let is_here = dialog.focus == Field::Pool;
         let chosen = |pool: Pool, word: &str| {
@@ -190,16 +199,22 @@ impl DialogView<'_> {
         first.push(self.text(" ".repeat(38usize.saturating_sub(used).max(3))));
         first.extend([self.faint(t!("pool  ")), chosen(Pool::Lan, "LAN"), self.text("   "), chosen(Pool::Wan, "WAN")]);
         let mut lines = vec![first, Vec::new()];
-        let address = dialog.address.trim();
-        if address.is_empty() {
-            let text = t!("address of an agent: host, or host:port if it does not use the default port");
-            lines.push(vec![self.faint(text)]);
-            return lines;
+        match join_addresses(&dialog.address) {
+            Err(error) => lines.extend(self.marked(Mark::Failed, &error.text())),
+            Ok(addresses) if addresses.is_empty() => {
+                lines.push(vec![self.faint(t!("one or more agents, with blanks between: host or host:port"))]);
+            }
+            Ok(addresses) => {
+                lines
+                    .extend(addresses.into_iter().enumerate().flat_map(|(at, address)| self.join_address(at, address)));
+            }
         }
-        if let Some(why) = address_error(address) {
-            lines.extend(self.marked(Mark::Failed, why));
-            return lines;
-        }
+        lines
+    }
+
+    /// Whether the address at this position can be reached, and whether a member has it.
+    fn join_address(&self, at: usize, address: &str) -> Vec<Line> {
+        let (model, dialog, mut lines) = (self.scene.model, self.dialog, Vec::new());
         let full = gossip_address(address, dialog.pool);
         let default_port_note = match full == address {
             true => String::new(),
@@ -208,19 +223,19 @@ impl DialogView<'_> {
                 t!(" (port {port} is the default; 8500 is for HTTP)", port)
             }
         };
-        match &dialog.probe_result {
+        let probed = if let Some(ProbeResult::Ports(ports)) = &dialog.probe_result { ports.get(at) } else { None };
+        match probed {
             None => lines.push(vec![self.faint(t!("checking {full} ...", full))]),
-            Some(ProbeResult::Accepts { address, took_us }) => {
+            Some(Ok(OpenPort { address, took_us })) => {
                 let (took, note) = (format::rtt(*took_us), default_port_note);
                 let text = t!("{address} accepts connections, in {took}{note}", address, took, note);
                 lines.extend(self.marked(Mark::Good, &text));
             }
-            Some(ProbeResult::Unreachable(error)) => {
+            Some(Err(error)) => {
                 let note = default_port_note;
                 let text = t!("{full} {error}, as seen from this console{note}", full, error = error.text(), note);
                 lines.extend(self.marked(Mark::Warning, &text));
             }
-            Some(ProbeResult::Agent(_)) => {}
         }
         let host = full.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
         let known = model.members.of(dialog.pool).filter(|m| m.state.address == host || m.node() == host);
@@ -284,7 +299,7 @@ impl DialogView<'_> {
                 );
                 self.marked(Mark::Failed, &text)
             }
-            Some(ProbeResult::Accepts { .. }) => Vec::new(),
+            Some(ProbeResult::Ports(_)) => Vec::new(),
         });
         lines
     }
@@ -443,6 +458,18 @@ impl DialogView<'_> {
         line.extend(buttons);
         footer.push(line);
         footer
+    }
+
+    /// Several joins get a line each, with their last step, so that no failure is scrolled out of sight.
+    fn progress_of_all(&self, operations: &[&Operation]) -> Vec<Line> {
+        if let [operation] = operations {
+            return self.progress(operation);
+        }
+        let last = |operation: &&Operation| {
+            let step = operation.last()?;
+            Some(self.marked(step.mark, &format!("{}: {}", operation.subject, step.translated())))
+        };
+        operations.iter().filter_map(last).flatten().collect()
     }
 
     /// The progress of the operation.

@@ -6,6 +6,7 @@ pub mod maintenance;
 pub mod raft_servers;
 
 use serde::{Deserialize, Serialize};
+use shared::cluster::change_request::join_addresses;
 use shared::cluster::impact::{self, QuorumImpact};
 use shared::cluster::member::status_word;
 use shared::cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
@@ -14,6 +15,7 @@ use shared::text::t;
 use shared::time::WallTime;
 
 use super::Model;
+use super::operation::Operation;
 use super::panes::Pane;
 use crate::change_request::{AddressProbe, ChangeRequest, ProbeResult};
 use crate::connection::{Destination, Identity};
@@ -22,6 +24,8 @@ use maintenance::ServiceInstance;
 
 /// Maximum length of a text field in bytes; longer input is ignored.
 const TEXT_MAX: usize = 200;
+/// The same for the addresses of a join.
+const ADDRESSES_TEXT_MAX: usize = 1_000;
 /// Confirmations within this time after a change of the dialog are ignored, because the user cannot have read it.
 /// The keys may have been meant for the screen below, pasted text for another window.
 const UNREAD_US: i64 = 300_000;
@@ -59,7 +63,7 @@ pub struct Dialog {
     pub subject: String,
     /// Pool to join.
     pub pool: Pool,
-    /// Address to join, or HTTP address of the agent that receives the request.
+    /// Addresses to join, or HTTP address of the agent that receives the request.
     pub address: String,
     /// Result of probing the current address.
     pub probe_result: Option<ProbeResult>,
@@ -86,7 +90,7 @@ pub struct Dialog {
     pub confirmation: Confirmation,
     /// The required confirmation became stronger while the dialog was open.
     pub is_worse: bool,
-    /// The started operation whose progress the dialog shows.
+    /// The started operation whose progress the dialog shows. A join has one for each address, with consecutive IDs.
     pub operation_id: Option<u64>,
 }
 
@@ -180,9 +184,10 @@ impl Dialog {
         if self.takes_reason() && self.focus != Field::Address {
             self.focus = Field::Reason;
         }
+        let most = if self.kind == OperationKind::Join { ADDRESSES_TEXT_MAX } else { TEXT_MAX };
         match self.text_field() {
             None => InsertResult::NoTextField,
-            Some(text) if text.len() + more.len() > TEXT_MAX => InsertResult::TooLong,
+            Some(text) if text.len() + more.len() > most => InsertResult::TooLong,
             Some(text) => {
                 text.push_str(more);
                 InsertResult::Accepted
@@ -203,13 +208,25 @@ impl Dialog {
     /// The target is known and can be changed now.
     pub fn has_valid_target(&self) -> bool {
         match self.kind {
-            OperationKind::Join => !self.address.trim().is_empty() && address_error(&self.address).is_none(),
+            OperationKind::Join => !self.join_addresses().is_empty(),
             // Leave and maintenance affect the agent that receives the request.
             OperationKind::Leave | OperationKind::Maintain => {
                 self.is_target_verified() && self.blocked_reason.is_none()
             }
             _ => self.blocked_reason.is_none(),
         }
+    }
+
+    /// The addresses to join; none if one of them is invalid.
+    pub fn join_addresses(&self) -> Vec<&str> {
+        join_addresses(&self.address).unwrap_or_default()
+    }
+
+    /// The operations that this dialog has started.
+    pub fn operations<'a>(&self, model: &'a Model) -> impl Iterator<Item = &'a Operation> + use<'a> {
+        let count = if self.kind == OperationKind::Join { self.join_addresses().len() } else { 1 };
+        let ids = self.operation_id.into_iter().flat_map(move |first| (first..).take(count));
+        ids.filter_map(|id| model.operations.find(id))
     }
 
     /// The probed address belongs to the selected node.
@@ -224,8 +241,11 @@ impl Dialog {
             return None;
         }
         match self.kind {
-            OperationKind::Join if address_error(address).is_some() => None,
-            OperationKind::Join => Some(AddressProbe::Gossip { address: gossip_address(address, self.pool) }),
+            OperationKind::Join => {
+                let addresses: Vec<String> =
+                    self.join_addresses().into_iter().map(|address| gossip_address(address, self.pool)).collect();
+                (!addresses.is_empty()).then_some(AddressProbe::Gossip { addresses })
+            }
             OperationKind::Leave | OperationKind::Maintain => Some(AddressProbe::Agent { address: address.to_owned() }),
             _ => None,
         }
@@ -308,13 +328,13 @@ impl Dialog {
         }
     }
 
-    /// The request and its destination.
-    pub fn request(&self, model: &Model) -> (Destination, ChangeRequest) {
+    /// The requests and their destination: one request, or one for each address to join.
+    pub fn requests(&self, model: &Model) -> (Destination, Vec<ChangeRequest>) {
         let active = Destination { agent: model.active, address: None };
-        match self.kind {
+        let (to, request) = match self.kind {
             OperationKind::Join => {
-                let wan = self.pool == Pool::Wan;
-                (active, ChangeRequest::Join { address: self.address.trim().to_owned(), wan })
+                let join = |address: &str| ChangeRequest::Join { address: address.into(), wan: self.pool == Pool::Wan };
+                return (active, self.join_addresses().into_iter().map(join).collect());
             }
             OperationKind::Leave => {
                 let lose_quorum = self.confirmation == Confirmation::Words(LOSE_QUORUM.to_owned());
@@ -333,7 +353,8 @@ impl Dialog {
             OperationKind::CreateKey | OperationKind::WriteKey | OperationKind::DeleteKey => {
                 (active, key_values::request(self, model))
             }
-        }
+        };
+        (to, vec![request])
     }
 
     /// The agent at the entered address.
@@ -346,12 +367,6 @@ impl Dialog {
 /// HTTP address of the active agent, as entered.
 pub fn agent_address(model: &Model) -> &str {
     model.agent().map_or("", |agent| agent.address.as_str())
-}
-
-/// Why the text cannot be a join address, such as a pasted URL.
-pub fn address_error(address: &str) -> Option<&'static str> {
-    let is_foreign = |c: char| c.is_whitespace() || "/?#@".contains(c);
-    address.trim().contains(is_foreign).then(|| t!("this is not a host or host:port"))
 }
 
 /// Adds the default gossip port if the address has none.

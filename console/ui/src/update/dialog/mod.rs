@@ -13,6 +13,7 @@ use super::{operation, panes, tour};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::dialog::{self, Dialog, Field, InsertResult, maintenance, raft_servers};
 use crate::model::event_log::{Kind, NewEntry};
+use crate::model::operation::Operation;
 use crate::model::panes::Pane;
 use crate::model::{Model, Overlay, StatusMessage};
 use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
@@ -288,11 +289,8 @@ pub(super) fn close(model: &mut Model) {
         let text = t!("not written: your text was discarded").to_owned();
         model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Quiet, text });
     }
-    if let Some(id) = model.dialog.take().and_then(|dialog| dialog.operation_id)
-        && let Some(operation) = model.operations.find(id)
-        && operation.finished.is_none()
-        && operation.accepted.is_none()
-    {
+    let is_unanswered = |operation: &&Operation| operation.finished.is_none() && operation.accepted.is_none();
+    if let Some(operation) = model.dialog.take().and_then(|dialog| dialog.operations(model).find(is_unanswered)) {
         let title = operation.title();
         let text = t!("{title}: stopped waiting, the change may still happen", title);
         model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
@@ -317,13 +315,14 @@ fn send(model: &mut Model) -> Vec<Effect> {
         model.overlay = Overlay::None;
         return key_values::edit_new(model, dialog.address.trim());
     }
-    let (to, request) = dialog.request(model);
-    let id = operation::begin(model, &dialog, &to, &request);
-    dialog.operation_id = Some(id);
+    let (to, requests) = dialog.requests(model);
+    dialog.operation_id = Some(model.operations.next_id());
+    let begin = |request| Effect::Send { id: operation::begin(model, &dialog, &to, &request), to: to.clone(), request };
+    let effects = requests.into_iter().map(begin).collect();
     dialog.focus = Field::Cancel;
     model.overlay_top = 0;
     model.dialog = Some(dialog);
-    vec![Effect::Send { id, to, request }]
+    effects
 }
 
 /// Stores a probe result, unless the address has changed since.

@@ -31,7 +31,7 @@ const JOIN_US: u64 = 10_000_000;
 /// Starts tracking an operation and returns its ID.
 pub(super) fn begin(model: &mut Model, dialog: &Dialog, to: &Destination, request: &ChangeRequest) -> u64 {
     let id = model.operations.next_id();
-    let name = if dialog.kind == OperationKind::Join { dialog.address.trim() } else { &dialog.subject };
+    let name = if let ChangeRequest::Join { address, .. } = request { address } else { &dialog.subject };
     let address = to.address.clone().unwrap_or_else(|| dialog::agent_address(model).to_owned());
     let mut operation = Operation {
         id,
