@@ -1,6 +1,7 @@
 //! Integration tests of the console: screens drawn from fixtures, scenarios played as messages, the client with faulty
 //! agents, and the program in a pseudo-terminal.
 
+mod access_control;
 mod accidental_input;
 mod agent_restarts;
 mod chinese;

@@ -91,11 +91,18 @@ pub enum ConnectionError {
     TlsFailed(String),
     /// Every endpoint returned 403: the token is missing or lacks permissions.
     Forbidden,
+    /// The agent does not know the token. Holds its response, such as `ACL not found`.
+    UnknownToken(String),
     /// Any other error, as one phrase.
     Other(String),
 }
 
 impl ConnectionError {
+    /// Whether another token is the remedy.
+    pub fn needs_token(&self) -> bool {
+        matches!(self, Self::Forbidden | Self::UnknownToken(_))
+    }
+
     /// The predicate in the operator's language, for the screen.
     pub fn text(&self) -> String {
         let (text, why) = self.predicate();
@@ -114,6 +121,7 @@ impl ConnectionError {
             Self::TlsExpected => ("expects TLS: use https:// or CONSUL_HTTP_SSL=true", ""),
             Self::TlsFailed(why) => ("failed the TLS handshake: {why}", why),
             Self::Forbidden => ("answers 403: the token lacks permissions (CONSUL_HTTP_TOKEN)", ""),
+            Self::UnknownToken(said) => ("rejects the token: {why}", said),
             Self::Other(why) => ("{why}", why),
         }
     }
@@ -123,6 +131,10 @@ impl ConnectionError {
 impl fmt::Display for ConnectionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (text, why) = self.predicate();
-        f.write_str(&fill(text, &[("why", &why)]))
+        f.write_str(&fill(text, &[("why", &why)]))?;
+        match self {
+            Self::UnknownToken(_) => f.write_str("; give another one with --token-file or CONSUL_HTTP_TOKEN"),
+            _ => Ok(()),
+        }
     }
 }

@@ -523,8 +523,8 @@ impl Console<'_> {
         }
         // Ends the stream's thread, which would take keys from the prompt.
         self.keys = None;
-        let address = self.model.agent().map(|agent| agent.address.clone()).unwrap_or_default();
-        let token = self.guard.outside(|| token_prompt::ask(&address));
+        let agent = self.model.agent().cloned().unwrap_or_default();
+        let token = self.guard.outside(|| token_prompt::ask(&agent));
         self.keys = Some(EventStream::new());
         self.handle(Msg::Tick { now: clock::now() })?;
         if let Some(Err(error)) = token.map(|token| self.client.authenticate(&token)) {

@@ -7,18 +7,25 @@ use rustix::termios::{QueueSelector, tcflush};
 use shared::format;
 use shared::text::t;
 
+use crate::connection::{ConnectionError, ConnectionState};
+use crate::model::Agent;
 use crate::secret::Secret;
 
 /// Longer input is no token.
 const BYTES_MAX: usize = 4_096;
 
 /// None if the operator gives none. Blocks until then.
-pub(crate) fn ask(address: &str) -> Option<Secret> {
+pub(crate) fn ask(agent: &Agent) -> Option<Secret> {
     let (stdin, mut out) = (io::stdin(), io::stdout());
     // Keys that were meant for the screen are no part of the token.
     let _ = tcflush(&stdin, QueueSelector::IFlush);
-    let address = format::clean(address);
-    let text = t!("{address} refuses this console. Token (not shown; enter alone: as before): ", address);
+    let address = &agent.address;
+    let reason = match &agent.connection {
+        ConnectionState::Lost { error: error @ ConnectionError::UnknownToken(_), .. } => error.text(),
+        _ => t!("refuses this console").to_owned(),
+    };
+    let text = t!("{address} {reason}. Token (not shown; enter alone: as before): ", address, reason);
+    let text = format::clean(&text);
     // Before the question, so that no key of the answer is shown. Without a terminal there is nobody to answer.
     enable_raw_mode().ok()?;
     let _ = write!(out, "{text}").and_then(|()| out.flush());

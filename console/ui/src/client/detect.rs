@@ -14,7 +14,7 @@ use super::agent_self::parse_identity;
 use super::agent_session::{AgentSession, REQUEST_TIMEOUT};
 use super::event_stream::{self, StreamPosition, is_event_stream};
 use super::poll::{self, FirstAnswers};
-use super::request_error::{classify, summary};
+use super::request_error::{classify, summary, unknown_token};
 use crate::connection::ConnectionError;
 
 pub(super) enum DetectedAgent {
@@ -63,7 +63,7 @@ pub(super) async fn detect(
     Ok(DetectedAgent::HashiCorp(FirstAnswers { agent_self: agent_self?, members: members.ok() }))
 }
 
-/// The response of `/v1/agent/self`, or none if the token may not read it.
+/// The response of `/v1/agent/self`, or none if the token may not read it. Fails if the token is unknown.
 pub(super) async fn detect_hashicorp(session: &AgentSession) -> Result<Option<Value>, ConnectionError> {
     let request = session.get("/v1/agent/self").within(REQUEST_TIMEOUT);
     let answer = session.send(request).await.map_err(|error| classify(&error))?;
@@ -80,6 +80,9 @@ pub(super) async fn detect_hashicorp(session: &AgentSession) -> Result<Option<Va
             }
         }
         401 | 403 => {
+            if let Some(error) = unknown_token(&answer.into_error().await) {
+                return Err(error);
+            }
             // The leader's address can be read without a token.
             match session.get("/v1/status/leader").within(REQUEST_TIMEOUT).json::<String>().await {
                 Ok(_) => Ok(None),

@@ -19,7 +19,7 @@ use super::agent_self::{parse_election_timeout, parse_identity, parse_raft_stats
 use super::agent_session::{AgentSession, REQUEST_TIMEOUT};
 use super::blocking_query::BlockingQuery;
 use super::poll_timer::PollTimer;
-use super::request_error::{RequestError, poll_error};
+use super::request_error::{RequestError, poll_error, unknown_token};
 use super::{key_values, monitor, selection, services};
 use crate::connection::ConnectionError;
 use crate::msg::{PollError, ServerKind, Source};
@@ -138,9 +138,15 @@ fn server_statuses(members: &[AgentMember]) -> BTreeMap<String, u8> {
     servers.map(|server| (server.name.clone(), server.status)).collect()
 }
 
+/// A token that was deleted meanwhile ends the connection. Other endpoints cannot decide that: the servers do not
+/// know an agent's recovery token, which may read the members.
 pub(super) async fn read_members(session: &AgentSession) -> Result<Vec<AgentMember>, RequestError> {
-    let members: Option<Vec<_>> = session.fetch(session.get("/v1/agent/members")).await?;
-    Ok(members.unwrap_or_default())
+    let answer = session.send(session.get("/v1/agent/members").within(REQUEST_TIMEOUT)).await?;
+    if !(200..300).contains(&answer.status()) {
+        let error = answer.into_error().await;
+        return Err(unknown_token(&error).map_or_else(|| error.into(), RequestError::Connection));
+    }
+    Ok(answer.json().await?)
 }
 
 async fn wan_members(session: &AgentSession) -> Result<(), RequestError> {

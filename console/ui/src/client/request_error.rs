@@ -6,6 +6,9 @@ use shared::http::{Error, Failure};
 use crate::connection::ConnectionError;
 use crate::msg::PollError;
 
+/// Characters kept of the reason for an unknown token.
+const REASON_MAX: usize = 200;
+
 /// Why a request returned no data.
 #[derive(Debug)]
 pub(super) enum RequestError {
@@ -55,10 +58,19 @@ pub(super) fn classify(error: &Error) -> ConnectionError {
             Failure::NotHttp(_) => ConnectionError::NotAnAgent("it does not speak HTTP".to_owned()),
             Failure::Broken(reason) => ConnectionError::Other(format!("connection failed: {reason}")),
         },
-        Error::Status { code: 401 | 403, .. } => ConnectionError::Forbidden,
+        Error::Status { code: 401 | 403, .. } => unknown_token(error).unwrap_or(ConnectionError::Forbidden),
         Error::Status { .. } => ConnectionError::Other(format!("returned {}", summary(error))),
         other => ConnectionError::Other(other.to_string()),
     }
+}
+
+/// The error for a response that says that the token does not exist.
+///
+/// Consul: only the text tells it from missing permissions. Later versions put `token does not exist: ` in front.
+pub(super) fn unknown_token(error: &Error) -> Option<ConnectionError> {
+    let Error::Status { code: 401 | 403, body } = error else { return None };
+    let line = body.lines().find(|line| line.contains("ACL not found"))?;
+    Some(ConnectionError::UnknownToken(line.trim().chars().filter(|c| !c.is_control()).take(REASON_MAX).collect()))
 }
 
 /// The status code and the first line of the body, such as `404 page not found`.

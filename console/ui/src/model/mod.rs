@@ -49,7 +49,7 @@ use shared::cluster::server::ServerRow;
 use shared::event::{CertificateEnd, Event, Pool, Protection};
 use shared::time::WallTime;
 
-use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity, RetryJoin};
+use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, RetryJoin};
 use crate::msg::{Action, CatalogWatch, DemoFault, PollError, Screen, Seek, Source};
 use panes::{Layout, Pane, RowCounts};
 use services::{HealthCounts, Service};
@@ -347,7 +347,7 @@ impl Model {
             Some(ConnectionState::Live { .. }) => {
                 self.poll_errors.get(&Source::Identity) == Some(&PollError::Forbidden)
             }
-            Some(ConnectionState::Lost { error, .. }) => *error == ConnectionError::Forbidden,
+            Some(ConnectionState::Lost { error, .. }) => error.needs_token(),
             _ => false,
         }
     }

@@ -139,6 +139,12 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let (from, data) = (t!("  data from {heard}"), t!("  data {heard}"));
     let data_time = |text: &str| heard.as_ref().map_or(String::new(), |heard| fill(text, &[("heard", heard)]));
     let mut tail = data_time(from);
+    // Another attempt does not help without another token, so this key is never dropped.
+    let mut token_key = Vec::new();
+    if error.is_some_and(ConnectionError::needs_token) {
+        token_key.extend([piece("  p", theme.part(Part::Key)), piece(t!(" token"), faint)]);
+    }
+    let width = width.saturating_sub(columns(&token_key));
     let text_width = |text: &str| u16::try_from(text_width::of(text)).unwrap_or(u16::MAX);
     let reason_end = columns(&head) + text_width(reason.trim_start());
     // The reason of the failure gets its full width before the number and time of the next attempt.
@@ -151,9 +157,6 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let mut keys = Vec::new();
     if agent.lost_at.is_some() {
         keys.extend([piece("  r", theme.part(Part::Key)), piece(t!(" now"), faint)]);
-        if error == Some(&ConnectionError::Forbidden) {
-            keys.extend([piece("  p", theme.part(Part::Key)), piece(t!(" token"), faint)]);
-        }
         if model.agents.len() > 1 {
             keys.extend([piece("  a", theme.part(Part::Key)), piece(t!(" other agent"), faint)]);
         }
@@ -172,13 +175,13 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     head.push(piece(reason, text));
     head.push(piece(retry, text));
     head.extend(tail);
-    head.extend(keys);
+    head.extend(token_key.into_iter().chain(keys));
     head
 }
 
 fn banner_word(error: Option<&ConnectionError>, has_data: bool) -> &'static str {
     match error {
-        Some(ConnectionError::Forbidden) => t!("NO ACCESS"),
+        Some(error) if error.needs_token() => t!("NO ACCESS"),
         Some(ConnectionError::NotAnAgent(_)) => t!("NOT AN AGENT"),
         Some(ConnectionError::TlsExpected | ConnectionError::TlsFailed(_)) => "TLS",
         _ if has_data => t!("DISCONNECTED"),
