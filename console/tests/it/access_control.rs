@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use console::connection::{ConnectionError, ConnectionState};
+use console::connection::{ConnectionError, ConnectionState, Listing};
+use console::polled::Polled;
 
 use crate::fake_agent::{FakeAgent, Reply, Request, TestClient, hashicorp, status};
 use crate::fixture;
 use crate::pty::run_without_terminal;
-use crate::scenarios::assert_hides;
+use crate::scenarios::{assert_hides, assert_shows};
+use crate::tables::cluster;
 
 /// The responses of Consul 1.8 and Quorate, and of today's Consul.
 const UNKNOWN_TOKEN: [&str; 2] = ["ACL not found", "token does not exist: ACL not found"];
@@ -60,4 +62,58 @@ async fn token_that_is_deleted_meanwhile_ends_the_connection() {
     client.wait_for_link("a connection", |state| matches!(state, ConnectionState::Live { .. })).await;
     is_deleted.store(true, Ordering::Relaxed);
     assert_eq!(client.wait_for_lost().await.1, ConnectionError::UnknownToken(UNKNOWN_TOKEN[1].into()));
+}
+
+/// Adds Consul's header for hidden rows to the responses of one path.
+fn filtering(request: &Request, path: &str) -> Reply {
+    match cluster(request) {
+        Reply::Full(200, _, body) if request.path() == path => {
+            Reply::Full(200, "x-consul-index: 5\r\nX-Consul-Results-Filtered-By-ACLs: true\r\n", body)
+        }
+        reply => reply,
+    }
+}
+
+#[test]
+fn scripts_are_told_of_hidden_rows() {
+    for (verb, path, is_told) in [
+        ("members", "/v1/agent/members", true),
+        ("members", "/v1/catalog/services", false),
+        ("services", "/v1/catalog/services", true),
+        ("services", "/v1/health/service/web", true),
+        ("services", "/v1/agent/members", false),
+    ] {
+        let fake = FakeAgent::new(move |request| filtering(request, path));
+        let (_, output) = run_without_terminal(&[], &[verb, "--addr", &fake.address]);
+        assert_eq!(output.contains("console: the list is incomplete: ACLs hide rows"), is_told, "{path}: {output}");
+    }
+}
+
+#[tokio::test]
+async fn hidden_rows_are_reported_until_the_header_is_gone() {
+    let path = Arc::new(std::sync::Mutex::new("/v1/agent/members"));
+    let filtered = path.clone();
+    let fake = FakeAgent::new(move |request| filtering(request, &filtered.lock().expect("no thread panicked")));
+    let mut client = TestClient::new(&[&fake.address]);
+    for is_filtered in [true, false] {
+        let expected = Polled::FilteredByAcls { list: Listing::Members, is_filtered };
+        client.wait_for_polled("the header's change", |polled| (*polled == expected).then_some(())).await;
+        *path.lock().expect("no thread panicked") = "";
+    }
+}
+
+#[test]
+fn title_of_a_list_says_that_rows_are_hidden() {
+    for (screen, list) in
+        [("1", Listing::Checks), ("2", Listing::Members), ("4", Listing::Services), ("8", Listing::Keys)]
+    {
+        let mut scenario = fixture::three();
+        scenario.polled(60_100, Polled::FilteredByAcls { list: list.clone(), is_filtered: true });
+        scenario.press("3");
+        assert_hides(&mut scenario, &["ACLs hide"]);
+        scenario.press(screen);
+        assert_shows(&mut scenario, &["▲ ACLs hide rows"]);
+        scenario.polled(60_200, Polled::FilteredByAcls { list, is_filtered: false });
+        assert_hides(&mut scenario, &["ACLs hide"]);
+    }
 }

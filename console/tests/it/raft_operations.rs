@@ -358,3 +358,21 @@ fn timeline_zooms_in_and_out() {
     scenario.press("- - - - - -");
     assert_shows(&mut scenario, &["Leadership  last 4h36m"]);
 }
+
+#[test]
+fn transfer_warns_only_of_versions_without_the_endpoint() {
+    for (version, is_warned) in
+        [("1.8.7", true), ("1.14.11", true), ("1.15.0", false), ("1.22.7+ent", false), ("2.1.0", false)]
+    {
+        let mut scenario = fixture::hashicorp_three();
+        let identity = scenario.model.identity().expect("it is known").clone();
+        scenario.polled(
+            60_000,
+            console::polled::Polled::Identity(console::connection::Identity { version: version.into(), ..identity }),
+        );
+        scenario.press("3 T");
+        let screen = scenario.screen(120, 36);
+        assert!(screen.contains("Transfer leadership"), "{screen}");
+        assert_eq!(screen.contains(&format!("Consul {version} cannot transfer")), is_warned, "{screen}");
+    }
+}

@@ -8,7 +8,7 @@ use crate::pty::run_without_terminal;
 const IDS: [&str; 3] = ["id-1", "id-2", "id-3"];
 
 /// Three servers, of which the third has failed, and a service with a critical instance.
-fn cluster(request: &Request) -> Reply {
+pub(crate) fn cluster(request: &Request) -> Reply {
     let is_blocking = request.target.contains("index=");
     let member = |at: usize| {
         let status = if at == 2 { 4 } else { 1 };

@@ -39,6 +39,19 @@ pub struct RetryJoin {
     pub wan: Vec<String>,
 }
 
+/// A list of Consul's API, of which ACLs can hide rows.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Listing {
+    Members,
+    WanMembers,
+    Checks,
+    Services,
+    /// The instances of this service.
+    Instances(String),
+    /// The folder that was listed last.
+    Keys,
+}
+
 /// Destination of a change request: the agent itself, or another address that is contacted with that agent's TLS
 /// and token settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -157,7 +157,7 @@ impl Source {
             Polled::AutopilotConfiguration(_) => Self::AutopilotConfiguration,
             Polled::LogSyncTimes { .. } => Self::Metrics,
             Polled::ElectionTimeout(_) | Polled::RetryJoin(_) => Self::Identity,
-            Polled::View(_) | Polled::AgentChecks { .. } => return None,
+            Polled::View(_) | Polled::AgentChecks { .. } | Polled::FilteredByAcls { .. } => return None,
         })
     }
 }

@@ -13,7 +13,7 @@ use shared::api::kv::KvPair;
 use shared::api::operator::{AutopilotConfiguration, OperatorHealth, RaftConfiguration, RaftServer};
 use shared::event::CheckState;
 
-use crate::connection::{ConnectionError, Identity, RetryJoin};
+use crate::connection::{ConnectionError, Identity, Listing, RetryJoin};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Polled {
@@ -63,9 +63,24 @@ pub enum Polled {
     Session { id: String, entry: Option<SessionEntry> },
     /// `/v1/catalog/nodes` with a filter: the nodes that no agent has registered, from both kinds of agent
     Unregistered(Vec<EntryNode>),
+    /// `X-Consul-Results-Filtered-By-ACLs` of a list, whenever it changes; sent before the rows
+    FilteredByAcls { list: Listing, is_filtered: bool },
 }
 
 impl Polled {
+    /// The list that this response fills, if ACLs can hide some of its rows.
+    pub fn listing(&self) -> Option<Listing> {
+        Some(match self {
+            Self::Members(_) => Listing::Members,
+            Self::WanMembers(_) => Listing::WanMembers,
+            Self::Checks(_) => Listing::Checks,
+            Self::Services(_) => Listing::Services,
+            Self::Instances { service, .. } => Listing::Instances(service.clone()),
+            Self::Keys { .. } => Listing::Keys,
+            _ => return None,
+        })
+    }
+
     /// Key-value pairs may be secrets: they are neither kept in the history nor recorded.
     pub fn is_confidential(&self) -> bool {
         matches!(self, Self::Keys { .. } | Self::KeyValue { .. } | Self::Session { .. })

@@ -71,6 +71,9 @@ impl Table {
 pub fn report(agents: &[Settings], table: Table, recordings: &[PathBuf], is_json: bool) -> Result<Report> {
     let mut model = Observer::connect(agents, table.screen)?.model;
     let mut code = table.exit_code(&model);
+    if model.is_filtered_by_acls(table.pane) {
+        remark("the list is incomplete: ACLs hide rows that the token may not read");
+    }
     if matches!(table.pane, Pane::Elections | Pane::Events)
         && let Some(recorded) = recorded(&model, recordings)
     {
@@ -141,6 +144,11 @@ fn arrange(model: &mut Model, pane: Pane) {
     if let Some(list) = lists::of(pane) {
         list.refresh(model, usize::from(u16::MAX), SelectionMode::Free);
     }
+}
+
+/// Writes to standard error, so that standard output stays a table or JSON.
+fn remark(text: &str) {
+    let _ = writeln!(io::stderr(), "console: {text}");
 }
 
 fn format(is_json: bool) -> Format {

@@ -1,6 +1,8 @@
 //! Names of the HTTP headers of Consul's API, and of Quorate's own.
 
 pub const INDEX: &str = "x-consul-index";
+/// `true` if ACLs left rows out of the response.
+pub const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
 pub const KNOWN_LEADER: &str = "x-consul-knownleader";
 pub const LAST_CONTACT: &str = "x-consul-lastcontact";
 pub const EFFECTIVE_CONSISTENCY: &str = "x-consul-effective-consistency";

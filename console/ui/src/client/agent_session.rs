@@ -1,18 +1,20 @@
 //! HTTP access to one agent, and the channel that carries its data to the main loop.
 //! All tasks of one agent share a session.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use shared::api::query;
 use shared::http::{Answer, Client, Error, Request};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 
 use super::Periods;
 use super::request_error::{RequestError, poll_error};
 use crate::clock;
-use crate::connection::{AgentId, ConnectionError, ConnectionState};
+use crate::connection::{AgentId, ConnectionError, ConnectionState, Listing};
 use crate::msg::{CatalogWatch, Msg, PollError, Source, StreamFrame};
 use crate::polled::Polled;
 
@@ -22,6 +24,31 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const SHARED_CONNECTIONS: usize = 2;
 /// How long a task waits for space in the main loop's queue before it closes its connection.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A decoded list.
+#[derive(Debug, Default)]
+pub(super) struct Rows<T> {
+    pub(super) data: T,
+    /// ACLs left rows out. Consul says so from 1.11 on, and only to a request with a token.
+    is_filtered: bool,
+}
+
+impl<T: DeserializeOwned> Rows<T> {
+    pub(super) async fn read(answer: Answer) -> Result<Self, Error> {
+        Ok(Self { is_filtered: is_filtered(&answer), data: answer.json().await? })
+    }
+}
+
+impl<T: Default> Rows<T> {
+    /// Status 404, which Consul also answers if ACLs hide all keys of a folder.
+    pub(super) fn missing(answer: &Answer) -> Self {
+        Self { is_filtered: is_filtered(answer), data: T::default() }
+    }
+}
+
+fn is_filtered(answer: &Answer) -> bool {
+    answer.header(query::FILTERED_BY_ACLS) == Some("true")
+}
 
 #[derive(Debug)]
 pub(super) struct AgentSession {
@@ -37,6 +64,8 @@ pub(super) struct AgentSession {
     dropped_lines: AtomicU64,
     /// Chunks received on the event stream.
     stream_chunks: AtomicU64,
+    /// The lists that were last reported as filtered by ACLs.
+    filtered: watch::Sender<BTreeSet<Listing>>,
 }
 
 impl AgentSession {
@@ -58,6 +87,7 @@ impl AgentSession {
             shared_connections: Semaphore::new(SHARED_CONNECTIONS),
             dropped_lines: AtomicU64::new(0),
             stream_chunks: AtomicU64::new(0),
+            filtered: watch::Sender::default(),
         }
     }
 
@@ -112,9 +142,14 @@ impl AgentSession {
 
     /// Decodes the response of a request that has a connection of its own.
     pub(super) async fn fetch<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, RequestError> {
+        Ok(self.fetch_rows(request).await?.data)
+    }
+
+    /// As [`Self::fetch`], for a list of which ACLs can hide rows.
+    pub(super) async fn fetch_rows<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<Rows<T>, RequestError> {
         let answer = self.send(request.within(REQUEST_TIMEOUT)).await?;
         match answer.status() {
-            200..300 => Ok(answer.json().await?),
+            200..300 => Ok(Rows::read(answer).await?),
             code => Err(RequestError::Endpoint(poll_error(code))),
         }
     }
@@ -154,6 +189,21 @@ impl AgentSession {
 
     pub(super) async fn report_polled(&self, polled: Polled) -> Result<(), ConnectionError> {
         self.report(Msg::Polled { agent: self.agent, at: clock::now(), polled }).await
+    }
+
+    /// Reports a list, after the news that ACLs now hide rows of it, or no longer.
+    pub(super) async fn report_rows<T>(
+        &self,
+        rows: Rows<T>,
+        to_polled: impl FnOnce(T) -> Polled,
+    ) -> Result<(), ConnectionError> {
+        let (is_filtered, polled) = (rows.is_filtered, to_polled(rows.data));
+        let changed = polled.listing().filter(|list| self.filtered.borrow().contains(list) != is_filtered);
+        if let Some(list) = changed {
+            self.report_polled(Polled::FilteredByAcls { list: list.clone(), is_filtered }).await?;
+            self.filtered.send_if_modified(|lists| if is_filtered { lists.insert(list) } else { lists.remove(&list) });
+        }
+        self.report_polled(polled).await
     }
 
     pub(super) async fn report_poll_error(&self, source: Source, error: PollError) -> Result<(), ConnectionError> {

@@ -8,7 +8,7 @@ use shared::http::Request;
 use shared::http::blocking::Watch;
 use tokio::sync::watch::Receiver;
 
-use super::agent_session::{AgentSession, sleep_or_refresh};
+use super::agent_session::{AgentSession, Rows, sleep_or_refresh};
 use super::poll_timer::PollTimer;
 use super::request_error::{RequestError, poll_error};
 use crate::clock;
@@ -119,14 +119,13 @@ async fn send<T: DeserializeOwned + Default>(
     let answer = request.send_any().await?;
     let begun = clock::now();
     let index = answer.index();
-    let data = match answer.status() {
-        // Consul: Go encodes an empty list as null.
-        200..300 => answer.json::<Option<T>>().await?.unwrap_or_default(),
-        404 if has_missing => T::default(),
+    let rows = match answer.status() {
+        200..300 => Rows::read(answer).await?,
+        404 if has_missing => Rows::missing(&answer),
         code => return Err(RequestError::Endpoint(poll_error(code))),
     };
     if watch.accept(index) {
-        session.report_polled(to_polled(data)).await?;
+        session.report_rows(rows, to_polled).await?;
     }
     let reading = Duration::from_micros(clock::now().micros_since(begun));
     if watch.index().is_none() {

@@ -16,7 +16,7 @@ use shared::consul_server::ServerTags;
 use tokio::sync::Notify;
 
 use super::agent_self::{parse_election_timeout, parse_identity, parse_raft_stats, parse_retry_join};
-use super::agent_session::{AgentSession, REQUEST_TIMEOUT};
+use super::agent_session::{AgentSession, REQUEST_TIMEOUT, Rows};
 use super::blocking_query::BlockingQuery;
 use super::poll_timer::PollTimer;
 use super::request_error::{RequestError, poll_error, unknown_token};
@@ -42,7 +42,7 @@ pub(super) struct FirstAnswers {
     /// `/v1/agent/self`, unless the token may not read it.
     pub(super) agent_self: Option<Value>,
     /// None if they could not be read: they are polled anyway.
-    pub(super) members: Option<Vec<AgentMember>>,
+    pub(super) members: Option<Rows<Vec<AgentMember>>>,
 }
 
 /// Polls a HashiCorp agent until the connection is lost, and returns the reason.
@@ -76,7 +76,7 @@ async fn report_first(session: &AgentSession, first: FirstAnswers) -> Result<(),
         None => session.report_poll_error(Source::Identity, PollError::Forbidden).await?,
     }
     match first.members {
-        Some(members) => session.report_polled(Polled::Members(members)).await,
+        Some(members) => session.report_rows(members, Polled::Members).await,
         None => Ok(()),
     }
 }
@@ -102,13 +102,13 @@ async fn members(session: &AgentSession, servers_changed: &Notify) -> Connection
     loop {
         let outcome = match read_members(session).await {
             Ok(members) => {
-                let current = server_statuses(&members);
+                let current = server_statuses(&members.data);
                 if servers.as_ref().is_some_and(|before| *before != current) {
                     servers_changed.notify_one();
                 }
                 servers = Some(current);
-                timer.set_period(if members.len() > LARGE_POOL { 5 * SECOND } else { SECOND });
-                session.report_polled(Polled::Members(members)).await.map_err(RequestError::Connection)
+                timer.set_period(if members.data.len() > LARGE_POOL { 5 * SECOND } else { SECOND });
+                session.report_rows(members, Polled::Members).await.map_err(RequestError::Connection)
             }
             Err(error) => Err(error),
         };
@@ -140,18 +140,18 @@ fn server_statuses(members: &[AgentMember]) -> BTreeMap<String, u8> {
 
 /// A token that was deleted meanwhile ends the connection. Other endpoints cannot decide that: the servers do not
 /// know an agent's recovery token, which may read the members.
-pub(super) async fn read_members(session: &AgentSession) -> Result<Vec<AgentMember>, RequestError> {
+pub(super) async fn read_members(session: &AgentSession) -> Result<Rows<Vec<AgentMember>>, RequestError> {
     let answer = session.send(session.get("/v1/agent/members").within(REQUEST_TIMEOUT)).await?;
     if !(200..300).contains(&answer.status()) {
         let error = answer.into_error().await;
         return Err(unknown_token(&error).map_or_else(|| error.into(), RequestError::Connection));
     }
-    Ok(answer.json().await?)
+    Ok(Rows::read(answer).await?)
 }
 
 async fn wan_members(session: &AgentSession) -> Result<(), RequestError> {
-    let members: Option<Vec<_>> = session.fetch(session.get("/v1/agent/members").query("wan", "1")).await?;
-    Ok(session.report_polled(Polled::WanMembers(members.unwrap_or_default())).await?)
+    let members = session.fetch_rows(session.get("/v1/agent/members").query("wan", "1")).await?;
+    Ok(session.report_rows(members, Polled::WanMembers).await?)
 }
 
 /// Network coordinates, from which round trips are estimated. Polled on both kinds of agent.

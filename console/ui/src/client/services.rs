@@ -14,7 +14,7 @@ use super::poll_timer::PollTimer;
 use super::selection;
 use crate::connection::ConnectionError;
 use crate::msg::Source;
-use crate::polled::{InstanceEntry, Polled};
+use crate::polled::Polled;
 
 /// Pause between the requests for two counts.
 const COUNT_PAUSE: Duration = Duration::from_millis(20);
@@ -55,9 +55,9 @@ pub(super) async fn instance_counts(session: &AgentSession) -> ConnectionError {
         for name in &names {
             let outcome = async {
                 let request = session.get(&path(name)).query("stale", "");
-                let entries: Option<Vec<InstanceEntry>> = session.fetch_shared(request).await?;
-                let entries = entries.unwrap_or_default();
-                Ok(session.report_polled(Polled::Instances { service: name.clone(), entries }).await?)
+                let _permit = session.shared_connection().await;
+                let rows = session.fetch_rows(request).await?;
+                Ok(session.report_rows(rows, |entries| Polled::Instances { service: name.clone(), entries }).await?)
             };
             if let Err(reason) = timer.finish(session, outcome.await).await {
                 return reason;

@@ -39,7 +39,7 @@ pub mod timeline;
 pub mod tour;
 pub mod value_text;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 use shared::cluster::impact::Impact;
@@ -49,7 +49,7 @@ use shared::cluster::server::ServerRow;
 use shared::event::{CertificateEnd, Event, Pool, Protection};
 use shared::time::WallTime;
 
-use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, RetryJoin};
+use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing, RetryJoin};
 use crate::msg::{Action, CatalogWatch, DemoFault, PollError, Screen, Seek, Source};
 use panes::{Layout, Pane, RowCounts};
 use services::{HealthCounts, Service};
@@ -144,6 +144,9 @@ pub struct Agent {
     pub certificates: Vec<CertificateEnd>,
     #[serde(default)]
     pub retry_join: RetryJoin,
+    /// The lists of which this agent says that ACLs hide rows.
+    #[serde(default)]
+    pub filtered: BTreeSet<Listing>,
     /// Found in the member list. Connected with the settings of another agent.
     pub discovered: Option<discovery::Discovered>,
 }
@@ -356,6 +359,27 @@ impl Model {
     pub fn has_access_control(&self) -> bool {
         let is_on = |tag: &String| tag == "1";
         self.is_refused() || self.members.lan().any(|member| member.state.tags.get("acls").is_some_and(is_on))
+    }
+
+    pub fn set_filtered(&mut self, agent: AgentId, list: Listing, is_filtered: bool) {
+        let Some(agent) = self.agent_mut(agent) else { return };
+        match is_filtered {
+            true => agent.filtered.insert(list),
+            false => agent.filtered.remove(&list),
+        };
+    }
+
+    /// Whether the agent in use says that ACLs hide rows of this pane, or instances that it counts.
+    pub fn is_filtered_by_acls(&self, pane: Pane) -> bool {
+        let is_shown = |list: &Listing| match (list, pane) {
+            (Listing::Members, Pane::Members) => self.members.pool == Pool::Lan,
+            (Listing::WanMembers, Pane::Members) => self.members.pool == Pool::Wan,
+            (Listing::Instances(service), Pane::Instances) => *service == self.instances.service,
+            (Listing::Instances(service), Pane::Services) => self.services.find(service).is_some(),
+            (Listing::Checks, Pane::Checks) | (Listing::Services, Pane::Services) | (Listing::Keys, Pane::Keys) => true,
+            _ => false,
+        };
+        self.agent().is_some_and(|agent| agent.filtered.iter().any(is_shown))
     }
 
     /// The token may not read any member: with `node:read`, an agent lists at least itself.

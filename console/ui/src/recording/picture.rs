@@ -11,7 +11,7 @@ use shared::event::{
 };
 use shared::time::WallTime;
 
-use crate::connection::AgentId;
+use crate::connection::{AgentId, Listing};
 use crate::msg::{Msg, Source, StreamFrame};
 use crate::polled::Polled;
 
@@ -25,6 +25,8 @@ pub(super) enum Subject {
     Failure(AgentId, Source),
     /// An endpoint, and the service or node that the response is about.
     Endpoint(AgentId, Source, String),
+    /// Whether ACLs hide rows of a list.
+    Filtered(AgentId, Listing),
     Agent(AgentId),
     Protection(AgentId),
     Certificates(AgentId),
@@ -41,6 +43,7 @@ impl Subject {
             Self::Connection(agent)
             | Self::Failure(agent, _)
             | Self::Endpoint(agent, ..)
+            | Self::Filtered(agent, _)
             | Self::Agent(agent)
             | Self::Protection(agent)
             | Self::Certificates(agent)
@@ -61,7 +64,8 @@ impl Subject {
 
     /// The agent, if the subject belongs to the snapshot of its event stream.
     fn stream(&self) -> Option<AgentId> {
-        let is_polled = matches!(self, Self::Connection(_) | Self::Failure(..) | Self::Endpoint(..));
+        let is_polled =
+            matches!(self, Self::Connection(_) | Self::Failure(..) | Self::Endpoint(..) | Self::Filtered(..));
         (!is_polled).then(|| self.agent())
     }
 }
@@ -181,7 +185,8 @@ impl Picture {
             lines.extend(events.iter().map(|(_, (_, _, encoded))| encoded.to_string()));
             lines.push(frame("SnapshotEnd"));
         }
-        let polled = |subject: &Subject| matches!(subject, Subject::Endpoint(..) | Subject::Failure(..));
+        let polled =
+            |subject: &Subject| matches!(subject, Subject::Endpoint(..) | Subject::Failure(..) | Subject::Filtered(..));
         let polled = rows.iter().filter(|(subject, _)| polled(subject));
         lines.extend(polled.map(|(_, (_, _, encoded))| encoded.to_string()));
         lines
@@ -212,6 +217,7 @@ pub(super) fn subject(msg: &Msg) -> Option<Subject> {
             // These come with the identity, and must not replace it.
             Polled::ElectionTimeout(_) => endpoint(agent, Source::Identity, "election timeout"),
             Polled::RetryJoin(_) => endpoint(agent, Source::Identity, "retry_join"),
+            Polled::FilteredByAcls { list, .. } => Some(Subject::Filtered(*agent, list.clone())),
             polled => endpoint(agent, Source::of(polled)?, ""),
         },
         _ => None,

@@ -77,6 +77,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
                 agent.retry_join = entries;
             }
         }
+        Polled::FilteredByAcls { list, is_filtered } => model.set_filtered(agent, list, is_filtered),
         Polled::LogSyncTimes { mean_ms, max_ms } => {
             let us = |ms: f64| (ms * 1_000.0) as u64;
             model.raft.sync_times = Some(LogSyncTimes { at, mean_us: us(mean_ms), max_us: us(max_ms) });
@@ -105,6 +106,10 @@ pub(super) fn other_agent_polled(model: &mut Model, id: AgentId, at: WallTime, p
         Polled::Stats(stats) => server_stats::other(model, id, at, &stats),
         Polled::MonitorLine(text) => monitor_log::line(model, id, at, &text),
         Polled::View(view) => compare::reported(model, id, at, *view),
+        Polled::FilteredByAcls { list, is_filtered } => {
+            model.set_filtered(id, list, is_filtered);
+            false
+        }
         _ => false,
     }
 }

@@ -6,6 +6,7 @@ use std::ops::Range;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Modifier, Style};
+use shared::cluster::mark::Mark;
 use shared::cluster::wording;
 use shared::format;
 use shared::text::t;
@@ -212,13 +213,18 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// `   by status ▲`, if the rows are sorted by a column. The filter follows in panes without a line for it.
+/// `   by status ▲`, if the rows are sorted by a column. A remark on rows that ACLs hide comes first, and the filter
+/// follows in panes without a line for it.
 pub(super) fn order(scene: Scene<'_>, pane: Pane) -> Vec<Piece<'static>> {
     let (model, theme) = (scene.model, scene.theme);
     let Some(list) = lists::of(pane) else { return Vec::new() };
     let settings = list.settings(model);
     let arrow = if settings.reversed { theme.lines().down } else { theme.lines().up };
     let mut pieces = Vec::new();
+    if model.is_filtered_by_acls(pane) {
+        let text = format!("   {} {}", theme.glyph(Mark::Warning), t!("ACLs hide rows"));
+        pieces.push(piece(text, theme.mark(Mark::Warning)));
+    }
     match list.sort(model) {
         Some(column) => {
             let order = t!("by {column} {arrow}", column = list.name(model, column), arrow);

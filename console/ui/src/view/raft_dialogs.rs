@@ -7,7 +7,6 @@ use shared::format;
 use shared::text::t;
 
 use super::dialog::{DialogView, Line};
-use crate::connection::AgentKind;
 use crate::model::dialog::raft_servers;
 use crate::text_width;
 use crate::theme::Part;
@@ -45,10 +44,9 @@ impl DialogView<'_> {
             Some(OutageDuration::Unknown) | None => None,
         };
         lines.extend(self.sentences(&[consequences::transfer(last_gap)]));
-        let is_hashicorp = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
-        if is_hashicorp {
-            let text = t!("HashiCorp Consul 1.8 does not support this, only later versions");
-            lines.extend(self.marked(Mark::Warning, text));
+        if let Some(version) = raft_servers::version_without_transfer(model) {
+            let text = t!("Consul {version} cannot transfer the leadership: that needs 1.15 or later", version);
+            lines.extend(self.marked(Mark::Warning, &text));
         }
         lines
     }

@@ -8,8 +8,12 @@ use shared::event::Pool;
 use shared::text::t;
 
 use super::{Dialog, selected_member};
+use crate::connection::AgentKind;
 use crate::model::Model;
 use crate::model::panes::Pane;
+
+/// The first version of Consul with `/v1/operator/raft/transfer-leader`.
+const TRANSFER_SINCE: (u32, u32) = (1, 15);
 
 /// The server on the selected row.
 pub fn selected(model: &Model) -> Option<&ServerRow> {
@@ -85,4 +89,12 @@ pub fn blocked_reason(dialog: &Dialog, model: &Model) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// The version of the agent in use, if it is one of HashiCorp's that has no endpoint for a leadership transfer.
+pub fn version_without_transfer(model: &Model) -> Option<&str> {
+    model.agent().filter(|agent| agent.kind == Some(AgentKind::HashiCorp))?;
+    let version = &model.identity()?.version;
+    let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
+    ((numbers.next()??, numbers.next()??) < TRANSFER_SINCE).then_some(version)
 }
