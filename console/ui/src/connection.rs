@@ -105,6 +105,8 @@ pub enum ConnectionError {
     /// Every endpoint returned 403: the token is missing or lacks permissions.
     Forbidden,
     /// The agent does not know the token. Holds its response, such as `ACL not found`.
+    // Recordings hide the value of every field with "token" in its name.
+    #[serde(rename = "AclNotFound")]
     UnknownToken(String),
     /// Any other error, as one phrase.
     Other(String),
