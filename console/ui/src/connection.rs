@@ -136,7 +136,7 @@ impl ConnectionError {
             Self::TlsExpected => ("expects TLS: use https:// or CONSUL_HTTP_SSL=true", ""),
             Self::TlsFailed(why) => ("failed the TLS handshake: {why}", why),
             Self::Forbidden => ("answers 403: the token lacks permissions (CONSUL_HTTP_TOKEN)", ""),
-            Self::UnknownToken(said) => ("rejects the token: {why}", said),
+            Self::UnknownToken(said) => ("answers 403: {why}", said),
             Self::Other(why) => ("{why}", why),
         }
     }
@@ -148,7 +148,7 @@ impl fmt::Display for ConnectionError {
         let (text, why) = self.predicate();
         f.write_str(&fill(text, &[("why", &why)]))?;
         match self {
-            Self::UnknownToken(_) => f.write_str("; give another one with --token-file or CONSUL_HTTP_TOKEN"),
+            Self::UnknownToken(_) => f.write_str("; the token is unknown, give another one with --token-file or CONSUL_HTTP_TOKEN"),
             _ => Ok(()),
         }
     }

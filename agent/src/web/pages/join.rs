@@ -30,7 +30,7 @@ pub(in crate::web) async fn page(request: PageRequest) -> PageResult {
                 div .field {
                     label for="address" { (t!("Address")) }
                     input #address name="address" value=(address) required autofocus autocomplete="off" spellcheck="false";
-                    span .faint { (t!("one or more agents, with blanks between: host or host:port")) }
+                    span .faint { (t!("addresses with blanks between, each host or host:port")) }
                 }
                 @if scene.has_wan {
                     div .actions {

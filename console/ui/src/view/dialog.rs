@@ -202,7 +202,7 @@ impl DialogView<'_> {
         match join_addresses(&dialog.address) {
             Err(error) => lines.extend(self.marked(Mark::Failed, &error.text())),
             Ok(addresses) if addresses.is_empty() => {
-                lines.push(vec![self.faint(t!("one or more agents, with blanks between: host or host:port"))]);
+                lines.push(vec![self.faint(t!("addresses with blanks between, each host or host:port"))]);
             }
             Ok(addresses) => {
                 lines
