@@ -5,10 +5,9 @@ use std::fs;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
-use console::connection::AgentKind;
-use console::connection::ConnectionState;
+use console::connection::{AgentId, AgentKind, ConnectionState};
 use console::model::{Model, Recording as Kind, Setup};
-use console::msg::{Effect, Msg, Screen, Seek, SeekTo, StreamFrame};
+use console::msg::{DiscoveredServer, Effect, Msg, Screen, Seek, SeekTo, StreamFrame};
 use console::polled::{EntryNode, EntryService, InstanceEntry, Polled};
 use console::recording::{self, Limits, Recorder, Recording, Writer};
 use console::update::sought;
@@ -170,6 +169,41 @@ fn steps_are_found_over_quiet_hours() {
     assert_shows(&mut past, &["◀ 11-21 10:00:09.000"]);
     press(&mut past, directory.path(), "\\");
     assert_shows(&mut past, &["◀ 11-21 17:00:00.000"]);
+}
+
+#[test]
+fn unchanged_responses_about_raft_are_all_recorded() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut live = Scenario::new(&["172.20.20.10:8500"]);
+    let health = serde_json::json!({"Healthy": true, "FailureTolerance": 1, "Servers": []});
+    for ms in (0..20).map(|second| second * 1_000) {
+        live.polled(ms, Polled::Leader(Some("172.20.20.10:8300".into())));
+        live.polled(ms, Polled::Stats(BTreeMap::from([("term".to_owned(), "2".to_owned())])));
+        live.polled(ms, Polled::Autopilot(fixture::answer(health.clone())));
+        live.polled(ms, Polled::Checks(Vec::new()));
+    }
+    let mut recorder = recorder(directory.path(), 0);
+    feed(&mut recorder, &live.sent);
+    recorder.flush(t(20_000));
+    let text = content(directory.path());
+    let counts = ["Leader", "Stats", "Autopilot", "Checks"].map(|name| text.matches(&format!("{{\"{name}\":")).count());
+    assert_eq!(counts, [20, 20, 20, 1]);
+}
+
+#[test]
+fn later_segments_know_the_discovered_agents() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut live = fixture::three();
+    let server = DiscoveredServer { node: "srv-2".into(), address: "172.20.20.11:8500".into(), error: None };
+    live.send(Msg::Discovered { at: t(61_000), with_token: false, servers: vec![server] });
+    let state = ConnectionState::Observed { kind: AgentKind::Quorate };
+    live.send(Msg::Connection { agent: AgentId(1), at: t(61_100), state: state.clone() });
+    let mut recorder = recorder(directory.path(), 0);
+    feed(&mut recorder, &live.sent);
+    recorder.flush(t(31 * MINUTE));
+    let past = replay(&files(directory.path())[1], SeekTo::End).model.past.expect("the end of the recording");
+    let agent = past.agents.get(1).map(|agent| (agent.address.as_str(), &agent.connection));
+    assert_eq!(agent, Some(("172.20.20.11:8500", &state)));
 }
 
 #[test]

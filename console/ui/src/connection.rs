@@ -148,7 +148,9 @@ impl fmt::Display for ConnectionError {
         let (text, why) = self.predicate();
         f.write_str(&fill(text, &[("why", &why)]))?;
         match self {
-            Self::UnknownToken(_) => f.write_str("; the token is unknown, give another one with --token-file or CONSUL_HTTP_TOKEN"),
+            Self::UnknownToken(_) => {
+                f.write_str("; the token is unknown, give another one with --token-file or CONSUL_HTTP_TOKEN")
+            }
             _ => Ok(()),
         }
     }

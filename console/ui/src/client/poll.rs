@@ -146,12 +146,18 @@ pub(super) async fn read_members(session: &AgentSession) -> Result<Rows<Vec<Agen
         let error = answer.into_error().await;
         return Err(unknown_token(&error).map_or_else(|| error.into(), RequestError::Connection));
     }
-    Ok(Rows::read(answer).await?)
+    Ok(by_name(Rows::read(answer).await?))
+}
+
+/// Consul lists members in random order. Sorted, an unchanged list is recognised, and not recorded again.
+fn by_name(mut members: Rows<Vec<AgentMember>>) -> Rows<Vec<AgentMember>> {
+    members.data.sort_by(|a, b| a.name.cmp(&b.name));
+    members
 }
 
 async fn wan_members(session: &AgentSession) -> Result<(), RequestError> {
     let members = session.fetch_rows(session.get("/v1/agent/members").query("wan", "1")).await?;
-    Ok(session.report_rows(members, Polled::WanMembers).await?)
+    Ok(session.report_rows(by_name(members), Polled::WanMembers).await?)
 }
 
 /// Network coordinates, from which round trips are estimated. Polled on both kinds of agent.

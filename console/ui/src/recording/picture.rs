@@ -3,7 +3,7 @@
 //! It has the form of a new connection: an event stream begins with a snapshot, and every endpoint has answered once.
 //! Each message keeps its arrival time, so that the age of a state stays right.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::{Value, json};
 use shared::event::{
@@ -77,6 +77,9 @@ pub(super) struct Picture {
     next: u64,
     /// Number of the first message of a snapshot that is arriving.
     snapshots: HashMap<AgentId, u64>,
+    /// The messages that added agents, in order: the position of an agent is its ID.
+    discoveries: Vec<Value>,
+    discovered: HashSet<String>,
 }
 
 impl Picture {
@@ -91,6 +94,14 @@ impl Picture {
                     _ => true,
                 });
                 self.put(subject(msg), msg, encoded.clone());
+            }
+            Msg::Discovered { servers, .. } => {
+                let before = self.discovered.len();
+                let found = servers.iter().filter(|server| server.error.is_none());
+                self.discovered.extend(found.map(|server| server.address.clone()));
+                if self.discovered.len() > before {
+                    self.discoveries.push(encoded.clone());
+                }
             }
             msg => self.put(subject(msg), msg, encoded.clone()),
         }
@@ -171,7 +182,7 @@ impl Picture {
         self.drop_old_elections();
         let mut rows: Vec<_> = self.messages.iter().collect();
         rows.sort_by_key(|(_, (number, ..))| *number);
-        let mut lines = Vec::new();
+        let mut lines: Vec<String> = self.discoveries.iter().map(Value::to_string).collect();
         let connections = rows.iter().filter(|(subject, _)| matches!(subject, Subject::Connection(_)));
         lines.extend(connections.map(|(_, (_, _, encoded))| encoded.to_string()));
         let mut streams: Vec<AgentId> = rows.iter().filter_map(|(subject, _)| subject.stream()).collect();

@@ -1,8 +1,9 @@
 //! Writes a recording: one growing segment, and finished ones, which are compressed and removed when they are too old
 //! or too many.
 //!
-//! A message that repeats what is known is not written, except from time to time where the console judges by its
-//! age. Large ones are written less often, so that a large cluster does not shorten the recording to hours.
+//! Responses about Raft are all written, since their arrival shows that a server is alive. Another response that
+//! repeats what is known is not written, except from time to time where the console judges by its age. Large ones are
+//! written less often, so that a large cluster does not shorten the recording to hours.
 
 use std::collections::{HashMap, VecDeque};
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
@@ -158,11 +159,14 @@ impl Writer {
         self.written.retain(|other, _| {
             other.agent() != agent || other.source() != source || matches!(other, Subject::Failure(..)) == is_failure
         });
+        if !is_failure && matches!(source, Some(Source::Stats | Source::Leader | Source::Autopilot)) {
+            return true;
+        }
         if let Some(written) = self.written.get(&subject) {
             let age_us = at.micros_since(written.at);
             if written.hash == hash {
                 self.held.remove(&subject);
-                let is_timed = matches!(source, Some(Source::Members | Source::WanMembers | Source::Leader));
+                let is_timed = matches!(source, Some(Source::Members | Source::WanMembers));
                 let pause_us = REPEAT_US.max(bytes * SECOND_US / REPEATED_BYTES_PER_SECOND);
                 if is_failure || !is_timed || age_us < pause_us {
                     return false;
