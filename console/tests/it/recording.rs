@@ -172,6 +172,30 @@ fn steps_are_found_over_quiet_hours() {
 }
 
 #[test]
+fn replay_opens_with_the_events_before_its_moment() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut live = fixture::three();
+    for hour in 1..6 {
+        live.polled(hour * 60 * MINUTE, Polled::LogSyncTimes { mean_ms: hour as f64, max_ms: 9.0 });
+    }
+    // A busy agent's log has thousands of debug lines between two events.
+    for number in 0..2_500 {
+        live.log_line(300 * MINUTE + number, &format!("[DEBUG] agent.http: Request finished: latency={number}ms"));
+    }
+    fails(&mut live, 310 * MINUTE, 1);
+    let mut recorder = recorder(directory.path(), 0);
+    feed(&mut recorder, &live.sent);
+    recorder.flush(t(311 * MINUTE));
+    let mut past = replay(directory.path(), SeekTo::At(t(305 * MINUTE)));
+    for screen in ["1", "5"] {
+        past.press(screen);
+        assert_shows(&mut past, &["server failed: srv-3"]);
+        assert_hides(&mut past, &["server failed: srv-2"]);
+    }
+    assert_eq!(past.screen(120, 36).matches("election won: term 41").count(), 1);
+}
+
+#[test]
 fn unchanged_responses_about_raft_are_all_recorded() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut live = Scenario::new(&["172.20.20.10:8500"]);

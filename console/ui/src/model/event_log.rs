@@ -1,7 +1,7 @@
 //! The event log: a bounded ring of entries with level, kind and text filters, which follows the newest entry or is
 //! frozen.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,9 @@ use crate::msg::Motion;
 pub const ENTRIES_MAX: usize = 50_000;
 /// Number of recent entries that are searched for a duplicate. Duplicates are counted, not repeated.
 const DUPLICATES_WITHIN: usize = 12;
+/// Two sources report the same event if the texts are equal and the times this close: one may date an election by its
+/// start, and the other by its end.
+const SAME_EVENT_US: u64 = 60_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Kind {
@@ -257,15 +260,32 @@ impl EventLog {
 
     /// Inserts an entry about the past at its time.
     pub fn insert(&mut self, new: NewEntry) {
-        let later = self.entries.iter().rev().take_while(|entry| entry.at > new.at).count();
-        if later == 0 {
+        if self.entries.back().is_none_or(|newest| newest.at <= new.at) {
             return self.push(new);
         }
-        let at = self.entries.len() - later;
-        let NewEntry { at: time, node, kind, level, mark, text } = new;
-        let Some(seq) = self.entries.get(at).map(|entry| entry.seq) else { return };
-        let (node, text) = (node.into(), text.into());
-        let entry = Entry { seq, at: time, node, kind, level, mark, text, times: 1 };
+        let NewEntry { at, node, kind, level, mark, text } = new;
+        self.place(Entry { seq: 0, at, node: node.into(), kind, level, mark, text: text.into(), times: 1 });
+    }
+
+    /// Inserts the entries of another log at their times, except debug lines and those that this log has already.
+    pub fn merge(&mut self, other: &Self) {
+        let mut known: HashMap<Arc<str>, Vec<WallTime>> = HashMap::new();
+        for entry in self.entries.iter().filter(|entry| entry.level >= Level::Info) {
+            known.entry(entry.text.clone()).or_default().push(entry.at);
+        }
+        for entry in other.entries.iter().filter(|entry| entry.level >= Level::Info) {
+            let is_near = |at: &WallTime| at.micros().abs_diff(entry.at.micros()) < SAME_EVENT_US;
+            if !known.get(&entry.text).is_some_and(|times| times.iter().any(is_near)) {
+                self.place(entry.clone());
+            }
+        }
+    }
+
+    /// Gives an entry the position of its time.
+    fn place(&mut self, mut entry: Entry) {
+        let at = self.entries.len() - self.entries.iter().rev().take_while(|other| other.at > entry.at).count();
+        let seq = self.entries.get(at).map_or(self.next_seq, |later| later.seq);
+        entry.seq = seq;
         let index = self.shown.partition_point(|shown| *shown < seq);
         let is_shown = self.admits(&entry);
         self.entries.range_mut(at..).for_each(|entry| entry.seq += 1);
@@ -477,6 +497,18 @@ mod tests {
         event_log.refresh(9);
         assert_eq!(texts(&event_log), ["a", "past", "b", "c", "now"]);
         assert_eq!((event_log.selected().map(|entry| &*entry.text), event_log.newer()), (Some("c"), 1));
+    }
+
+    #[test]
+    fn merged_log_has_each_event_once_in_order_of_time() {
+        let at = |s: i64, text: &str| NewEntry { at: WallTime::from_micros(s * 1_000_000), ..news(text, Level::Info) };
+        let (mut event_log, mut other) = (EventLog::default(), EventLog::default());
+        [at(100, "won"), at(500, "failed")].into_iter().for_each(|entry| event_log.push(entry));
+        other.push(news("request", Level::Debug));
+        [at(10, "failed"), at(101, "won"), at(600, "left"), at(601, "left")].into_iter().for_each(|it| other.push(it));
+        event_log.merge(&other);
+        assert_eq!((texts(&event_log), event_log.len()), (vec!["failed", "won", "failed", "left"], 4));
+        assert_eq!(event_log.shown_at(3).map(|entry| entry.times), Some(2));
     }
 
     #[test]

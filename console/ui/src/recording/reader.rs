@@ -1,7 +1,7 @@
 //! Reads a recording: finds the segment of a moment, and rebuilds the model from it and the segment before it.
 //!
-//! The segment before it fills the event log and the timeline. Lines that this version does not know are skipped and
-//! counted; a last line that was not written completely is ignored.
+//! The segment before it fills the event log and the timeline; after quiet hours, events come from earlier ones. Lines
+//! that this version does not know are skipped and counted; a last line that was not written completely is ignored.
 
 use std::fmt;
 use std::fs::File;
@@ -13,6 +13,7 @@ use shared::time::WallTime;
 
 use super::{FORMAT, Header, HeaderLine, Index, IndexLine, PACKED_EXTENSION, segment_files};
 use crate::connection::{AgentId, ConnectionState};
+use crate::model::event_log::EventLog;
 use crate::model::history::{Chapter, History, Retention, Step, StepFilter};
 use crate::model::{Model, Setup};
 use crate::msg::{Msg, Seek, SeekTo};
@@ -25,6 +26,9 @@ const LINE_BYTES_MAX: u64 = 64 << 20;
 const SEGMENT_BYTES_MAX: u64 = 512 << 20;
 /// Size of the screen that derived state is computed for.
 const SCREEN: (u16, u16) = (120, 36);
+/// Earlier segments are read until this many events precede a segment, but no more than this many segments.
+const EARLIER_EVENTS: usize = 50;
+const EARLIER_SEGMENTS_MAX: usize = 3;
 
 /// Why a file or directory cannot be opened as a recording.
 #[derive(Debug)]
@@ -167,13 +171,12 @@ impl Recording {
     /// Reads a segment, after the one before it.
     fn read_model(&self, segment: usize) -> Result<(Model, Omitted), String> {
         let first = self.first_of(segment);
-        let addresses = self.segments[segment].1.agents.clone();
-        let mut model = Model::new(Setup { addresses, ..Setup::default() });
-        (model.width, model.height) = SCREEN;
+        let mut model = self.empty_model(segment);
+        let mut start = Some(Start { retention: Retention::All, earlier: self.earlier_events(first, segment) });
         let mut omitted = Omitted::default();
         for at in first..=segment {
             let (path, header) = &self.segments[at];
-            let read = play(&mut model, path, header, at == first);
+            let read = play(&mut model, path, header, start.take().as_ref());
             // A segment that cannot be read must not hide the one that was asked for.
             if let Err(error) = read.map(|found| omitted = omitted.and(found))
                 && at == segment
@@ -183,6 +186,39 @@ impl Recording {
         }
         Ok((model, omitted))
     }
+
+    fn empty_model(&self, segment: usize) -> Model {
+        let mut model = Model::new(Setup { addresses: self.segments[segment].1.agents.clone(), ..Setup::default() });
+        (model.width, model.height) = SCREEN;
+        model
+    }
+
+    /// The last events before `first`, the segment that is read before `segment`. Skips segments whose index has none.
+    fn earlier_events(&self, first: usize, segment: usize) -> EventLog {
+        let steps = |at: usize| read_index(&self.segments[at].0).map(|index| index.steps.len());
+        let known = (first..segment).filter_map(steps).sum::<usize>();
+        let is_same_cluster = |at: &usize| self.segments[*at].1.agents == self.segments[segment].1.agents;
+        let eventful = (0..first).rev().take_while(is_same_cluster).filter(|at| steps(*at) != Some(0));
+        let mut events = EventLog::default();
+        for at in eventful.take(EARLIER_SEGMENTS_MAX) {
+            if known + events.len() >= EARLIER_EVENTS {
+                break;
+            }
+            let (mut model, (path, header)) = (self.empty_model(at), &self.segments[at]);
+            let start = Start { retention: Retention::Steps, earlier: EventLog::default() };
+            // A damaged segment gives the events before the damage.
+            let _ = play(&mut model, path, header, Some(&start));
+            events.merge(&model.event_log);
+        }
+        events
+    }
+}
+
+/// Settings for the first segment that a model reads.
+struct Start {
+    retention: Retention,
+    /// Events before that segment.
+    earlier: EventLog,
 }
 
 impl Omitted {
@@ -203,7 +239,8 @@ impl Omitted {
 }
 
 /// Applies the messages of a segment to the model.
-fn play(model: &mut Model, path: &Path, header: &Header, is_first: bool) -> Result<Omitted, io::Error> {
+fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) -> Result<Omitted, io::Error> {
+    let is_first = start.is_some();
     let mut lines = Lines::open(path)?;
     let mut omitted = Omitted::default();
     let (mut number, mut sampled) = (0, header.start);
@@ -215,8 +252,8 @@ fn play(model: &mut Model, path: &Path, header: &Header, is_first: bool) -> Resu
             update(model, Msg::Connection { agent, at, state: ConnectionState::Idle });
         }
     }
-    if is_first && header.picture == 0 {
-        start_history(model, header);
+    if let Some(start) = start.filter(|_| header.picture == 0) {
+        start_history(model, header, start);
     }
     while let Some(line) = lines.next()? {
         if serde_json::from_slice::<HeaderLine>(line).is_ok() || serde_json::from_slice::<IndexLine>(line).is_ok() {
@@ -240,8 +277,8 @@ fn play(model: &mut Model, path: &Path, header: &Header, is_first: bool) -> Resu
             Err(_) if lines.is_last_incomplete => {}
             Err(_) => omitted.unknown += 1,
         }
-        if is_picture && number == header.picture && is_first {
-            start_history(model, header);
+        if let Some(start) = start.filter(|_| number == header.picture) {
+            start_history(model, header, start);
         }
     }
     omitted.is_truncated = lines.is_last_incomplete;
@@ -250,10 +287,11 @@ fn play(model: &mut Model, path: &Path, header: &Header, is_first: bool) -> Resu
 
 /// Starts the history after the picture. The first message repeats what is known, so that even a segment without
 /// messages has a moment to show.
-fn start_history(model: &mut Model, header: &Header) {
+fn start_history(model: &mut Model, header: &Header, start: &Start) {
+    model.event_log.merge(&start.earlier);
     model.now = model.now.max(header.start);
     refresh_derived(model);
-    model.history = History::new(Retention::All);
+    model.history = History::new(start.retention);
     let state = model.agent().map(|agent| agent.connection.clone()).unwrap_or_default();
     update(model, Msg::Connection { agent: model.active, at: header.start, state });
 }

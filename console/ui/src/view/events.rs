@@ -15,9 +15,6 @@ use crate::widget::panel::Panel;
 use crate::widget::table::{Cell, Column, Table};
 use crate::widget::{Piece, piece, row};
 
-/// How many entries the Overview searches for ones that are important enough.
-const RECENT_WITHIN: usize = 2_000;
-
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (model, theme) = (scene.model, scene.theme);
     let event_log = &model.event_log;
@@ -131,7 +128,6 @@ pub(super) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let mut visible: Vec<&Entry> = model
         .event_log
         .newest()
-        .take(RECENT_WITHIN)
         .filter(|entry| {
             let is_frequent = matches!(entry.kind, Kind::Log | Kind::Session | Kind::Lock);
             entry.level >= if is_frequent { Level::Warn } else { Level::Info }
