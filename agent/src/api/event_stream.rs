@@ -32,9 +32,17 @@ pub(super) fn open(
     access: StreamAccess,
     end: CancellationToken,
 ) -> Response {
-    let (filter, since) = match parse_params(pairs, headers) {
+    let (filter, start) = match parse_params(pairs, headers) {
         Ok(params) => params,
         Err(text) => return (StatusCode::BAD_REQUEST, text).into_response(),
+    };
+    let since = match start {
+        Start::Snapshot => None,
+        Start::After(id) => Some(id),
+        Start::Past(count) => {
+            let frames = bus.past(&filter, count).into_iter().filter(move |frame| access.may_read(frame));
+            return response(Body::from_stream(stream::iter(frames.map(Ok::<_, Infallible>))));
+        }
     };
     let Subscription { frames, reader } = match bus.subscribe(filter, since.as_ref()) {
         Ok(opening) => opening,
@@ -45,6 +53,19 @@ pub(super) fn open(
         let chunk = state.next().await?;
         Some((Ok::<_, Infallible>(chunk), state))
     }));
+    response(body)
+}
+
+/// The events with which a response begins.
+#[derive(Debug)]
+enum Start {
+    Snapshot,
+    After(EventId),
+    /// The last buffered events, at most this many. The response ends after them.
+    Past(usize),
+}
+
+fn response(body: Body) -> Response {
     let mut response = Response::new(body);
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -88,11 +109,11 @@ impl EventStream {
     }
 }
 
-fn parse_params(pairs: &[(String, String)], headers: &HeaderMap) -> Result<(Filter, Option<EventId>), String> {
+fn parse_params(pairs: &[(String, String)], headers: &HeaderMap) -> Result<(Filter, Start), String> {
     let mut kinds = BTreeSet::new();
     let mut level = Level::Info;
     let mut node = None;
-    let mut since = None;
+    let (mut since, mut past) = (None, None);
     for (name, value) in pairs {
         match name.as_str() {
             "kind" => {
@@ -107,6 +128,9 @@ fn parse_params(pairs: &[(String, String)], headers: &HeaderMap) -> Result<(Filt
             }
             "node" => node = Some(value.clone()),
             "since" => since = Some(parse_event_id("since", value)?),
+            "past" => {
+                past = Some(value.parse().map_err(|_| format!("invalid past {value:?}: use a number of events"))?)
+            }
             _ => {}
         }
     }
@@ -116,7 +140,13 @@ fn parse_params(pairs: &[(String, String)], headers: &HeaderMap) -> Result<(Filt
     if kinds.is_empty() {
         kinds.extend(KINDS.into_iter().filter(|kind| *kind != "log"));
     }
-    Ok((Filter { kinds, level, node, own_only: false }, since))
+    let start = match (since, past) {
+        (None, None) => Start::Snapshot,
+        (Some(id), None) => Start::After(id),
+        (None, Some(count)) => Start::Past(count),
+        (Some(_), Some(_)) => return Err("past cannot be used with since or Last-Event-ID".to_owned()),
+    };
+    Ok((Filter { kinds, level, node, own_only: false }, start))
 }
 
 fn parse_kind(text: &str) -> Result<&'static str, String> {
@@ -168,6 +198,8 @@ mod tests {
         check(&[("kind", "rift")], Err("unknown kind \"rift\": use member, raft"));
         check(&[("level", "loud")], Err("\"loud\""));
         check(&[("since", "x")], Err("since \"x\""));
+        check(&[("past", "-1")], Err("invalid past \"-1\""));
+        check(&[("past", "1"), ("since", "ab-1")], Err("past cannot be used with since"));
     }
 
     #[test]
@@ -176,7 +208,7 @@ mod tests {
             header::HeaderName::from_static("last-event-id"),
             HeaderValue::from_static("ab-12"),
         )]);
-        let (_, since) = parse_params(&[("since".into(), "ab-1".into())], &headers).expect("parameters");
-        assert_eq!(since.expect("an ID").seq, 12);
+        let (_, start) = parse_params(&[("since".into(), "ab-1".into())], &headers).expect("parameters");
+        assert!(matches!(start, Start::After(id) if id.seq == 12));
     }
 }

@@ -66,6 +66,20 @@ fn log_lines_are_streamed_on_request() {
 }
 
 #[test]
+fn past_returns_the_last_events_and_ends() {
+    let dir = scratch();
+    let agent = Agent::server(dir.path());
+    let (_, mut stream) = Stream::open(&agent.http(), "/v1/agent/events?kind=user", None).expect("a stream");
+    for name in ["first", "second", "third"] {
+        agent.put(&format!("/v1/event/fire/{name}"), "");
+        stream.until(|_, data| data["Name"] == name);
+    }
+    let body = agent.get("/v1/agent/events?kind=user&past=2").body;
+    let positions = ["\"first\"", "\"second\"", "\"third\"", "snapshot-end"].map(|text| body.find(text));
+    assert!(matches!(positions, [None, Some(second), Some(third), None] if second < third), "{body}");
+}
+
+#[test]
 fn unknown_kind_is_rejected_with_the_list_of_kinds() {
     let dir = scratch();
     let agent = Agent::server(dir.path());

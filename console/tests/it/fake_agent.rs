@@ -37,6 +37,8 @@ pub(crate) enum Reply {
 /// The path that a script gets for a TLS ClientHello.
 pub(crate) const TLS_HELLO: &str = "tls";
 
+pub(crate) const PAST_EVENTS: &str = "/v1/agent/events?past";
+
 pub(crate) fn json(body: &str) -> Reply {
     Reply::Full(200, "content-type: application/json\r\nx-consul-index: 5\r\n", body.to_owned())
 }
@@ -54,7 +56,11 @@ pub(crate) struct Request {
 }
 
 impl Request {
+    /// The request for past events counts as an endpoint of its own.
     pub(crate) fn path(&self) -> &str {
+        if self.target.starts_with(PAST_EVENTS) {
+            return PAST_EVENTS;
+        }
         self.target.split('?').next().unwrap_or_default()
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::fake_agent::{FakeAgent, Reply, Request, hashicorp, json as reply};
+use crate::fake_agent::{FakeAgent, PAST_EVENTS, Reply, Request, event, hashicorp, json as reply};
 use crate::pty::run_without_terminal;
 
 const IDS: [&str; 3] = ["id-1", "id-2", "id-3"];
@@ -117,5 +117,34 @@ fn lists_fail_with_the_reason_when_no_agent_answers() {
     for verb in ["members", "raft", "services", "elections", "events"] {
         let (code, text) = run_without_terminal(&[], &[verb, "--addr", "127.0.0.1:1"]);
         assert_eq!((code, text.as_str()), (Some(1), "console: 127.0.0.1:1 refused the connection\n"), "{verb}");
+    }
+}
+
+#[test]
+fn events_say_that_a_hashicorp_agent_keeps_no_past() {
+    let (code, text) = run(&["events"]);
+    assert!(
+        code == Some(0) && text.contains("console: srv-1 keeps no past events: --follow prints new ones"),
+        "{text}"
+    );
+}
+
+#[test]
+fn events_begin_with_the_past_of_our_agent() {
+    let snapshot = || {
+        let member = r#""Type":"present","Pool":"lan","Name":"one","Address":"10.0.0.1","Port":8301,"Status":"alive","Incarnation":1,"Protocol":2,"Versions":[1,5,2,2,5,4],"Tags":{}"#;
+        format!("{}id: ab-9\nevent: snapshot-end\ndata: {{}}\n\n", event(2, "member", member))
+    };
+    for is_current_version in [true, false] {
+        let fake = FakeAgent::new(move |request| match request.path() {
+            PAST_EVENTS if is_current_version => {
+                Reply::ClosedStream(event(1, "raft", r#""Type":"snapshot-taken","Index":7"#))
+            }
+            PAST_EVENTS | "/v1/agent/events" => Reply::OpenStream(snapshot()),
+            _ => hashicorp(request),
+        });
+        let (_, text) = run_without_terminal(&[], &["events", "--addr", &fake.address]);
+        let parts = ["snapshot taken at 7", "reports no past events but elections"].map(|part| text.contains(part));
+        assert_eq!(parts, [is_current_version, !is_current_version], "{text}");
     }
 }

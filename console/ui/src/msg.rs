@@ -157,7 +157,9 @@ impl Source {
             Polled::AutopilotConfiguration(_) => Self::AutopilotConfiguration,
             Polled::LogSyncTimes { .. } => Self::Metrics,
             Polled::ElectionTimeout(_) | Polled::RetryJoin(_) => Self::Identity,
-            Polled::View(_) | Polled::AgentChecks { .. } | Polled::FilteredByAcls { .. } => return None,
+            Polled::View(_) | Polled::AgentChecks { .. } | Polled::FilteredByAcls { .. } | Polled::PastEvents(_) => {
+                return None;
+            }
         })
     }
 }

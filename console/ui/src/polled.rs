@@ -11,7 +11,7 @@ use shared::api::coordinate::CoordinateEntry;
 use shared::api::health::HealthCheck;
 use shared::api::kv::KvPair;
 use shared::api::operator::{AutopilotConfiguration, OperatorHealth, RaftConfiguration, RaftServer};
-use shared::event::CheckState;
+use shared::event::{CheckState, Event};
 
 use crate::connection::{ConnectionError, Identity, Listing, RetryJoin};
 
@@ -63,6 +63,8 @@ pub enum Polled {
     Session { id: String, entry: Option<SessionEntry> },
     /// `/v1/catalog/nodes` with a filter: the nodes that no agent has registered, from both kinds of agent
     Unregistered(Vec<EntryNode>),
+    /// `/v1/agent/events?past=…`, once for each connection to a Quorate agent; `None` if it does not provide them
+    PastEvents(Option<Vec<Event>>),
     /// `X-Consul-Results-Filtered-By-ACLs` of a list, whenever it changes; sent before the rows
     FilteredByAcls { list: Listing, is_filtered: bool },
 }
@@ -81,9 +83,9 @@ impl Polled {
         })
     }
 
-    /// Key-value pairs may be secrets: they are neither kept in the history nor recorded.
+    /// Key-value pairs may be secrets, and past events name keys: they are neither kept in the history nor recorded.
     pub fn is_confidential(&self) -> bool {
-        matches!(self, Self::Keys { .. } | Self::KeyValue { .. } | Self::Session { .. })
+        matches!(self, Self::Keys { .. } | Self::KeyValue { .. } | Self::Session { .. } | Self::PastEvents(_))
     }
 }
 

@@ -7,16 +7,19 @@ use std::path::PathBuf;
 
 use color_eyre::eyre::Result;
 use shared::cluster::health::Health;
+use shared::format;
 use shared::http::Settings;
-use shared::time::WallTime;
 
-use crate::model::Model;
+use crate::client::REQUEST_TIMEOUT;
+use crate::clock;
+use crate::connection::AgentKind;
 use crate::model::export::{self, Format};
 use crate::model::list::SelectionMode;
 use crate::model::lists;
 use crate::model::lists::events::EventRows;
 use crate::model::panes::Pane;
 use crate::model::services::Service;
+use crate::model::{Model, PastEvents};
 use crate::msg::Screen;
 use crate::observe::Observer;
 use crate::recording::Recording;
@@ -69,18 +72,20 @@ impl Table {
 /// Reports a list as the first agent that answers sees it. `recordings` may know elections and events that the agent
 /// does not report.
 pub fn report(agents: &[Settings], table: Table, recordings: &[PathBuf], is_json: bool) -> Result<Report> {
-    let mut model = Observer::connect(agents, table.screen)?.model;
+    let mut model = match table.pane {
+        Pane::Events => observe_events(agents, recordings)?.model,
+        _ => Observer::connect(agents, table.screen)?.model,
+    };
     let mut code = table.exit_code(&model);
     if model.is_filtered_by_acls(table.pane) {
         remark("the list is incomplete: ACLs hide rows that the token may not read");
     }
-    if matches!(table.pane, Pane::Elections | Pane::Events)
+    // The agent's own report is more complete.
+    if table.pane == Pane::Elections
+        && model.raft.elections.is_empty()
         && let Some(recorded) = recorded(&model, recordings)
     {
-        // The agent's own report is more complete.
-        if table.pane == Pane::Events || model.raft.elections.is_empty() {
-            model = recorded;
-        }
+        model = recorded;
     }
     // Scripts rely on it.
     lists::reveal_column(&mut model, table.pane, "build");
@@ -96,25 +101,43 @@ pub fn report(agents: &[Settings], table: Table, recordings: &[PathBuf], is_json
     Ok(Report { text, code })
 }
 
-/// Prints the events of the recording, then new ones as they arrive, each on a line. Ends when nobody reads them.
+/// Prints the past events, then new ones as they arrive, each on a line. Ends when nobody reads them.
 pub fn follow_events(agents: &[Settings], recordings: &[PathBuf], is_json: bool) -> Result<()> {
-    let mut observer = Observer::connect(agents, Screen::Events)?;
+    let mut observer = observe_events(agents, recordings)?;
     let mut out = io::stdout().lock();
-    let mut since = None;
-    if let Some(mut recorded) = recorded(&observer.model, recordings) {
-        if write_new_events(&mut out, &mut recorded, since, is_json).is_err() {
-            return Ok(());
-        }
-        since = recorded.event_log.newest().next().map(|entry| entry.at);
-    }
-    while write_new_events(&mut out, &mut observer.model, since, is_json).is_ok() {
+    while write_new_events(&mut out, &mut observer.model, is_json).is_ok() {
         observer.follow();
     }
     Ok(())
 }
 
-/// Writes the events that were added since the last call, without those up to `since`.
-fn write_new_events(out: &mut impl Write, model: &mut Model, since: Option<WallTime>, is_json: bool) -> io::Result<()> {
+/// Connects, and fills the event log as the Events screen does, and from the recording. Says what is missing.
+fn observe_events(agents: &[Settings], recordings: &[PathBuf]) -> Result<Observer> {
+    let mut observer = Observer::connect(agents, Screen::Events)?;
+    let is_ours = |model: &Model| model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
+    let deadline = clock::after(REQUEST_TIMEOUT);
+    while is_ours(&observer.model) && observer.model.past_events == PastEvents::Awaited && clock::now() < deadline {
+        observer.follow();
+    }
+    let model = &mut observer.model;
+    let recorded = recorded(model, recordings);
+    recorded.iter().for_each(|recorded| model.event_log.merge(&recorded.event_log));
+    // Without the permission, the agent's kind is unknown too.
+    if model.past_events != PastEvents::Logged && !model.is_refused() {
+        let lack = if is_ours(model) { "reports no past events but elections" } else { "keeps no past events" };
+        let source = match recorded {
+            Some(recorded) => {
+                format!("these are from the recording, which ends at {}", clock::format_local(recorded.now))
+            }
+            None => "--follow prints new ones, and console record keeps them".to_owned(),
+        };
+        remark(&format!("{} {lack}: {source}", format::clean(model.agent_node())));
+    }
+    Ok(observer)
+}
+
+/// Writes the events that were added since the last call.
+fn write_new_events(out: &mut impl Write, model: &mut Model, is_json: bool) -> io::Result<()> {
     arrange(model, Pane::Events);
     let log = &model.event_log;
     let count = if log.frozen_at.is_some() { log.newer() } else { log.shown() };
@@ -123,10 +146,7 @@ fn write_new_events(out: &mut impl Write, model: &mut Model, since: Option<WallT
     }
     let first = log.shown() - count;
     for at in first..model.event_log.shown() {
-        let time = model.event_log.shown_at(at).map(|entry| entry.at);
-        if since.is_none_or(|since| time > Some(since)) {
-            writeln!(out, "{}", export::line(model, &EventRows, at, format(is_json)))?;
-        }
+        writeln!(out, "{}", export::line(model, &EventRows, at, format(is_json)))?;
     }
     // A repetition of a written event becomes an event of its own.
     model.event_log.freeze();

@@ -292,6 +292,16 @@ impl Bus {
 
     /// The buffered events that the filter admits, newest first. Each is decoded when it is taken.
     pub fn newest(&self, filter: &Filter) -> impl Iterator<Item = Event> + use<> {
+        self.buffered(filter).into_iter().rev().filter_map(|frame| frame.event())
+    }
+
+    /// The frames of the last `count` buffered events that the filter admits, oldest first.
+    pub fn past(&self, filter: &Filter, count: usize) -> Vec<Bytes> {
+        let frames = self.buffered(filter);
+        frames.iter().skip(frames.len().saturating_sub(count)).map(|frame| frame.text.clone()).collect()
+    }
+
+    fn buffered(&self, filter: &Filter) -> Vec<Arc<Frame>> {
         let inner = self.lock();
         let mut frames: Vec<_> = inner
             .ring
@@ -303,7 +313,7 @@ impl Bus {
             .collect();
         drop(inner);
         frames.sort_by_key(|frame| frame.seq);
-        frames.into_iter().rev().filter_map(|frame| frame.event())
+        frames
     }
 
     /// The level of log lines that the pump must subscribe to: the lowest of any reader, and at least `INFO`.

@@ -18,6 +18,7 @@ mod event_stream;
 mod key_values;
 mod monitor;
 mod observer;
+mod past_events;
 mod poll;
 mod poll_timer;
 mod request_error;
@@ -297,7 +298,10 @@ impl Connector {
         match agent {
             DetectedAgent::Quorate(stream) => {
                 self.session.report_state(ConnectionState::Live { kind: AgentKind::Quorate }).await;
-                event_stream::follow(&self.session, stream, &mut self.position, &mut self.log_level).await
+                tokio::select! {
+                    reason = event_stream::follow(&self.session, stream, &mut self.position, &mut self.log_level) => reason,
+                    reason = past_events::report(&self.session) => reason,
+                }
             }
             DetectedAgent::HashiCorp(first) => {
                 self.session.report_state(ConnectionState::Live { kind: AgentKind::HashiCorp }).await;

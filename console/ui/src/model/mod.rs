@@ -151,6 +151,17 @@ pub struct Agent {
     pub discovered: Option<discovery::Discovered>,
 }
 
+/// The events that a Quorate agent has buffered from before the console connected.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub enum PastEvents {
+    #[default]
+    Awaited,
+    /// Received, but not in the event log yet.
+    Pending(Box<event_log::EventLog>),
+    Logged,
+    Unavailable,
+}
+
 /// The layer drawn over the screen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Overlay {
@@ -206,6 +217,7 @@ pub struct Model {
     /// Last value sent with [`crate::msg::Effect::Watch`].
     pub catalog_watch: CatalogWatch,
     pub event_log: event_log::EventLog,
+    pub past_events: PastEvents,
     /// Endpoints whose last request failed.
     pub poll_errors: BTreeMap<Source, PollError>,
     /// Highest event sequence number that was logged, by origin node and boot ID. Prevents duplicate entries when

@@ -23,6 +23,7 @@ mod monitor_log;
 mod operation;
 mod palette;
 mod panes;
+mod past_events;
 mod paste;
 mod polled;
 mod raft_configuration;
@@ -99,6 +100,7 @@ pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
         }
         msg => {
             history::record(model, msg);
+            past_events::add_to_log(model);
             Vec::new()
         }
     }

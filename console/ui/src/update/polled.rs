@@ -10,7 +10,7 @@ use shared::text::t;
 use shared::time::WallTime;
 
 use super::server_stats::go_millis;
-use super::{catalog, compare, log_entries, member, monitor_log, raft_configuration, server_stats};
+use super::{catalog, compare, log_entries, member, monitor_log, past_events, raft_configuration, server_stats};
 use crate::connection::{AgentId, AgentKind, Identity};
 use crate::model::Model;
 use crate::model::key_values::Holder;
@@ -78,6 +78,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
             }
         }
         Polled::FilteredByAcls { list, is_filtered } => model.set_filtered(agent, list, is_filtered),
+        Polled::PastEvents(events) => past_events::received(model, events),
         Polled::LogSyncTimes { mean_ms, max_ms } => {
             let us = |ms: f64| (ms * 1_000.0) as u64;
             model.raft.sync_times = Some(LogSyncTimes { at, mean_us: us(mean_ms), max_us: us(max_ms) });

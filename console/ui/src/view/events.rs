@@ -8,6 +8,7 @@ use shared::format;
 use shared::text::t;
 
 use super::{Scene, filter_line, labels, list, placeholder};
+use crate::connection::AgentKind;
 use crate::model::event_log::{ENTRIES_MAX, Entry, Kind, Kinds, level_word};
 use crate::model::panes::{Layout, Pane};
 use crate::theme::Part;
@@ -32,7 +33,9 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     title.extend(list::order(scene, Pane::Events));
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
     if event_log.shown() == 0 {
-        let words = match event_log.is_empty() {
+        let is_unfiltered =
+            event_log.level <= Level::Info && event_log.kinds == Kinds::All && !event_log.settings.filter.is_active();
+        let words = match event_log.is_empty() || is_unfiltered {
             true => nothing_yet(scene),
             false => {
                 let count = count(event_log.len());
@@ -61,9 +64,10 @@ fn repetitions(entry: &Entry) -> String {
     if entry.times > 1 { format!("{}x", entry.times) } else { String::new() }
 }
 
-/// Agents of HashiCorp report no events from before the console was started.
 fn nothing_yet(scene: Scene<'_>) -> String {
+    let is_hashicorp = scene.model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
     match scene.model.has_data() {
+        true if is_hashicorp => t!("no events yet; HashiCorp's agents keep no past events").to_owned(),
         true => t!("no events yet").to_owned(),
         false => placeholder::waiting(scene),
     }
