@@ -97,6 +97,9 @@ fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
     demo.shows("Try 2 of 3: waiting for three servers");
     demo.report(2, MemberStatus::Alive);
     demo.shows("C cuts the leader srv-2 off");
+    demo.report(2, MemberStatus::Failed);
+    demo.shows("C cuts the leader srv-2 off");
+    demo.report(2, MemberStatus::Alive);
     demo.press("C", "srv-2");
     demo.shows("waiting for the others to replace srv-2");
     demo.elect(0);

@@ -46,13 +46,16 @@ impl Tour {
     pub fn next(&self, model: &Model) -> Option<Self> {
         let has = |node: &str, kind| model.demo_faults.iter().any(|fault| fault.node == node && fault.kind == kind);
         let leader = leader_of_whole_cluster(model).map(str::to_owned);
+        let still_leads = |node: &str| model.demo_faults.is_empty() && model.raft.leader_name() == Some(node);
         let next = match self {
             Self::KillLeader(node) if has(node, FaultKind::Killed) => Self::AwaitElection(node.clone()),
+            Self::CutLeaderOff(node) if has(node, FaultKind::Isolated) => Self::AwaitSuccessor(node.clone()),
+            // A follower that is late for a moment must not withdraw an order that the operator is about to follow.
+            Self::KillLeader(node) | Self::CutLeaderOff(node) if still_leads(node) => return None,
             Self::AwaitCluster | Self::KillLeader(_) => leader.map_or(Self::AwaitCluster, Self::KillLeader),
             Self::AwaitElection(node) if !has(node, FaultKind::Killed) => Self::AwaitCluster,
             Self::AwaitElection(node) => successor(model, node).map(|_| Self::StartServer(node.clone()))?,
             Self::StartServer(node) if !has(node, FaultKind::Killed) => Self::AwaitRestart,
-            Self::CutLeaderOff(node) if has(node, FaultKind::Isolated) => Self::AwaitSuccessor(node.clone()),
             Self::AwaitRestart | Self::CutLeaderOff(_) => leader.map_or(Self::AwaitRestart, Self::CutLeaderOff),
             Self::AwaitSuccessor(node) if !has(node, FaultKind::Isolated) => Self::AwaitRestart,
             Self::AwaitSuccessor(node) => successor(model, node).map(|_| Self::Reconnect(node.clone()))?,
