@@ -58,7 +58,7 @@ pub(crate) struct Request {
 impl Request {
     /// The request for past events counts as an endpoint of its own.
     pub(crate) fn path(&self) -> &str {
-        if self.target.starts_with(PAST_EVENTS) {
+        if self.target.contains("past=") {
             return PAST_EVENTS;
         }
         self.target.split('?').next().unwrap_or_default()

@@ -139,11 +139,7 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let (from, data) = (t!("  data from {heard}"), t!("  data {heard}"));
     let data_time = |text: &str| heard.as_ref().map_or(String::new(), |heard| fill(text, &[("heard", heard)]));
     let mut tail = data_time(from);
-    // Another attempt does not help without another token, so this key is never dropped.
-    let mut token_key = Vec::new();
-    if error.is_some_and(ConnectionError::needs_token) {
-        token_key.extend([piece("  p", theme.part(Part::Key)), piece(t!(" token"), faint)]);
-    }
+    let token_key = token_key(scene, error);
     let width = width.saturating_sub(columns(&token_key));
     let text_width = |text: &str| u16::try_from(text_width::of(text)).unwrap_or(u16::MAX);
     let reason_end = columns(&head) + text_width(reason.trim_start());
@@ -177,6 +173,14 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     head.extend(tail);
     head.extend(token_key.into_iter().chain(keys));
     head
+}
+
+/// The key that asks for a token. It is never dropped, since another attempt does not help without one.
+fn token_key<'a>(scene: Scene<'a>, error: Option<&ConnectionError>) -> Vec<Piece<'a>> {
+    if !error.is_some_and(ConnectionError::needs_token) {
+        return Vec::new();
+    }
+    vec![piece("  p", scene.theme.part(Part::Key)), piece(t!(" token"), scene.theme.part(Part::Faint))]
 }
 
 fn banner_word(error: Option<&ConnectionError>, has_data: bool) -> &'static str {
