@@ -31,6 +31,19 @@ fn a_newcomer_stops_before_it_names_itself() {
 }
 
 #[test]
+fn a_newcomer_waits_until_gossip_has_failed_the_dead_servers() {
+    let Some(consul) = program("a_newcomer_waits_until_gossip_has_failed_the_dead_servers") else { return };
+    let (mut real, dir) = (RealConsul::start(&consul), scratch());
+    let client = RealConsul::client(&consul, &dir.path().join("client"), &["-node=c1", &format!("-join={}", real.ip)]);
+    eventually("the server", || client.http("/v1/agent/members"), |members| members.contains("\"one\""));
+    real.kill();
+    let (data, join) =
+        (format!("-data-dir={}", dir.path().join("data").display()), format!("-retry-join={}", client.ip));
+    let newcomer = Agent::start(dir.path(), &["-server", "-node=newcomer", &data, &join, "-retry-interval=1s"]);
+    eventually("the pool", || seen_by(&newcomer), |members| members.contains_key("c1"));
+}
+
+#[test]
 fn a_pool_of_ours_keeps_a_hashicorp_server_out_and_goes_on() {
     let Some(consul) = program("a_pool_of_ours_keeps_a_hashicorp_server_out_and_goes_on") else { return };
     let (dir, real) = (scratch(), RealConsul::start(&consul));

@@ -18,6 +18,8 @@ use crate::swim::stream::{self, StreamMessage};
 const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(10);
 /// As long as a probe interval.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
+/// More than a datacenter has servers.
+const FOREIGN_PINGS_MAX: usize = 16;
 
 /// The address was not joined.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +40,10 @@ impl Gossip {
             member.and_then(|member| Some(SocketAddr::new(member.address.parse().ok()?, member.port)))
         };
         let Some(to) = address else { return false };
+        self.answers_at(name, to).await
+    }
+
+    async fn answers_at(&self, name: &str, to: SocketAddr) -> bool {
         let ping = self.seal.seal_stream(Message::Ping(Ping { seq: 1, node: name, source: None }).to_bytes());
         let answer = exchange(to, &ping, PING_TIMEOUT, &self.seal, &Traffic::new(self.pool)).await;
         answer.is_ok_and(|answer| {
@@ -59,13 +65,24 @@ impl Gossip {
         // Other responses are reported by the join itself.
         let Ok(StreamMessage::PushPull(theirs)) = StreamMessage::read(&received.bytes) else { return Ok(()) };
         let living = theirs.members.iter().filter(|(_, state)| matches!(state, State::Alive | State::Suspect));
-        let foreign = living.filter_map(|(alive, _)| policy.check(alive.node, &to_tags(alive.meta)).err());
-        match foreign.into_iter().find(|rejection| matches!(rejection, Rejection::ForeignServer { .. })) {
-            Some(rejection) => {
+        let foreign = living.filter_map(|(alive, _)| match policy.check(alive.node, &to_tags(alive.meta)) {
+            Err(rejection @ Rejection::ForeignServer { .. }) => Some((rejection, alive.address)),
+            _ => None,
+        });
+        let mut silent = None;
+        for (rejection, address) in foreign.take(FOREIGN_PINGS_MAX).collect::<Vec<_>>() {
+            if self.answers_at(rejection.name(), address).await {
                 log_lines::rejected(self.scope, rejection.name(), &rejection.to_string());
-                Err(JoinError::ForeignServer(rejection))
+                return Err(JoinError::ForeignServer(rejection));
             }
-            None => Ok(()),
+            silent = Some(rejection);
         }
+        // They may have just died, and a later attempt finds them failed.
+        silent.map_or(Ok(()), |rejection| {
+            let name = rejection.name();
+            Err(JoinError::Unreachable(format!(
+                "Consul server '{name}' does not answer, and gossip has not failed it yet"
+            )))
+        })
     }
 }

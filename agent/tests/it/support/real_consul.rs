@@ -45,7 +45,7 @@ impl RealConsul {
     fn launch(program: &Path, more: &[&str]) -> Self {
         let ip = own_address();
         let process = Command::new(program)
-            .args(["agent", "-log-level=err"])
+            .args(["agent", "-log-level=err", "-hcl=disable_update_check = true"])
             .args([format!("-bind={ip}"), format!("-client={ip}")])
             .args(more)
             .stdin(Stdio::null())
