@@ -21,6 +21,10 @@ impl LockDelays {
         self.until.get(key).copied().filter(|until| *until > now)
     }
 
+    pub(super) fn last_end(&self) -> Option<i64> {
+        self.by_time.get_max().map(|(until, _)| *until)
+    }
+
     pub(super) fn insert(&mut self, key: Arc<str>, until: i64) {
         if let Some(before) = self.until.insert(Arc::clone(&key), until) {
             self.by_time.remove(&(before, Arc::clone(&key)));

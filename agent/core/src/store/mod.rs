@@ -11,6 +11,7 @@ mod catalog;
 mod catalog_query;
 mod changes;
 pub mod command;
+mod expansion;
 mod kv;
 pub mod list;
 mod list_query;
@@ -43,6 +44,7 @@ use imbl::Vector;
 pub use self::catalog::SERF_HEALTH;
 pub use self::changes::{Changes, Topic};
 use self::command::{Command, Outcome};
+pub use self::expansion::TooLarge;
 use self::log_position::LogPosition;
 pub use self::name::is_same as is_same_name;
 use self::query::{Answer, NodeHealth, Query};
@@ -211,6 +213,20 @@ impl Store {
         self.catalog.node_health(name)
     }
 
+    /// The name of a node as it was registered.
+    pub fn node_name(&self, name: &str) -> Option<&str> {
+        Some(&self.catalog.nodes.get(&*name::fold(name))?.node.fields.name)
+    }
+
+    pub fn node_name_by_id(&self, id: &str) -> Option<&str> {
+        self.node_name(self.catalog.node_ids.get(&*name::fold(id))?)
+    }
+
+    /// The name of the service that a check belongs to; empty for a check of the node.
+    pub fn service_of_check(&self, node: &str, id: &str) -> Option<&str> {
+        Some(&self.catalog.nodes.get(&*name::fold(node))?.checks.get(&*name::fold(id))?.service_name)
+    }
+
     /// The records of a restored archive that this version does not use.
     pub fn unused_records(&self) -> impl Iterator<Item = &(u8, Bytes)> {
         self.unused.iter()
@@ -230,6 +246,16 @@ impl Store {
     /// The newest format that a command so far had. Every server of the cluster reads it.
     pub fn format(&self) -> u32 {
         self.format.0
+    }
+
+    /// The time of the last entry.
+    pub fn time(&self) -> WallTime {
+        WallTime::from_micros(self.time)
+    }
+
+    /// The log time by which all lock delays have ended, and an abandoned restore is dropped.
+    pub fn last_deadline(&self) -> WallTime {
+        WallTime::from_micros(self.kv.delays.last_end().max(self.restore_deadline()).unwrap_or(0))
     }
 
     /// Whether no entry was applied yet.

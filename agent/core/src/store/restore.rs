@@ -134,9 +134,14 @@ impl Store {
         Ok(())
     }
 
+    /// The log time at which an unfinished restore counts as abandoned.
+    pub(super) fn restore_deadline(&self) -> Option<i64> {
+        self.staged.as_ref().map(|staged| staged.progress.at + IDLE_TIME_MAX + 1)
+    }
+
     /// Drops a restore whose sender is gone.
     pub(super) fn drop_idle_restore(&mut self, changes: &mut Changes) {
-        if self.staged.as_ref().is_some_and(|staged| self.time - staged.progress.at > IDLE_TIME_MAX) {
+        if self.restore_deadline().is_some_and(|deadline| self.time >= deadline) {
             self.staged = None;
             changes.restores_dropped += 1;
         }

@@ -12,7 +12,7 @@ use super::name::{Name, fold};
 use super::record::{CheckFields, KvEntry, NodeFields, ServiceFields};
 
 /// The results of one operation, or Consul's text for its failure.
-type Results = Result<Vec<TxnResult>, String>;
+pub(super) type Results = Result<Vec<TxnResult>, String>;
 
 impl Store {
     /// Applies all operations or, if one fails, none.
@@ -46,7 +46,7 @@ impl Store {
         }
     }
 
-    fn apply_op(&mut self, at: LogPosition, op: TxnOp, changes: &mut Changes) -> Results {
+    pub(super) fn apply_op(&mut self, at: LogPosition, op: TxnOp, changes: &mut Changes) -> Results {
         match op {
             TxnOp::Read(read) => self.read_op(&read),
             TxnOp::Kv(command) => self.apply_kv_op(at, command, changes),

@@ -2,6 +2,7 @@
 
 mod acl;
 mod acl_formats;
+mod expansion;
 mod formats;
 mod lists;
 mod lock_properties;
