@@ -1,6 +1,9 @@
 //! Servers with a full disk: reads work, writes fail with the cause, and succeed again when there is space.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
+use std::time::Duration;
 
 use rustix::process::Signal;
 
@@ -127,4 +130,57 @@ fn a_new_server_names_the_space_that_its_log_needs() {
     let mut agent = launch(own_address(), dir.path(), arguments, &["-bootstrap".to_owned()]);
     let ended = agent.ended();
     assert!(ended.code == Some(1) && ended.output.contains("takes 64 MiB of disk space"), "{ended:?}");
+}
+
+#[test]
+fn writes_fail_with_the_cause_while_the_disks_of_both_followers_are_full() {
+    let dir = scratch();
+    let test = "writes_fail_with_the_cause_while_the_disks_of_both_followers_are_full";
+    let Some(disk) = SmallDisk::new(test, dir.path().join("disk"), CLUSTER_DISK_MIB) else { return };
+    let dirs: Vec<_> = (0..3).map(|_| scratch()).collect();
+    let first = own_address();
+    let server = |at: usize| {
+        let data = if at == 0 { dirs[0].path().join("data") } else { disk.path.join(at.to_string()) };
+        let (address, role) = match at {
+            0 => (first.clone(), "-bootstrap".to_owned()),
+            _ => (own_address(), format!("-retry-join={first}")),
+        };
+        let more = [role, r#"-hcl=autopilot { server_stabilization_time = "0s" }"#.to_owned()];
+        launch(address, dirs[at].path(), arguments(dirs[at].path(), &data, &format!("n{at}")), &more)
+    };
+    let servers: Vec<Agent> = (0..3).map(server).collect();
+    servers.iter().for_each(Agent::wait_for_http);
+    eventually("three voters", || servers[0].get("/v1/status/peers").body, |body| body.matches(":8300").count() == 3);
+    disk.fill();
+    let value = "v".repeat(VALUE_BYTES);
+    let refused = (0..64).map(|_| servers[0].put("/v1/kv/large", &value)).find(|answer| answer.status != 200);
+    let refused = refused.expect("the segments fill up");
+    assert!(refused.body.contains("no quorum can store writes: the disk is full or hangs on n"), "{refused:?}");
+    disk.make_room();
+    eventually("a write", || servers[0].put("/v1/kv/after", "1").body, |body| body.trim() == "true");
+}
+
+#[test]
+fn a_server_without_file_descriptors_names_that_cause() {
+    let dir = scratch();
+    let arguments = arguments(dir.path(), &dir.path().join("data"), "one");
+    let agent = launch(own_address(), dir.path(), arguments, &["-bootstrap".to_owned()]);
+    agent.wait_for_http();
+    agent.wait_for_leader();
+    // One connection for all requests: the agent cannot accept another one.
+    let mut stream = TcpStream::connect(agent.http()).expect("a connection");
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a time limit");
+    let mut put = |value: &str| {
+        let head = format!("PUT /v1/kv/k HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n", value.len());
+        stream.write_all((head + value).as_bytes()).expect("sent");
+        let mut answer = [0; 1_024];
+        let length = stream.read(&mut answer).expect("an answer");
+        String::from_utf8_lossy(&answer[..length]).into_owned()
+    };
+    put("");
+    agent.limit_descriptors(Some(3));
+    let value = "v".repeat(VALUE_BYTES);
+    let refused = (0..64).map(|_| put(&value)).find(|answer| !answer.starts_with("HTTP/1.1 200"));
+    let refused = refused.expect("the segments fill up");
+    assert!(refused.contains("no file descriptor for the Raft log") && refused.contains("open files"), "{refused}");
 }

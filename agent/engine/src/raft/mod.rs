@@ -1,9 +1,9 @@
 //! Raft among the servers: openraft with our log, snapshots, state machine and network.
 
 pub mod bootstrap;
+mod disk_faults;
 mod election;
 mod follower_progress;
-mod full_disk;
 mod membership;
 mod node;
 mod open;

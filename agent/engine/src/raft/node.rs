@@ -28,7 +28,7 @@ use super::open::{self, Storage};
 use super::storage::OpenRaft;
 use super::storage::compaction::{Compaction, Policy};
 use super::storage::entry_time::EntryClock;
-use super::storage::log::LogStore;
+use super::storage::log::{LogStore, NoSpace};
 use super::storage::snapshot::Snapshots;
 use super::storage::state_machine::{PublishedStore, StateMachine};
 use super::transport::client::ClientFactory;
@@ -36,9 +36,9 @@ use super::transport::incoming_snapshot::IncomingSnapshot;
 use super::transport::server::Server;
 use super::transport::{copy_probe, forward};
 use super::types::{LogId, Membership, Peer, Proposal, ServerId, StoredMembership, consul_index};
-use super::{GossipServer, Notice, OnApplied, OpenError, Options, WriteError, command_size, full_disk, recovery};
+use super::{GossipServer, Notice, OnApplied, OpenError, Options, WriteError, command_size, disk_faults, recovery};
 use crate::clock;
-use crate::moment::WallTime;
+use crate::moment::{Moment, WallTime};
 use crate::rpc::{Handler, Pool};
 use crate::store::Store;
 use crate::store::command::{Command, Outcome};
@@ -64,6 +64,7 @@ struct Inner {
     published: Arc<PublishedStore>,
     state: watch::Receiver<RaftState>,
     entry_clock: Mutex<EntryClock>,
+    stall: disk_faults::Stall,
     in_flight: Semaphore,
     applies: metrics::Counter,
     commit_time: metrics::Histogram,
@@ -150,8 +151,8 @@ impl Raft {
         start_storage_tasks(&options, &core, &log, snapshots, &state, tasks);
         let (peers, lost_voters) = (observed.peers.clone(), observed.lost_voters.clone());
         let reconfiguration = Reconfiguration { core: core.clone(), pool, state: state.clone(), peers, lost_voters };
-        full_disk::start(reconfiguration.clone(), log.clone(), tasks);
         let inner = Inner {
+            stall: disk_faults::start(reconfiguration.clone(), log.clone(), tasks),
             id,
             core,
             log,
@@ -190,15 +191,31 @@ impl Raft {
     /// Replicates and applies a command. Returns its index (Consul's count) and the store's outcome.
     pub async fn write(&self, command: Command) -> Result<(u64, Outcome), WriteError> {
         let inner = &self.inner;
+        // openraft stops while it waits for the disk, so this server may still appear to lead.
+        if inner.log.is_slow() && !self.has_lease() {
+            return Err(WriteError::NotLeader);
+        }
         let permit = inner.in_flight.acquire_many(command_size(&command).min(IN_FLIGHT_BYTES_MAX)).await;
         let _permit = permit.map_err(|_| WriteError::NotLeader)?;
+        let mut stall = inner.stall.clone();
+        if let Some(cause) = stall.borrow_and_update().as_ref() {
+            metrics::counter!("quorate.raft.refused_no_space").increment(1);
+            return Err(WriteError::NoSpace(format!("{cause}; nothing was written")));
+        }
         let in_flight = IN_FLIGHT_BYTES_MAX as usize - inner.in_flight.available_permits();
         if let Err(reason) = inner.log.has_space(in_flight as u64, Duration::ZERO).await {
             return Err(self.no_space(&reason));
         }
         let proposal = Proposal { at: self.entry_time(), command };
         let start = clock::now();
-        match inner.core.client_write(proposal).await {
+        let written = tokio::select! {
+            biased;
+            written = inner.core.client_write(proposal) => written,
+            Ok(cause) = stall.wait_for(Option::is_some) => {
+                return Err(WriteError::Unknown(cause.as_deref().unwrap_or_default().to_owned()));
+            }
+        };
+        match written {
             Ok(written) => {
                 inner.applies.increment(1);
                 inner.commit_time.record(clock::now().since(start).as_secs_f64() * 1_000.0);
@@ -213,13 +230,13 @@ impl Raft {
         }
     }
 
-    fn no_space(&self, reason: &str) -> WriteError {
+    fn no_space(&self, NoSpace { reason, remedy }: &NoSpace) -> WriteError {
         if self.inner.state.borrow().role != Role::Leader {
             return WriteError::NotLeader;
         }
         metrics::counter!("quorate.raft.refused_no_space").increment(1);
         let name = self.inner.observed.peers.name_of(self.inner.id);
-        WriteError::NoSpace(format!("{reason}; nothing was written: make room on that disk of server {name}"))
+        WriteError::NoSpace(format!("{reason}; nothing was written: {remedy} of server {name}"))
     }
 
     /// Returns once [`Raft::store`] has everything that was acknowledged before the call, and this server was the
@@ -241,6 +258,11 @@ impl Raft {
         let is_only_voter = metrics.membership_config.voter_ids().eq([self.inner.id]);
         let is_recent = metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < self.inner.lease);
         metrics.state == ServerState::Leader && (is_only_voter || is_recent)
+    }
+
+    /// The last message of a leader, or the last answer of a quorum to this server. None: there was none since the start.
+    pub fn last_contact(&self) -> Option<Moment> {
+        self.inner.observed.contact.latest()
     }
 
     /// The state after the last applied batch.
@@ -336,7 +358,7 @@ impl Raft {
     fn entry_time(&self) -> WallTime {
         let term = self.inner.state.borrow().term;
         let mut entry_clock = self.inner.entry_clock.lock();
-        entry_clock.next(term, clock::now(), clock::wall(), self.inner.published.at())
+        entry_clock.next(term, clock::now(), clock::wall(), self.inner.published.times())
     }
 }
 

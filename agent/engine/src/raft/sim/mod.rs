@@ -14,6 +14,7 @@ mod judge;
 mod locks;
 mod network;
 mod operator;
+mod probe;
 pub(crate) mod runtime;
 mod schedule;
 pub(crate) mod seams;

@@ -41,6 +41,8 @@ pub(crate) enum Fault {
     Room(usize),
     /// Syncs take up to this number of milliseconds.
     Slow(usize, u64),
+    /// Syncs do not end.
+    Hang(usize),
     Quick(usize),
     /// Blocks messages in one direction.
     Cut(usize, usize),
@@ -63,6 +65,8 @@ pub(crate) enum Fault {
     Copy(usize),
     /// Moves the wall clocks by this number of milliseconds.
     Wall(i64),
+    /// No fault: the leader must accept writes now, and a lock delay must end in its time.
+    Probe,
 }
 
 impl fmt::Display for Fault {
@@ -88,6 +92,11 @@ impl Schedule {
             if let Some(undone) = undone {
                 faults.push((at + rng.random_range(100..3_000), undone));
             }
+        }
+        // Rare, since it has to last for seconds.
+        if rng.random_ratio(1, 4) {
+            let (who, at) = (rng.random_range(0..FOUNDERS), rng.random_range(FIRST_MS..SPAN_MS / 2));
+            faults.extend([(at, Fault::Hang(who)), (at + rng.random_range(3_000..8_000), Fault::Quick(who))]);
         }
         faults.sort_by_key(|(at, _)| *at);
         let faults = faults.into_iter().map(|(at, fault)| (Duration::from_millis(at), fault)).collect();

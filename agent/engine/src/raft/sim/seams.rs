@@ -2,7 +2,7 @@
 //! unless a simulation runs on this thread; it never leaves its thread.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
@@ -31,6 +31,8 @@ struct Simulation {
     judge: Arc<Mutex<Judge>>,
     /// Maximum duration of a sync in milliseconds, for machines with slow disks.
     slow: BTreeMap<String, u64>,
+    /// The machines whose disks hang.
+    hanging: BTreeSet<String>,
 }
 
 thread_local! {
@@ -41,7 +43,13 @@ thread_local! {
 pub(crate) fn begin(seed: u64, tasks: &Tasks, judge: &Arc<Mutex<Judge>>) -> Begun {
     clock::simulate(true);
     let rng = SmallRng::seed_from_u64(seed);
-    let here = Simulation { tasks: tasks.clone(), rng, judge: Arc::clone(judge), slow: BTreeMap::new() };
+    let here = Simulation {
+        tasks: tasks.clone(),
+        rng,
+        judge: Arc::clone(judge),
+        slow: BTreeMap::new(),
+        hanging: BTreeSet::new(),
+    };
     HERE.set(Some(here));
     Begun
 }
@@ -85,19 +93,27 @@ fn machine(place: &str) -> &str {
     place.split('.').next().unwrap_or(place)
 }
 
-pub(crate) fn sync_takes(place: &str) -> Duration {
+pub(crate) async fn sync_takes(place: String) {
+    while with(|here| here.hanging.contains(machine(&place))) == Some(true) {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     let takes = with(|here| {
-        let most = here.slow.get(machine(place)).copied().unwrap_or(SYNC_MS_MAX);
+        let most = here.slow.get(machine(&place)).copied().unwrap_or(SYNC_MS_MAX);
         here.rng.random_range(0..=most)
     });
-    Duration::from_millis(takes.unwrap_or_default())
+    tokio::time::sleep(Duration::from_millis(takes.unwrap_or_default())).await;
 }
 
 pub(crate) fn slow(machine: &str, most_ms: Option<u64>) {
     with(|here| match most_ms {
         Some(most) => drop(here.slow.insert(machine.to_owned(), most)),
-        None => drop(here.slow.remove(machine)),
+        None => drop((here.slow.remove(machine), here.hanging.remove(machine))),
     });
+}
+
+/// Makes the log's disk hang until the machine is no longer [`slow`].
+pub(crate) fn hang(machine: &str) {
+    with(|here| here.hanging.insert(machine.to_owned()));
 }
 
 /// Returns the judge without holding the borrow of the thread-local state.

@@ -96,3 +96,25 @@ fn a_voter_comes_back_with_its_disk_from_before_it_had_a_log() {
 fn a_copied_machine_takes_no_part_also_when_the_first_is_gone() {
     check(vec![(1_500, Fault::Copy(2)), (2_000, Fault::Kill(vec![2])), (2_100, Fault::Kill(vec![0]))]);
 }
+
+/// Regression: the leader stayed, and took no write once its segment was full.
+#[test]
+fn a_leader_whose_disk_hangs_hands_over() {
+    for who in [0, 1] {
+        check(vec![(1_500, Fault::Hang(who)), (9_000, Fault::Probe), (12_000, Fault::Quick(who))]);
+    }
+}
+
+/// Regression: the log's time stood still until the wall clock had reached it.
+#[test]
+fn lock_delays_end_after_a_clock_was_wrong() {
+    const DAY_MS: i64 = 86_400_000;
+    check(vec![(1_500, Fault::Wall(-DAY_MS / 24)), (2_000, Fault::Probe)]);
+    check(vec![
+        (1_300, Fault::Wall(DAY_MS)),
+        (1_400, Fault::Transfer),
+        (2_400, Fault::Wall(-DAY_MS)),
+        (2_500, Fault::Transfer),
+        (3_500, Fault::Probe),
+    ]);
+}

@@ -20,7 +20,7 @@ use super::judge::Judge;
 use super::network::{Net, NetworkFaults};
 use super::operator::Operator;
 use super::schedule::{FOUNDERS, Fault, Flaw, MACHINES, Schedule};
-use super::seams;
+use super::{probe, seams};
 use crate::clock;
 use crate::moment::Moment;
 use crate::raft::bootstrap::agreement::Agreement;
@@ -372,6 +372,7 @@ impl World {
             Fault::Full(n) => self.harm(*n, |faults| faults.full = true),
             Fault::Room(n) => self.harm(*n, |faults| faults.full = false),
             Fault::Slow(n, most_ms) => seams::slow(&self.machines[*n].name, Some(*most_ms)),
+            Fault::Hang(n) => seams::hang(&self.machines[*n].name),
             Fault::Quick(n) => seams::slow(&self.machines[*n].name, None),
             Fault::Cut(from, to) => self.cut(*from, *to),
             Fault::Split(who) => {
@@ -396,6 +397,11 @@ impl World {
             Fault::Restore(n) => self.restores(*n).await,
             Fault::Copy(n) => self.copies(*n).await,
             Fault::Wall(by_ms) => clock::set_wall(by_ms * 1_000),
+            Fault::Probe => {
+                if let Err(step) = probe::run(&self.running, self.rng.random()).await {
+                    self.violation(format!("the probe failed: {step}\n{}", self.states()));
+                }
+            }
         }
     }
 

@@ -1,6 +1,9 @@
 //! PURE: the time that a leader gives to each entry. Users compare these times, so they must neither go back nor jump
 //! with the wall clock: a leadership starts at the wall clock or the log's last time, whichever is later, and adds
 //! monotonic time.
+//!
+//! A log that is ahead of the wall clock, after a clock was wrong, waits for it. Its time runs only while the state has
+//! a deadline, such as the end of a lock delay.
 
 use std::time::Duration;
 
@@ -9,25 +12,36 @@ use crate::moment::{Moment, WallTime};
 /// How far entry times may be ahead of a wall clock that was set back or runs slow.
 const AHEAD_OF_WALL_MAX: Duration = Duration::from_secs(1);
 
+/// The times of the state that this server has applied.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Applied {
+    /// The time of the last entry.
+    pub(crate) time: WallTime,
+    /// When that was applied here.
+    pub(crate) at: Moment,
+    /// The latest deadline in the state.
+    pub(crate) deadline: WallTime,
+}
+
 /// The clock of one leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EntryClock {
-    term: u64,
-    start: WallTime,
-    start_at: Moment,
+    /// None before the first entry.
+    term: Option<u64>,
     last: WallTime,
+    last_at: Moment,
 }
 
 impl EntryClock {
-    /// The time of an entry that is proposed now in `term`; `log` is the time of the last applied entry.
-    pub(crate) fn next(&mut self, term: u64, now: Moment, wall: WallTime, log: WallTime) -> WallTime {
-        if self.term != term || self.start == WallTime::default() {
-            *self = Self { term, start: wall.max(log), start_at: now, last: self.last.max(log) };
-        }
-        let run = later(self.start, now.since(self.start_at));
-        let at = run.min(later(wall, AHEAD_OF_WALL_MAX)).max(self.last).max(log);
-        self.last = at;
-        at
+    /// The time of an entry that is proposed now in `term`.
+    pub(crate) fn next(&mut self, term: u64, now: Moment, wall: WallTime, log: Applied) -> WallTime {
+        let run = match self.term == Some(term) {
+            true => later(self.last, now.since(self.last_at)),
+            false => wall.max(later(log.time, now.since(log.at)).min(log.deadline)),
+        };
+        let limit = later(wall, AHEAD_OF_WALL_MAX).max(log.deadline);
+        *self = Self { term: Some(term), last: run.min(limit).max(self.last).max(log.time), last_at: now };
+        self.last
     }
 }
 
@@ -42,16 +56,24 @@ mod tests {
     /// In seconds: term, monotonic time, wall clock, last time in the log, and the expected time.
     #[track_caller]
     fn check(steps: &[(u64, u64, i64, i64, i64)]) {
-        let mut clock = EntryClock::default();
+        check_with_deadline(0, steps);
+    }
+
+    /// The last entry was applied at the monotonic time 0.
+    #[track_caller]
+    fn check_with_deadline(deadline: i64, steps: &[(u64, u64, i64, i64, i64)]) {
+        let (mut clock, time) = (EntryClock::default(), |seconds: i64| WallTime::from_micros(seconds * 1_000_000));
         for &(term, now, wall, log, expected) in steps {
-            let at = clock.next(
-                term,
-                Moment::from_micros(now * 1_000_000),
-                WallTime::from_micros(wall * 1_000_000),
-                WallTime::from_micros(log * 1_000_000),
-            );
-            assert_eq!(at.micros(), expected * 1_000_000, "term {term}, at {now}, wall {wall}, log {log}");
+            let applied = Applied { time: time(log), at: Moment::default(), deadline: time(deadline) };
+            let at = clock.next(term, Moment::from_micros(now * 1_000_000), time(wall), applied);
+            assert_eq!(at, time(expected), "term {term}, at {now}, wall {wall}, log {log}");
         }
+    }
+
+    #[test]
+    fn a_log_that_is_ahead_of_the_wall_clock_runs_until_its_deadline() {
+        check_with_deadline(515, &[(1, 0, 100, 500, 500), (1, 14, 114, 500, 514), (1, 60, 160, 514, 515)]);
+        check_with_deadline(515, &[(2, 9, 109, 500, 509), (2, 15, 115, 509, 515), (2, 500, 600, 515, 601)]);
     }
 
     #[test]

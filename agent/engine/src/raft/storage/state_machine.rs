@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -13,11 +13,12 @@ use openraft::alias::SnapshotOf;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot};
 
+use super::entry_time::Applied;
 use super::file::{blocking, is_no_space};
 use super::record::SnapshotMetadata;
 use super::snapshot::{SnapshotFile, Snapshots};
 use crate::clock;
-use crate::moment::WallTime;
+use crate::moment::{Moment, WallTime};
 use crate::raft::OnApplied;
 use crate::raft::types::{Config, LogId, SnapshotMeta, StoredMembership, consul_index};
 use crate::store::command::Outcome;
@@ -31,6 +32,8 @@ const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct PublishedStore {
     store: ArcSwap<Store>,
     at_micros: AtomicI64,
+    /// When the batch was applied, on the monotonic clock.
+    applied_micros: AtomicU64,
 }
 
 impl PublishedStore {
@@ -38,9 +41,12 @@ impl PublishedStore {
         self.store.load_full()
     }
 
-    /// Time of the last applied entry; a new leader continues from it.
-    pub(crate) fn at(&self) -> WallTime {
-        WallTime::from_micros(self.at_micros.load(Ordering::Relaxed))
+    /// The times from which a leader continues.
+    pub(crate) fn times(&self) -> Applied {
+        // In the reverse order of `publish`: a later moment than that of the time is safe, an earlier one is not.
+        let time = WallTime::from_micros(self.at_micros.load(Ordering::Acquire));
+        let at = Moment::from_micros(self.applied_micros.load(Ordering::Relaxed));
+        Applied { time, at, deadline: self.store.load().last_deadline() }
     }
 }
 
@@ -74,7 +80,8 @@ impl StateMachine {
     fn publish(&self, changes: Option<&Changes>) {
         let store = Arc::new(self.store.clone());
         self.published.store.store(Arc::clone(&store));
-        self.published.at_micros.store(self.at.micros(), Ordering::Relaxed);
+        self.published.applied_micros.store(clock::now().micros(), Ordering::Relaxed);
+        self.published.at_micros.store(self.at.micros(), Ordering::Release);
         if let Some(changes) = changes {
             (self.on_applied)(&store, changes);
         }

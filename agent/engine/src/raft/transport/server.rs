@@ -112,7 +112,7 @@ impl Server {
                 self.admission.grant(&leader.into());
                 Response::Admitted
             }
-            Message::HasSpace => Response::HasSpace(self.log.no_space().borrow().is_none()),
+            Message::HasSpace => Response::HasSpace(self.log.no_space().borrow().is_none() && !self.log.is_slow()),
             // A server without a log is nobody's original: the directory was moved away from it.
             Message::Address if self.reconfiguration.core.metrics().borrow_watched().last_log_index.is_none() => {
                 Response::NoLog
@@ -176,7 +176,7 @@ impl Server {
         };
         let timeout = if is_in_flight { SPACE_TIMEOUT_IN_FLIGHT } else { SPACE_TIMEOUT };
         let space = self.log.has_space(bytes, timeout).await;
-        space.map(|()| None).map_err(|reason| Refusal::new(RefusalCode::Failed, &*reason))
+        space.map(|()| None).map_err(|full| Refusal::new(RefusalCode::Failed, &*full.reason))
     }
 
     /// openraft answers entries and heartbeats only once an earlier snapshot is installed, however long that takes. A

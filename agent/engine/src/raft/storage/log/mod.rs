@@ -38,6 +38,7 @@ use self::state::{EntryLocation, State, Waiter};
 use super::file::{Disk, read_exact_at};
 use super::record;
 use crate::clock;
+use crate::moment::Moment;
 use crate::raft::types::{Config, Entry, LogId, Payload, Vote};
 
 /// A segment on a real disk.
@@ -63,6 +64,14 @@ pub(crate) fn exists(dir: &std::path::Path) -> bool {
     entries.any(|entry| entry.file_name().to_str().and_then(frame::segment_number).is_some())
 }
 
+/// Why the log cannot grow.
+#[derive(Clone, Debug)]
+pub(crate) struct NoSpace {
+    pub(crate) reason: Arc<str>,
+    /// What the operator has to do.
+    pub(crate) remedy: &'static str,
+}
+
 struct Shared {
     disk: Arc<dyn Disk>,
     state: Mutex<State>,
@@ -71,7 +80,9 @@ struct Shared {
     /// Notified when frames were written, and when the space on the disk has changed.
     progress: Notify,
     /// Why the log cannot grow; none while it can.
-    no_space: watch::Sender<Option<Arc<str>>>,
+    no_space: watch::Sender<Option<NoSpace>>,
+    /// The start of the disk operation in progress.
+    busy_since: watch::Sender<Option<Moment>>,
     on_failure: OnFailure,
     /// Cancelled when the sync thread has ended.
     ended: tokio_util::sync::CancellationToken,
@@ -132,6 +143,7 @@ impl LogStore {
             wakeup: Condvar::new(),
             progress: Notify::new(),
             no_space: watch::Sender::new(None),
+            busy_since: watch::Sender::new(None),
             on_failure,
             ended: tokio_util::sync::CancellationToken::new(),
             #[cfg(test)]
@@ -144,13 +156,23 @@ impl LogStore {
     }
 
     /// Why the log cannot grow; none while it can.
-    pub(crate) fn no_space(&self) -> watch::Receiver<Option<Arc<str>>> {
+    pub(crate) fn no_space(&self) -> watch::Receiver<Option<NoSpace>> {
         self.shared.no_space.subscribe()
+    }
+
+    /// The start of the disk operation in progress.
+    pub(crate) fn busy_since(&self) -> watch::Receiver<Option<Moment>> {
+        self.shared.busy_since.subscribe()
+    }
+
+    /// Whether the disk operation in progress is slow.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.shared.busy_since.borrow().is_some_and(|since| clock::now().since(since) >= sync::SLOW_AFTER)
     }
 
     /// Returns once entries of `bytes` have space on the disk, or with the reason if they have none `within` that time.
     /// Must be called before openraft gets the entries: it cannot take them back, and stops when the log fails.
-    pub(crate) async fn has_space(&self, bytes: u64, within: Duration) -> Result<(), Arc<str>> {
+    pub(crate) async fn has_space(&self, bytes: u64, within: Duration) -> Result<(), NoSpace> {
         let until = clock::now() + within;
         loop {
             let mut changed = std::pin::pin!(self.shared.progress.notified());

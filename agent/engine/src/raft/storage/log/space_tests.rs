@@ -33,7 +33,7 @@ async fn a_log_on_a_full_disk_refuses_entries_and_takes_votes_until_there_is_spa
     disk.harm(|faults| faults.full = true);
     let next = fill(&mut log, 0).await;
     assert!((5..100).contains(&next), "what was allocated is used: {next} entries");
-    let reason = log.has_space(100, Duration::ZERO).await.expect_err("full");
+    let reason = log.has_space(100, Duration::ZERO).await.expect_err("full").reason;
     assert!(reason.starts_with("no space for the Raft log in a small disk/log: "), "{reason}");
     for term in 2..10 {
         log.save_vote(&Vote::new(term, ServerId(1))).await.expect("saved on a full disk");

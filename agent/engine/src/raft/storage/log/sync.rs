@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::MutexGuard;
+use rustix::io::Errno;
 
-use super::Shared;
 use super::frame;
 use super::state::{DiskStep, State, Waiter};
+use super::{NoSpace, Shared};
 use crate::clock;
 use crate::moment::Moment;
 use crate::raft::storage::failed_disk_advice;
@@ -24,6 +25,8 @@ pub(super) const COMMITTED_LINGER: Duration = Duration::from_millis(20);
 
 /// Between attempts to write to a full disk.
 pub(super) const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// A disk operation that takes this long is logged.
+pub(super) const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// The name of the next segment until it is in use. A file with this name is deleted when the log is opened.
 const NEXT: &str = "next.tmp";
 
@@ -46,6 +49,30 @@ pub(super) fn run(shared: &Shared) {
             }
         }
         writer.allocate_ahead();
+    }
+}
+
+/// Marks the disk as busy until it is dropped.
+pub(super) struct Busy<'a>(&'a Shared);
+
+impl<'a> Busy<'a> {
+    pub(super) fn begin(shared: &'a Shared) -> Self {
+        shared.busy_since.send_replace(Some(clock::now()));
+        Self(shared)
+    }
+}
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        let took = self.0.busy_since.send_replace(None).map(|since| clock::now().since(since));
+        if let Some(took) = took.filter(|took| *took >= SLOW_AFTER) {
+            metrics::counter!("quorate.raft.slow_syncs").increment(1);
+            tracing::warn!(
+                target: "agent.server.raft",
+                { path = %self.0.disk.place(), took = %shared::duration::format(took) },
+                "slow write of the Raft log: check the disk"
+            );
+        }
     }
 }
 
@@ -220,6 +247,7 @@ impl<'a> Writer<'a> {
     }
 
     fn write(&mut self, batch: &mut Batch) -> Result<(), BatchError> {
+        let _busy = Busy::begin(self.shared);
         while let Some(step) = batch.steps.get(batch.done) {
             match step {
                 DiskStep::Create { number, size, head } => self.create(*number, *size, head)?,
@@ -279,6 +307,7 @@ impl<'a> Writer<'a> {
 
     /// Allocates the next segment with the first of `sizes` that there is space for.
     fn allocate_largest(&mut self, sizes: &[u64]) -> io::Result<u64> {
+        let _busy = Busy::begin(self.shared);
         let mut allocated = Err(io::ErrorKind::StorageFull.into());
         for size in sizes {
             allocated = self.allocate(*size).map(|_| *size);
@@ -317,14 +346,17 @@ impl<'a> Writer<'a> {
 
     /// Publishes that the log cannot grow, and wakes the callers that wait for space.
     fn report_no_space(&mut self, error: &io::Error) {
-        let text = format!("no space for the Raft log in {}: {error}", self.shared.disk.place());
+        let place = self.shared.disk.place();
+        let (cause, remedy) = match Errno::from_io_error(error) {
+            Some(Errno::MFILE | Errno::NFILE) => ("no file descriptor", "raise the limit of open files"),
+            _ if is_no_space(error) => ("no space", "make room on that disk"),
+            _ => ("no new file", "check that disk"),
+        };
+        let reason = format!("{cause} for the Raft log in {place}: {error}");
         if self.no_space_at.replace(clock::now()).is_none() {
-            tracing::error!(
-                target: "agent.server.raft",
-                "{text}; until there is room on that disk, this server takes only writes that still fit"
-            );
+            tracing::error!(target: "agent.server.raft", "{reason}; this server takes only writes that still fit: {remedy}");
         }
-        self.shared.no_space.send_replace(Some(text.into()));
+        self.shared.no_space.send_replace(Some(NoSpace { reason: reason.into(), remedy }));
         self.shared.progress.notify_waiters();
     }
 

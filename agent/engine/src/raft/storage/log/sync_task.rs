@@ -1,13 +1,12 @@
 //! The sync thread as a task, for simulations: it writes the same batches, on a disk that takes virtual time.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::Shared;
-use super::sync::{BatchResult, COMMITTED_LINGER, SPACE_RETRY_INTERVAL, Writer, take_batch, write_batch};
+use super::sync::{BatchResult, Busy, COMMITTED_LINGER, SPACE_RETRY_INTERVAL, Writer, take_batch, write_batch};
 
 /// Wakes the task, as the condition variable wakes the thread.
 #[derive(Default)]
@@ -19,8 +18,8 @@ impl Wakeup {
     }
 }
 
-/// `sync_time` returns how long the disk at a place takes for a batch.
-pub(super) async fn run(shared: Arc<Shared>, sync_time: fn(&str) -> Duration) {
+/// `sync_takes` waits for as long as the disk at a place takes for a batch.
+pub(super) async fn run<F: Future<Output = ()>>(shared: Arc<Shared>, sync_takes: fn(String) -> F) {
     let _ended = shared.ended.clone().drop_guard();
     let mut writer = Writer::new(&shared);
     let mut lingered = false;
@@ -32,7 +31,9 @@ pub(super) async fn run(shared: Arc<Shared>, sync_time: fn(&str) -> Duration) {
         let has_space = shared.no_space.borrow().is_none();
         match batch {
             Some((mut batch, closing)) => {
-                sleep(sync_time(&shared.disk.place())).await;
+                let busy = Busy::begin(&shared);
+                sync_takes(shared.disk.place()).await;
+                drop(busy);
                 loop {
                     match write_batch(&shared, &mut writer, &mut batch) {
                         BatchResult::Done if closing => return,
