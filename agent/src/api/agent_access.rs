@@ -5,15 +5,23 @@ use super::access::check_write;
 use super::error::Error;
 use super::request::ApiRequest;
 use crate::acl::{Authorizer, Resource};
-use crate::store::command::{CheckFields, ServiceFields};
+use crate::service_definition::ServiceDefinition;
+use crate::store::command::CheckFields;
 
 impl ApiRequest {
-    /// Refuses to register a service unless the token may write it, the one that it replaces, and its destination.
-    pub(super) async fn check_new_service(&self, service: &ServiceFields) -> Result<(), Error> {
-        let token = self.authorizer().await?;
+    /// Refuses to register a service unless the token may write it, what it and its checks replace, and its destination.
+    pub(super) async fn check_new_service(&self, definition: &ServiceDefinition) -> Result<(), Error> {
+        if !self.backend.has_access_control() {
+            return Ok(());
+        }
+        let (token, service, local) = (self.authorizer().await?, &definition.fields, &self.context.local);
         check_write(&token, Resource::Service, &service.name)?;
-        if let Some(replaced) = self.context.local.service(&service.id) {
-            check_write(&token, Resource::Service, &replaced.name)?;
+        for replaced in local.services_replaced_by(&service.id) {
+            check_write(&token, Resource::Service, &replaced)?;
+        }
+        let owners = definition.checks.iter().flat_map(|check| local.owners_replaced_by(&check.id));
+        for owner in owners.filter(|owner| *owner != service.id) {
+            self.check_owner(&token, &owner)?;
         }
         match service.destination() {
             Some(destination) => check_write(&token, Resource::Service, &destination),
@@ -37,12 +45,12 @@ impl ApiRequest {
     /// Refuses to register a check unless the token may write its service or the node, and the same of the check that
     /// it replaces.
     pub(super) async fn check_new_check(&self, id: &str, service_id: &str) -> Result<(), Error> {
+        if !self.backend.has_access_control() {
+            return Ok(());
+        }
         let token = self.authorizer().await?;
         self.check_owner(&token, service_id)?;
-        match self.check_with_id(id) {
-            Some(replaced) => self.check_owner(&token, &replaced.service_id),
-            None => Ok(()),
-        }
+        self.context.local.owners_replaced_by(id).iter().try_for_each(|owner| self.check_owner(&token, owner))
     }
 
     /// Refuses to change a registered check unless the token may write its service or the node.

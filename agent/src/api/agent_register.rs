@@ -28,12 +28,12 @@ pub(super) async fn register_service(mut request: ApiRequest) -> Result<Response
     // Consul: an unknown token is refused before the rest is validated.
     request.authorizer().await?;
     let service = agent_definition::service(&fields)?;
-    request.check_new_service(&service.fields).await?;
+    request.check_new_service(&service).await?;
     let service = Box::new(service.with_token(&request.own_token()));
     let replace_existing_checks =
         request.params.get("replace-existing-checks").is_some_and(|value| matches!(value, "" | "true"));
     request.context.local.change(Change::RegisterService { service, replace_existing_checks }).await?;
-    Ok(response::empty())
+    synced(&request).await
 }
 
 pub(super) async fn deregister_service(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -48,7 +48,7 @@ pub(super) async fn deregister_service(request: ApiRequest) -> Result<Response, 
         let error = format!("Service {{{:?} {{}}}} does not exist", request.tail);
         tracing::warn!(target: "agent", service = %request.tail, %error, "Failed to deregister service");
     }
-    Ok(response::empty())
+    synced(&request).await
 }
 
 fn parse_enable(request: &ApiRequest) -> Result<bool, Error> {
@@ -86,7 +86,7 @@ async fn set_maintenance(
 ) -> Result<Response, ErrorResponse> {
     let token = request.own_token();
     request.context.local.set_maintenance(service.as_deref(), reason.as_deref(), &token).await?;
-    Ok(response::empty())
+    synced(request).await
 }
 
 pub(super) async fn register_check(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -98,7 +98,7 @@ pub(super) async fn register_check(mut request: ApiRequest) -> Result<Response, 
     request.check_new_check(&check.id, &check.service_id).await?;
     check.token = request.own_token();
     request.context.local.change(Change::RegisterCheck(Box::new(check))).await?;
-    Ok(response::empty())
+    synced(&request).await
 }
 
 pub(super) async fn deregister_check(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -108,7 +108,7 @@ pub(super) async fn deregister_check(request: ApiRequest) -> Result<Response, Er
         return Err(Error::MissingId("CheckID missing").into());
     }
     request.context.local.change(Change::DeregisterCheck(id)).await?;
-    Ok(response::empty())
+    synced(&request).await
 }
 
 pub(super) async fn pass(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -139,5 +139,11 @@ async fn update_ttl(request: &ApiRequest, status: CheckStatus, output: String) -
     request.check_check(&id).await?;
     let renewed = request.context.local.run_blocking(move |local| local.renew(&id, status, output)).await;
     renewed.ok_or(Error::ShuttingDown)?.map_err(Error::from)?;
+    synced(request).await
+}
+
+/// Answers once the catalog has the change, so that the client's next read finds it.
+async fn synced(request: &ApiRequest) -> Result<Response, ErrorResponse> {
+    request.stop.run_until_cancelled(request.context.local.sync_changes()).await;
     Ok(response::empty())
 }

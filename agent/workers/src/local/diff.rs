@@ -9,7 +9,7 @@ use crate::store::command::{CheckFields, Command, Deregistration, NodeFields, Re
 use crate::store::query::NodeHealth;
 
 /// The service that the leader registers on each server. It also registers the check [`SERF_HEALTH`] on each node.
-const LEADERS_SERVICE: &str = "consul";
+pub(super) const LEADERS_SERVICE: &str = "consul";
 
 /// A write to the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -39,6 +39,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
+use self::diff::LEADERS_SERVICE;
 pub use self::group_commit::Change;
 use self::group_commit::{CommitQueue, Outcome};
 pub use self::registry::RegistrationError;
@@ -46,11 +47,12 @@ use self::registry::Registry;
 use self::shared_state::SharedState;
 use self::sync::Syncer;
 use crate::backend::Backend;
-use crate::checks::spec::Check;
+use crate::checks::spec::{Check, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use crate::clock;
 use crate::moment::Moment;
 use crate::service_definition::ServiceDefinition;
 use crate::store::command::{CheckFields, CheckStatus, NodeFields, Secret, ServiceFields};
+use crate::store::{SERF_HEALTH, is_same_name};
 use crate::tasks::Tasks;
 
 /// Consul: how often services are deregistered that have been critical for too long.
@@ -58,6 +60,9 @@ const REAP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a leaving agent waits for a write to the catalog that is on its way.
 const SYNC_STOP_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// How long a request waits for its change to reach the catalog: longer than servers wait for a leader by default.
+const SYNC_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
@@ -147,9 +152,11 @@ impl Local {
             token.run_until_cancelled(new_servers::follow(members_of_pool, shared)).await;
         });
         let syncer = Syncer::new(Arc::clone(&self.0.shared), backend, members, stop.requested);
-        let token = tasks.token();
+        let (shared, token) = (Arc::clone(&self.0.shared), tasks.token());
+        shared.synced.send_replace(Some(0));
         tasks.spawn("local-sync", async move {
             token.run_until_cancelled(syncer.run()).await;
+            shared.synced.send_replace(None);
             stop.done.cancel();
         });
         let (local, token) = (self.clone(), tasks.token());
@@ -170,6 +177,14 @@ impl Local {
         requested.cancel();
         if tokio::time::timeout(SYNC_STOP_TIME_MAX, done.cancelled()).await.is_err() {
             tracing::debug!(target: "agent", "leaving while a write to the catalog is unanswered");
+        }
+    }
+
+    /// Returns once the changes so far are in the catalog, or writing them has failed. Consul: a failure is only
+    /// logged, since a later sync repeats the write.
+    pub async fn sync_changes(&self) {
+        if tokio::time::timeout(SYNC_WAIT_MAX, self.0.shared.sync_changes()).await.is_err() {
+            metrics::counter!("quorate.local.answered_before_sync").increment(1);
         }
     }
 
@@ -206,6 +221,26 @@ impl Local {
         let state = self.0.shared.lock();
         let with_service = |check: &CheckFields| (check.clone(), state.services().get(&check.service_id).cloned());
         state.checks().values().map(with_service).collect()
+    }
+
+    /// The names of the services that a registration with this ID replaces here or in the catalog, which looks IDs up
+    /// without regard to case.
+    pub fn services_replaced_by(&self, id: &str) -> Vec<String> {
+        let state = self.0.shared.lock();
+        let replaced = state.services().values().filter(|service| is_same_name(&service.id, id));
+        let reserved = is_same_name(id, LEADERS_SERVICE).then(|| LEADERS_SERVICE.to_owned());
+        replaced.map(|service| service.name.clone()).chain(reserved).collect()
+    }
+
+    /// The same for a check: the IDs of the services of those checks, empty for the node. The IDs of gossip's check and
+    /// of maintenance mode are taken before their checks exist.
+    pub fn owners_replaced_by(&self, id: &str) -> Vec<String> {
+        let state = self.0.shared.lock();
+        let replaced = state.checks().values().filter(|check| is_same_name(&check.id, id));
+        let of_node = [SERF_HEALTH, NODE_MAINTENANCE].into_iter().any(|own| is_same_name(own, id)).then_some("");
+        let of_service = id.split_at_checked(SERVICE_MAINTENANCE.len());
+        let of_service = of_service.filter(|(prefix, _)| is_same_name(prefix, SERVICE_MAINTENANCE)).map(|(_, id)| id);
+        replaced.map(|check| check.service_id.as_str()).chain(of_node).chain(of_service).map(str::to_owned).collect()
     }
 
     /// Counts changes of services and checks.

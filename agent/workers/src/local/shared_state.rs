@@ -29,6 +29,8 @@ pub(super) struct SharedState {
     pub(super) check_runner: OnceLock<Box<dyn CheckRunner>>,
     pub(super) events: EventQueue,
     sync_requests: watch::Sender<SyncRequests>,
+    /// [`SyncRequests::awaited`] at the start of the last sync that has ended. None while no syncs run.
+    pub(super) synced: watch::Sender<Option<u64>>,
     /// Counts changes of services and checks.
     changes: watch::Sender<u64>,
 }
@@ -40,6 +42,8 @@ pub(super) struct SyncRequests {
     pub(super) full: u64,
     /// Write what is known to be out of sync.
     pub(super) partial: u64,
+    /// The same, for a request that waits for it.
+    pub(super) awaited: u64,
 }
 
 impl SharedState {
@@ -50,6 +54,7 @@ impl SharedState {
             check_runner: OnceLock::new(),
             events: EventQueue::new(settings.events.clone()),
             sync_requests: watch::Sender::new(SyncRequests::default()),
+            synced: watch::Sender::new(None),
             changes: watch::Sender::new(0),
             settings,
         }
@@ -70,6 +75,20 @@ impl SharedState {
 
     pub(super) fn request_full_sync(&self) {
         self.sync_requests.send_modify(|requests| requests.full += 1);
+    }
+
+    /// Returns once a sync has tried to write every change so far. Concurrent callers share one.
+    pub(super) async fn sync_changes(&self) {
+        if !self.lock().has_changes() {
+            return;
+        }
+        let mut number = 0;
+        self.sync_requests.send_modify(|requests| {
+            requests.awaited += 1;
+            number = requests.awaited;
+        });
+        // Cannot fail: `self` has the sender.
+        let _ = self.synced.subscribe().wait_for(|synced| synced.is_none_or(|synced| synced >= number)).await;
     }
 
     /// Wakes subscribers, and the sync to write the change.

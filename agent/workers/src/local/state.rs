@@ -195,6 +195,11 @@ impl LocalState {
         self.out_of_sync.iter()
     }
 
+    /// Whether there is anything to write to the catalog.
+    pub fn has_changes(&self) -> bool {
+        !self.out_of_sync.is_empty() || !self.orphans.is_empty()
+    }
+
     pub fn orphans(&self) -> impl Iterator<Item = &EntryId> {
         self.orphans.iter()
     }

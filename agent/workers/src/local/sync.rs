@@ -88,7 +88,9 @@ impl Syncer {
         while !stop.is_cancelled() {
             let requests = *self.requests.borrow_and_update();
             let is_full = requests.full != self.served_full_requests || clock::now() >= self.next_full_sync;
-            let outcome = if is_full { self.sync_full().await } else { self.push().await };
+            let is_awaited = *self.shared.synced.borrow() < Some(requests.awaited);
+            let outcome = if is_full { self.sync_full(is_awaited).await } else { self.push().await };
+            self.shared.synced.send_replace(Some(requests.awaited));
             match outcome {
                 Ok(()) if is_full => {
                     self.has_logged_failure = false;
@@ -109,11 +111,15 @@ impl Syncer {
     }
 
     /// Compares with the catalog, then writes the differences.
-    async fn sync_full(&mut self) -> Result<(), Error> {
+    async fn sync_full(&mut self, is_awaited: bool) -> Result<(), Error> {
         self.blocked.clear();
         let query = Query::NodeHealth { node: Some(self.shared.lock().node().name.clone()) };
         let Some(reply) = self.read(query.clone(), ReadOptions::default()).await else { return Ok(()) };
-        let mut reply = reply?;
+        let mut reply = match reply {
+            // The token of the request that waits may work where the agent's does not.
+            Err(error) if is_awaited && is_denied(&error) => return self.push().await.and(Err(error)),
+            reply => reply?,
+        };
         if matches!(&reply.answer, Answer::NodeHealth(nodes) if nodes.is_empty()) {
             let wait = LEADER_REGISTRATION_TIME_MAX;
             let options = ReadOptions { min_index: reply.index, wait, ..ReadOptions::default() };
