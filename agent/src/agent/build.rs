@@ -33,7 +33,7 @@ use crate::unix_socket::{Permissions, UnixSocket};
 use crate::user_events::filter::Service;
 use crate::user_events::{self, UserEvents};
 use crate::watch::Watches as ConfiguredWatches;
-use crate::{clock, dns, remote_exec, rpc, sockets};
+use crate::{api, clock, dns, remote_exec, rpc, sockets};
 
 /// Notices that wait for the event stream. Senders count those that are dropped when it is full.
 const NOTICES_MAX: usize = 4_096;
@@ -78,7 +78,7 @@ pub(super) struct StartError(pub String);
 /// Builds and starts the agent. It takes part in no election yet.
 pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running, StartError> {
     let config = &start.config;
-    let (rpc, sockets) = bind(config).await?;
+    let (rpc, sockets) = bind(start).await?;
     let boot = format!("{:016x}", uuid::Uuid::new_v4().as_u64_pair().0);
     let bus = Bus::new(&config.node_name, &boot);
     let (member_notices, members) = mpsc::channel(NOTICES_MAX);
@@ -103,7 +103,7 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     session_events::start(bus.clone(), session_notices, raft.as_ref(), &workers);
     let backend = backend(start, raft.as_ref(), watches, pool.clone(), &lan, &workers)?;
     let bootstrap = raft.as_ref().map(|raft| bootstrap_coordinator(start, raft, pool.clone(), &lan, &workers));
-    relay(start, &bus, pool, &lan).start(&workers);
+    relay(start, &bus, pool, &lan, &backend).start(&workers);
     let (server, handlers) = (tasks.child(), handlers(&backend, raft.as_ref(), bootstrap.as_ref(), &bus));
     if let Some(listener) = rpc {
         rpc_server::serve(start, listener, handlers, &backend, &lan, wan.as_ref(), &server);
@@ -155,7 +155,11 @@ fn rpc_pool(start: &StartContext, engines: &Tasks) -> rpc::Pool {
 }
 
 /// Binds all sockets before anything starts. Only a server has one for RPC.
-async fn bind(config: &Config) -> Result<(Option<TcpListener>, edges::Sockets), StartError> {
+async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Sockets), StartError> {
+    let config = &start.config;
+    if let Some(text) = certificates::server_refusal(config, &start.certificates) {
+        return Err(StartError(text));
+    }
     let rpc =
         match config.server {
             true => Some(listen(config.listen.rpc_bind).map_err(|text| {
@@ -489,6 +493,7 @@ fn access_settings(config: &Config) -> Result<Option<AccessSettings>, StartError
         down_policy,
         ttl: config.acl.token_ttl.min(config.acl.policy_ttl),
         needs_list: config.acl.enable_key_list_policy,
+        is_secondary: config.primary_datacenter != config.datacenter,
     }))
 }
 
@@ -499,13 +504,13 @@ fn handlers(
     bootstrap: Option<&BootstrapCoordinator>,
     bus: &Bus,
 ) -> rpc::Handlers {
-    let events = Some((rpc::Service::Events, events::relay::handler(bus)));
+    let events = Some((rpc::Service::Events, events::relay::handler(bus, backend, api::may_read_event)));
     let raft = raft.map(|raft| (rpc::Service::Raft, raft.handler()));
     let bootstrap = bootstrap.map(|bootstrap| (rpc::Service::Bootstrap, bootstrap.handler()));
     [Some((rpc::Service::Backend, backend.handler())), raft, bootstrap, events].into_iter().flatten().collect()
 }
 
-fn relay(start: &StartContext, bus: &Bus, pool: rpc::Pool, lan: &Gossip) -> Relay {
+fn relay(start: &StartContext, bus: &Bus, pool: rpc::Pool, lan: &Gossip, backend: &Backend) -> Relay {
     let config = &start.config;
     Relay {
         bus: bus.clone(),
@@ -514,6 +519,7 @@ fn relay(start: &StartContext, bus: &Bus, pool: rpc::Pool, lan: &Gossip) -> Rela
         datacenter: config.datacenter.clone(),
         node_name: config.node_name.clone(),
         server: config.server,
+        tokens: backend.reader_tokens(),
     }
 }
 

@@ -6,6 +6,7 @@ use shared::event::{AgentEvent, CertificateEnd};
 use tokio::sync::mpsc;
 
 use crate::clock;
+use crate::config::Config;
 use crate::tasks::Tasks;
 use crate::tls::{Certificates, Flaw};
 
@@ -30,6 +31,18 @@ pub(super) fn watch(certificates: Certificates, tasks: &Tasks) {
             }
         }
     });
+}
+
+/// Why a server must not start: other servers would add it to the Raft configuration, and then never reach it.
+pub(super) fn server_refusal(config: &Config, certificates: &Certificates) -> Option<String> {
+    let needs_name = config.server && !config.elects_itself() && config.tls.rpc.verify_server_hostname;
+    match (certificates.flaw(false), certificates.flaw(true)) {
+        (None, Some(Flaw { file, cause })) if needs_name => Some(format!(
+            "Failed to start Consul server: {file} is not a server's certificate: it {cause}; \
+             use the folder of a server from `secure init`, or `tls cert create -server`"
+        )),
+        _ => None,
+    }
 }
 
 /// Reports new certificates, after the start and after each reload.
@@ -57,7 +70,11 @@ fn warn(certificates: &Certificates) {
     let now = clock::wall().micros();
     for one in certificates.expiries() {
         let (file, until, left) = (one.file, one.until, one.until.micros() - now);
-        if left < 0 {
+        if left < 0 && one.is_ca {
+            let text =
+                "CA certificate has expired: Quorate's agents still trust it, Consul and other programs refuse it";
+            tracing::error!(target: "agent.tls", file, %until, "{text}");
+        } else if left < 0 {
             tracing::error!(target: "agent.tls", file, %until, "certificate has expired, other agents and clients refuse it");
         } else if left < WARNING_DAYS * DAY_MICROS {
             let days = left / DAY_MICROS;

@@ -100,6 +100,7 @@ pub(super) fn start(
         backend: backend.clone(),
         prepared_queries,
         responses: api::ResponseCache::default(),
+        memory: api::MemoryBudget::default(),
         local: local.clone(),
         checks,
         lan: lan.clone(),

@@ -153,6 +153,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
         return Err(invalid(fault));
     }
     let checks = service_checks(fields)?;
+    service.check_copies(checks.len()).map_err(|error| invalid(error.to_string()))?;
     let checks = assign_to_service(&service, checks);
     Ok(ServiceDefinition { fields: service, checks, ..ServiceDefinition::default() })
 }

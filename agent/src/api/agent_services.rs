@@ -1,7 +1,6 @@
 //! `/v1/agent/services`, `/v1/agent/service/ID` and `/v1/agent/checks`: lists what is registered with this agent.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
@@ -18,9 +17,6 @@ use super::response;
 use crate::acl::{Access, Resource};
 use crate::filter::{self, Filter};
 use crate::store::command::ServiceFields;
-
-/// Consul: both the default and the maximum of `?wait=`.
-const WAIT_MAX: Duration = Duration::from_secs(600);
 
 const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
 
@@ -41,7 +37,7 @@ pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
     let id = request.tail.clone();
     let known_hash = request.params.non_empty("hash");
     let (wait, _) = request.blocking_params()?;
-    let until = Instant::now() + if wait.is_zero() { WAIT_MAX } else { wait.min(WAIT_MAX) };
+    let until = Instant::now() + request.backend.options().wait_on_agent(wait);
     // Consul: an unknown token does not learn what is registered.
     request.authorizer().await?;
     let mut changes = request.context.local.changes();

@@ -21,9 +21,6 @@ use crate::backend::{Backend, Consistency, ReadOptions};
 use crate::gossip::{Distances, Gossip};
 use crate::store::query::{Answer, Query};
 
-/// Consul: default and maximum of `?wait=`.
-pub(super) const WAIT: Duration = Duration::from_secs(300);
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(600);
 /// A client asks a server for the leader. The coordinates are its own, and do not wait for a server that hangs.
 const LEADER_TIME_MAX: Duration = Duration::from_millis(250);
 /// Far above the size of an update.
@@ -37,7 +34,7 @@ fn check_coordinates_enabled(request: &ApiRequest) -> Result<(), Error> {
 async fn entries(request: &ApiRequest, params: ReadParams) -> (QueryMeta, Vec<CoordinateEntry>) {
     let lan = &request.context.lan;
     if params.index > 0 {
-        let wait = if params.wait.is_zero() { WAIT } else { params.wait.min(WAIT_MAX) };
+        let wait = request.backend.options().wait(params.wait);
         tokio::select! {
             () = lan.coordinates_after(params.index, wait) => {}
             () = request.stop.cancelled() => {}

@@ -73,6 +73,8 @@ pub(super) enum Error {
     ParseBody(String),
     #[error("Could not receive the request body: {0}")]
     ReceiveBody(String),
+    #[error("too many large requests and responses are in progress, try again later")]
+    NoMemory,
     /// The directory, and the reason why the snapshot was not written there.
     #[error("write the snapshot to a temporary file in {0}: {1}")]
     TemporaryFile(String, std::io::Error),
@@ -219,7 +221,7 @@ impl Error {
             Self::ShuttingDown | Self::Registration(local::RegistrationError::ShuttingDown) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
-            Self::Registration(local::RegistrationError::QueueFull) => StatusCode::TOO_MANY_REQUESTS,
+            Self::NoMemory | Self::Registration(local::RegistrationError::QueueFull) => StatusCode::TOO_MANY_REQUESTS,
             Self::InvalidNumber { .. }
             | Self::UnknownPeer(..)
             | Self::MissingId(_)

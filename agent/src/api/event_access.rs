@@ -22,6 +22,7 @@ pub(super) struct StreamAccess {
 
 impl StreamAccess {
     pub(super) fn new(backend: Backend, node_name: String, token: Arc<Authorizer>) -> Self {
+        backend.follow_events();
         Self { backend, node_name, token, next_check: Instant::now() + RECHECK_INTERVAL }
     }
 
@@ -33,6 +34,7 @@ impl StreamAccess {
         self.next_check = Instant::now() + RECHECK_INTERVAL;
         let Ok(token) = self.backend.authorizer().await else { return false };
         self.token = token;
+        self.backend.follow_events();
         self.token.allows(Resource::Agent, &self.node_name, Access::Read)
     }
 

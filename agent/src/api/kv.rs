@@ -6,6 +6,7 @@ use axum::http::Method;
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::Response;
 use bytes::Bytes;
+use futures_util::FutureExt;
 
 use super::convert;
 use super::error::{Error, ErrorResponse};
@@ -50,8 +51,11 @@ async fn list(request: &ApiRequest, params: ReadParams) -> Result<Response, Erro
     if entries.is_empty() {
         return Ok(response::not_found(meta));
     }
-    let pairs: Vec<_> = entries.iter().map(|entry| convert::kv_pair(entry)).collect();
-    response::json_with_meta(request, meta, &pairs)
+    let pairs = || entries.iter().map(|entry| convert::kv_pair(entry)).collect::<Vec<_>>();
+    // Boxed, so that a blocking query takes no memory for this while it waits.
+    let mut response = response::json_of_keys(request, &entries, pairs).boxed().await?;
+    meta.insert_into(response.headers_mut());
+    Ok(response)
 }
 
 async fn get(request: &ApiRequest, params: ReadParams) -> Result<Response, ErrorResponse> {

@@ -34,6 +34,7 @@ mod host;
 mod https;
 mod keyring;
 mod kv;
+mod memory_budget;
 mod mesh_definition;
 mod metrics;
 mod monitor;
@@ -70,6 +71,7 @@ use futures_util::future::BoxFuture;
 pub use self::event_access::may_read as may_read_event;
 pub use self::health::render_instances;
 pub use self::https::Https;
+pub use self::memory_budget::MemoryBudget;
 pub use self::metrics::push_gauges;
 pub use self::response_cache::ResponseCache;
 pub use self::router::respond;
@@ -92,6 +94,7 @@ pub struct Context {
     pub backend: Backend,
     pub prepared_queries: PreparedQueries,
     pub responses: ResponseCache,
+    pub memory: MemoryBudget,
     pub local: Local,
     pub checks: Checks,
     pub lan: Gossip,

@@ -88,7 +88,7 @@ pub(super) async fn queries(mut request: ApiRequest) -> Result<Response, ErrorRe
         let reason = "ID must be empty when creating a new prepared query";
         return Err(request.as_leader_error(Error::RejectedByServer(reason.to_owned())).into());
     }
-    let query = match query(&fields, Uuid::new_v4()) {
+    let query = match validate(authorized(&request, &fields, Uuid::new_v4()).await?, &fields) {
         Ok(query) => query,
         Err(error) => return Err(invalid(&request, &fields, error).await.into()),
     };
@@ -180,7 +180,7 @@ async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &QUERY).await?;
     request.check_datacenter()?;
     let id = id_to_change(&request, &fields).await?;
-    let query = match query(&fields, id) {
+    let query = match validate(authorized(&request, &fields, id).await?, &fields) {
         Ok(query) => query,
         Err(error) => return Err(invalid_update(&request, id, &fields, error).await?.into()),
     };
@@ -198,12 +198,19 @@ async fn write(request: &ApiRequest, command: PreparedQueryCommand) -> Result<Ou
     Ok(request.backend.write(Command::PreparedQuery(command)).await?.1)
 }
 
-fn query(fields: &Fields, id: Uuid) -> Result<PreparedQueryFields, Error> {
+/// The query of a body, before it is validated.
+async fn authorized(request: &ApiRequest, fields: &Fields, id: Uuid) -> Result<PreparedQueryFields, Error> {
+    let query = query(fields, id);
+    let is_allowed = prepared_query::authorize_template(&request.backend, &query).await;
+    is_allowed.map(|()| query).map_err(|error| request.as_leader_error(error.into()))
+}
+
+fn query(fields: &Fields, id: Uuid) -> PreparedQueryFields {
     let (template, service) = (fields.object("Template"), fields.object("Service"));
     let (template, service) = (template.unwrap_or_default(), service.unwrap_or_default());
     let failover = service.object("Failover").unwrap_or_default();
     let session = fields.text("Session");
-    let mut query = PreparedQueryFields {
+    PreparedQueryFields {
         id,
         name: fields.text("Name"),
         // A session that cannot exist, until the query itself is found to be valid.
@@ -227,7 +234,11 @@ fn query(fields: &Fields, id: Uuid) -> Result<PreparedQueryFields, Error> {
             connect: service.bool("Connect"),
         },
         dns_ttl: fields.object("DNS").unwrap_or_default().text("TTL"),
-    };
+    }
+}
+
+fn validate(mut query: PreparedQueryFields, fields: &Fields) -> Result<PreparedQueryFields, Error> {
+    let session = fields.text("Session");
     prepared_query::validate(&query).map_err(Error::RejectedByServer)?;
     if !session.is_empty() {
         let invalid =

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Context;
 use super::error::{Error, ErrorResponse};
+use super::memory_budget::{self, Reservation, Stage};
 use crate::backend::{self, Backend, Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
 use crate::store::query::Query;
 
@@ -38,6 +39,8 @@ pub(super) struct ApiRequest {
     pub(super) headers: HeaderMap,
     /// In a mutex because a body is not `Sync`, and handlers hold references to the request across `.await`.
     pub(super) body: Mutex<Body>,
+    /// The memory of the body, and of its decoded form.
+    pub(super) reserved: [Reservation; 2],
     /// The other end of the connection, which may be a proxy: see [`Self::client_address`].
     pub(super) peer: IpAddr,
     /// Cancelled at shutdown, or when the client is gone: blocking queries and streams end.
@@ -306,23 +309,44 @@ impl ApiRequest {
         if let Some(length) = length.filter(|length| *length > limit as u64) {
             return Err(Error::ValueTooLarge { length, limit });
         }
-        receive(body, limit).await
+        let expected = length.and_then(|length| usize::try_from(length).ok()).unwrap_or(limit);
+        let (body, reserved) = receive(body, limit, expected, &self.context.memory.receiving).await?;
+        self.reserved[0] = reserved;
+        Ok(body)
+    }
+
+    /// Like [`Self::take_body`], for a body that will be decoded.
+    pub(super) async fn take_json(&mut self, limit: usize) -> Result<Bytes, Error> {
+        let body = self.take_body(limit).await?;
+        self.reserved[1] = self.context.memory.decoding.reserve(memory_budget::decoded_bytes(&body)).await?;
+        Ok(body)
     }
 }
 
-async fn receive(body: Body, limit: usize) -> Result<Bytes, Error> {
+/// Reserves the `expected` bytes once the body turns out to be large.
+async fn receive(body: Body, limit: usize, expected: usize, memory: &Stage) -> Result<(Bytes, Reservation), Error> {
     let timed_out = |_| Error::ReceiveBody("timed out".to_owned());
     let mut body = Limited::new(body, limit);
     let complete = async {
-        let mut parts = Vec::new();
+        // Most bodies have one part. Further ones are copied, since each may keep a larger buffer alive.
+        let (mut first, mut all, mut reserved) = (Bytes::new(), Vec::new(), None);
         while let Some(frame) = timeout(BODY_IDLE_TIMEOUT, body.frame()).await.map_err(timed_out)? {
             let frame = frame.map_err(|error| match error.is::<LengthLimitError>() {
                 true => Error::BodyTooLarge(limit),
                 false => Error::ReceiveBody(error.to_string()),
             })?;
-            parts.extend(frame.into_data());
+            let part = frame.into_data().unwrap_or_default();
+            if reserved.is_none() && first.len() + all.len() + part.len() > memory.small_bytes {
+                reserved = memory.reserve(expected).await?;
+            }
+            if first.is_empty() && all.is_empty() {
+                first = part;
+            } else {
+                all.extend_from_slice(&std::mem::take(&mut first));
+                all.extend_from_slice(&part);
+            }
         }
-        Ok(if parts.len() == 1 { parts.swap_remove(0) } else { parts.concat().into() })
+        Ok((if all.is_empty() { first } else { all.into() }, reserved))
     };
     timeout(BODY_TIMEOUT, complete).await.map_err(timed_out)?
 }
@@ -360,15 +384,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn slow_body_is_received_and_stalled_body_times_out() {
+        let memory = memory_budget::MemoryBudget::default();
         let body = |pause: u64, count: usize| {
             let parts = futures_util::stream::iter(0..count).then(move |_| async move {
                 tokio::time::sleep(Duration::from_secs(pause)).await;
                 Ok::<_, std::convert::Infallible>("ab")
             });
-            receive(Body::from_stream(parts), 8)
+            receive(Body::from_stream(parts), 8, 8, &memory.receiving)
         };
-        assert_eq!(body(20, 4).await.expect("a body"), "abababab");
-        assert_eq!(body(0, 0).await.expect("a body"), "");
+        assert_eq!(body(20, 4).await.expect("a body").0, "abababab");
+        assert_eq!(body(0, 0).await.expect("a body").0, "");
         assert!(matches!(body(20, 5).await, Err(Error::BodyTooLarge(8))));
         assert!(matches!(body(31, 1).await, Err(Error::ReceiveBody(_))));
     }

@@ -2,6 +2,7 @@
 //! handlers. Nothing here is specific to one endpoint.
 
 use std::io::Write;
+use std::sync::Arc;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::{
@@ -18,8 +19,10 @@ use shared::api::query;
 
 use super::error::{Error, ErrorResponse};
 use super::go_json::encode;
+use super::memory_budget::Reservation;
 use super::request::{ApiRequest, ConsistencyMode};
 use crate::backend::{self, Reply};
+use crate::store::query::KvEntry;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
@@ -29,6 +32,8 @@ const KNOWN_LEADER: HeaderName = HeaderName::from_static(query::KNOWN_LEADER);
 const LAST_CONTACT: HeaderName = HeaderName::from_static(query::LAST_CONTACT);
 const EFFECTIVE_CONSISTENCY: HeaderName = HeaderName::from_static(query::EFFECTIVE_CONSISTENCY);
 
+/// The JSON of a key without its name and value.
+const KV_PAIR_BYTES: usize = 128;
 /// Bodies up to this size fit into one packet anyway, and are sent as a stored block of gzip: to set up a compressor
 /// takes longer than the rest of the request. Every client written in Go asks for gzip.
 const STORED_BYTES_MAX: u16 = 1_024;
@@ -122,6 +127,32 @@ pub(super) fn json_with_meta<T: Serialize + ?Sized>(
     let mut response = json(request, value)?;
     meta.insert_into(response.headers_mut());
     Ok(response)
+}
+
+/// A JSON response with the values of keys, which can be as large as the state. `render` runs when there is memory for
+/// them, and that stays reserved until the response is sent.
+pub(super) async fn json_of_keys<T: Serialize>(
+    request: &ApiRequest,
+    entries: &[Arc<KvEntry>],
+    render: impl FnOnce() -> T,
+) -> Result<Response, ErrorResponse> {
+    let bytes = entries.iter().map(|entry| KV_PAIR_BYTES + entry.key.len() + entry.value.len() / 3 * 4).sum();
+    let reserved = request.context.memory.sending.reserve(bytes).await?;
+    let json = encode::encode(&render(), request.is_pretty())?.into();
+    let mut response = Response::new(Body::from(Bytes::from_owner(Reserved { json, _memory: reserved })));
+    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    Ok(response)
+}
+
+struct Reserved {
+    json: Bytes,
+    _memory: Reservation,
+}
+
+impl AsRef<[u8]> for Reserved {
+    fn as_ref(&self) -> &[u8] {
+        &self.json
+    }
 }
 
 /// A response with encoded JSON, which may be compressed.

@@ -182,7 +182,7 @@ async fn dispatch(
     let Some(params) = Params::parse(parts.uri.query().unwrap_or_default()) else {
         return response::finish(response::status(StatusCode::INTERNAL_SERVER_ERROR), gzip).await;
     };
-    let url = redacted_url(&parts.uri, &params);
+    let url = redacted_url(&parts.uri, &params, &path);
     let log = RequestLog { method: parts.method.clone(), url, peer, started: clock::now() };
     // Distances change without a change of the store.
     let shared_watch = shared_watch.filter(|_| !params.has("near"));
@@ -195,6 +195,7 @@ async fn dispatch(
         params,
         headers: parts.headers,
         body: Mutex::new(body),
+        reserved: Default::default(),
         peer: peer.ip(),
         stop,
         shared_watch,
@@ -306,7 +307,7 @@ async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &Request
             failure.has_query_meta |= *method == Method::GET && failure.error.is_refused_token() && has_meta(path);
             if failure.error.is_logged() {
                 tracing::error!(target: "agent.http", method = %method, url = %log.url, from = %log.peer,
-                    error = %failure.error, "Request error");
+                    error = %redacted_error(&failure.error, path), "Request error");
             }
             response::error(&failure, &endpoint.allow())
         }
@@ -325,15 +326,38 @@ fn may_write(allowed: &[Network], method: &Method, peer: SocketAddr) -> bool {
     allowed.is_empty() || *method == Method::GET || allowed.iter().any(is_from)
 }
 
-/// The path and query for the log, without ACL tokens.
-fn redacted_url(uri: &axum::http::Uri, params: &Params) -> String {
-    let mut url = uri.path_and_query().map_or_else(|| uri.path().to_owned(), ToString::to_string);
-    for token in params.all("token").filter(|token| !token.is_empty()) {
-        url = url.replace(token, "<hidden>");
+/// The path and query for the log, without ACL tokens. `path` is the decoded one.
+fn redacted_url(uri: &axum::http::Uri, params: &Params, path: &str) -> String {
+    let mut url = match secret_in(path) {
+        Some(secret) => path.replacen(&format!("/{secret}"), "/<hidden>", 1),
+        None => uri.path().to_owned(),
+    };
+    let Some(query) = uri.query() else { return url };
+    url.push('?');
+    for pair in query.split_inclusive(['&', ';']) {
+        let is_token = Params::parse(pair).is_some_and(|pair| pair.non_empty("token").is_some());
+        let separator = &pair[pair.trim_end_matches(['&', ';']).len()..];
+        url.extend(if is_token { ["token=<hidden>", separator] } else { [pair, ""] });
     }
-    // The API of before Consul 1.4 has secrets in its paths.
-    let old = ["/v1/acl/clone/", "/v1/acl/destroy/", "/v1/acl/info/"].into_iter().find(|path| url.starts_with(path));
-    old.map_or(url, |path| format!("{path}<hidden>"))
+    params.all("token").filter(|token| !token.is_empty()).fold(url, |url, token| url.replace(token, "<hidden>"))
+}
+
+/// The part of a path that may be the secret of a token: the API of before Consul 1.4 has one there, and people mistake
+/// it for the accessor.
+fn secret_in(path: &str) -> Option<&str> {
+    let rest = path.strip_prefix("/v1/acl/")?;
+    let rest =
+        ["clone/", "destroy/", "info/", "rules/translate/", "token/"].iter().find_map(|of| rest.strip_prefix(of))?;
+    Some(rest.strip_suffix("/clone").unwrap_or(rest)).filter(|id| !matches!(*id, "" | "self"))
+}
+
+/// The text of an error for the log, without the secret that the path may have.
+fn redacted_error(error: &Error, path: &str) -> String {
+    let text = error.to_string();
+    match secret_in(path) {
+        Some(secret) => text.replace(secret, "<hidden>").replace(&secret.to_lowercase(), "<hidden>"),
+        None => text,
+    }
 }
 
 /// Consul's latency metric of an endpoint in milliseconds, such as `consul.http.GET.v1.kv._`.
@@ -402,5 +426,23 @@ mod tests {
         for bad in ["\t", "\u{7f}", "\u{a0}", "\u{2028}", "\u{200b}", "\u{e000}"] {
             assert!(!is_printable(bad), "{bad:?}");
         }
+    }
+
+    #[test]
+    fn secrets_are_not_logged() {
+        for (target, expected) in [
+            ("/v1/kv/a?x=1&token=s%33cret;y", "/v1/kv/a?x=1&token=<hidden>;y"),
+            ("/v1/acl/token/s3cret?pretty", "/v1/acl/token/<hidden>?pretty"),
+            ("/v1/acl/%74oken/s3cret/clone", "/v1/acl/token/<hidden>/clone"),
+            ("/v1/acl/info/s3cret", "/v1/acl/info/<hidden>"),
+            ("/v1/acl/token/self?token=", "/v1/acl/token/self?token="),
+        ] {
+            let uri: axum::http::Uri = target.parse().expect("a target");
+            let params = Params::parse(uri.query().unwrap_or_default()).expect("a query");
+            let path = unescape_path(uri.path()).and_then(Result::ok).expect("a path");
+            assert_eq!(redacted_url(&uri, &params, &path), expected);
+        }
+        let error = Error::RejectedByServer("Cannot find token \"s3cret\"".to_owned());
+        assert_eq!(redacted_error(&error, "/v1/acl/token/S3CRET"), "Cannot find token \"<hidden>\"");
     }
 }

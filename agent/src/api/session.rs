@@ -46,7 +46,7 @@ static SERVICE_CHECK: Struct = Struct {
 };
 
 pub(super) async fn create(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let body = request.take_body(BODY_BYTES_MAX).await?;
+    let body = request.take_json(BODY_BYTES_MAX).await?;
     let fields = match &*body {
         b"" => Fields::default(),
         body => decode::parse(body, &SESSION).map_err(Error::DecodeBody)?,

@@ -40,7 +40,7 @@ struct TxnResponse {
 
 pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let limit = request.context.txn_max_request_len;
-    let body = request.take_body(limit).await.map_err(|error| match error {
+    let body = request.take_json(limit).await.map_err(|error| match error {
         Error::ValueTooLarge { length, limit } => Error::TxnTooLarge { length, limit },
         Error::BodyTooLarge(limit) => Error::TxnBodyTooLarge(limit),
         other => other,
@@ -53,11 +53,11 @@ pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorRespon
 async fn write(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
     request.check_datacenter()?;
     if !transaction.errors.is_empty() {
-        return respond(request, Err(transaction.errors), None);
+        return respond(request, Err(transaction.errors), None).await;
     }
     let (_, outcome) = request.backend.write(Command::Txn(transaction.operations)).await?;
     let Outcome::Txn(outcome) = outcome else { return Err(Error::WrongAnswerType.into()) };
-    respond(request, to_api(*outcome), None)
+    respond(request, to_api(*outcome), None).await
 }
 
 async fn query(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
@@ -73,15 +73,12 @@ async fn query(request: &ApiRequest, transaction: Transaction) -> Result<Respons
     let meta = QueryMeta::new(&reply).without_index();
     let Answer::Txn(outcome) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
     let outcome = if transaction.errors.is_empty() { to_api(outcome) } else { Err(transaction.errors) };
-    respond(request, outcome, Some(meta))
+    respond(request, outcome, Some(meta)).await
 }
 
-fn to_api(outcome: TxnOutcome) -> Result<Vec<OperationResult>, Vec<TxnError>> {
+fn to_api(outcome: TxnOutcome) -> Result<Vec<TxnResult>, Vec<TxnError>> {
     let error = |error: crate::store::command::TxnError| TxnError { op_index: error.op as usize, what: error.what };
-    match outcome {
-        Ok(results) => Ok(results.iter().map(result).collect()),
-        Err(errors) => Err(errors.into_iter().map(error).collect()),
-    }
+    outcome.map_err(|errors| errors.into_iter().map(error).collect())
 }
 
 fn result(result: &TxnResult) -> OperationResult {
@@ -93,9 +90,9 @@ fn result(result: &TxnResult) -> OperationResult {
     }
 }
 
-fn respond(
+async fn respond(
     request: &ApiRequest,
-    outcome: Result<Vec<OperationResult>, Vec<TxnError>>,
+    outcome: Result<Vec<TxnResult>, Vec<TxnError>>,
     meta: Option<QueryMeta>,
 ) -> Result<Response, ErrorResponse> {
     let status = if outcome.is_ok() { StatusCode::OK } else { StatusCode::CONFLICT };
@@ -103,8 +100,17 @@ fn respond(
         Ok(results) => (Some(results), None),
         Err(errors) => (None, Some(errors)),
     };
-    let body = TxnResponse { results, errors, meta: meta.map(|meta| meta.in_body("")) };
-    let mut response = response::json(request, &body)?;
+    let keys = results.iter().flatten().filter_map(|result| match result {
+        TxnResult::Kv(entry) => Some(entry),
+        _ => None,
+    });
+    let keys: Vec<_> = keys.cloned().collect();
+    let body = || TxnResponse {
+        results: results.as_ref().map(|results| results.iter().map(result).collect()),
+        errors,
+        meta: meta.map(|meta| meta.in_body("")),
+    };
+    let mut response = response::json_of_keys(request, &keys, body).await?;
     *response.status_mut() = status;
     if let Some(meta) = meta {
         meta.insert_into(response.headers_mut());

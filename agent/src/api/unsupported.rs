@@ -7,7 +7,6 @@ use axum::response::Response;
 use serde::Serialize;
 use serde_json::json;
 
-use super::coordinate::{WAIT, WAIT_MAX};
 use super::error::{Error, ErrorResponse};
 use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
@@ -50,7 +49,7 @@ async fn meta(request: &ApiRequest, params: ReadParams, of_catalog: bool) -> Res
     };
     let mut reply = read.await.map_err(ErrorResponse::with_query_meta)?;
     if params.index > 0 {
-        let wait = if params.wait.is_zero() { WAIT } else { params.wait.min(WAIT_MAX) };
+        let wait = request.backend.options().wait(params.wait);
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
             () = request.stop.cancelled() => {}

@@ -3,8 +3,6 @@
 //! Events are sent over this agent's own gossip, which reaches the pool like a server's. Consul: a client agent that
 //! knows no server cannot fire events.
 
-use std::time::Duration;
-
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -19,8 +17,6 @@ use crate::backend;
 use crate::user_events::payload::ConsulEvent;
 use crate::user_events::{self, Events, ReceivedEvent};
 
-/// Consul: both the default and the maximum of `?wait=`.
-const WAIT_MAX: Duration = Duration::from_secs(600);
 /// Above the limit of any pool. Longer bodies are not received.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
@@ -86,7 +82,7 @@ pub(super) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
     let (wait, index) = request.blocking_params()?;
     let name = request.params.non_empty("name").map(str::to_owned);
     let mut events = request.context.user_events.events();
-    let wait = if wait.is_zero() { WAIT_MAX } else { wait.min(WAIT_MAX) };
+    let wait = request.backend.options().wait_on_agent(wait);
     let until = Instant::now() + wait;
     loop {
         // Asked again after each wait.

@@ -30,6 +30,8 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 const STEP_BYTES: usize = 64 << 10;
 /// The memory for the calls that arrive on one connection: twice the largest one.
 const STEPS_MAX: usize = 2 * FRAME_BYTES_MAX / STEP_BYTES;
+/// Values in one call. An empty one has one byte, and may become a struct of hundreds.
+const VALUES_MAX: usize = 1 << 17;
 /// Room for the next bytes of an idle stream, and of one whose call has begun.
 const IDLE_BYTES: usize = 512;
 const BUSY_BYTES: usize = 16 << 10;
@@ -114,7 +116,9 @@ pub(super) async fn serve_stream(
             Ok(body) => (String::new(), body),
             Err(error) => {
                 metrics::counter!("consul.rpc.request_error").increment(1);
-                tracing::debug!(target: "agent.server.rpc", %method, %error, "RPC failed");
+                // An error about a token may quote a secret that was given as its accessor.
+                let logged = if method.starts_with("ACL.Token") { "<hidden>" } else { &error };
+                tracing::debug!(target: "agent.server.rpc", %method, error = %logged, "RPC failed");
                 (error, EMPTY.to_vec())
             }
         };
@@ -149,7 +153,7 @@ pub(super) enum ReadError {
     Cut,
     /// Nothing arrived for [`IDLE_MAX`].
     Stalled,
-    /// It is larger than [`FRAME_BYTES_MAX`], or there is no memory for it beside others.
+    /// It is larger than [`FRAME_BYTES_MAX`] or [`VALUES_MAX`], or there is no memory for it beside others.
     TooLarge,
     Garbage,
 }
@@ -181,7 +185,11 @@ pub(super) async fn read_document(
 ) -> Result<Option<Bytes>, ReadError> {
     let mut scan = Scan::default();
     loop {
-        if let Some(length) = scan.end(received)? {
+        let end = scan.end(received)?;
+        if scan.values() > VALUES_MAX {
+            return Err(ReadError::TooLarge);
+        }
+        if let Some(length) = end {
             return Ok(Some(received.split_to(length).freeze()));
         }
         if received.len() > FRAME_BYTES_MAX {

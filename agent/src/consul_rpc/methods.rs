@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -42,9 +41,6 @@ const MESH: [&str; 9] = [
     "Intention.",
     "Internal.GatewayServiceDump",
 ];
-/// Consul: the default and the longest wait for coordinates and config entries.
-const WAIT: Duration = Duration::from_secs(300);
-const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Answers a call. The error has the text that clients look for.
 pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Result<Vec<u8>, String> {
@@ -118,7 +114,7 @@ async fn call_other(
             execute(context, backend, method, question, arguments).await
         }
         "Internal.EventFire" => fire_event(context, backend, arguments).await,
-        "ConfigEntry.ResolveServiceConfig" => Ok(resolve_service_config(question).await),
+        "ConfigEntry.ResolveServiceConfig" => Ok(resolve_service_config(backend, question).await),
         _ if MESH.iter().any(|of_mesh| method.starts_with(of_mesh)) => Err(NO_MESH.to_owned()),
         _ => Err(format!("rpc: can't find method {method}")),
     }
@@ -256,6 +252,7 @@ async fn write_prepared_query(backend: &Backend, arguments: &[u8]) -> Result<Vec
             let mut fields = Box::new(to_prepared_query(query)?.fields);
             // A session that cannot exist, until the query itself is found to be valid.
             fields.session = (!session.is_empty()).then(Uuid::nil);
+            prepared_query::authorize_template(backend, &fields).await.map_err(text)?;
             prepared_query::validate(&fields)?;
             if !session.is_empty() {
                 let invalid = |_| format!("invalid session: index error: {}", shared_with_http::id_fault(&session));
@@ -343,10 +340,6 @@ async fn update_coordinate(
     }
 }
 
-fn wait(question: &Question) -> Duration {
-    if question.wait().is_zero() { WAIT } else { question.wait().min(WAIT_MAX) }
-}
-
 async fn coordinates(
     context: &Context,
     backend: &Backend,
@@ -354,7 +347,7 @@ async fn coordinates(
     question: &Question,
 ) -> Result<Vec<u8>, String> {
     if question.min_query_index > 0 {
-        context.lan.coordinates_after(question.min_query_index, wait(question)).await;
+        context.lan.coordinates_after(question.min_query_index, backend.options().wait(question.wait())).await;
     }
     let (index, mut entries) = shared_with_http::coordinates(&context.lan, &context.backend).await;
     let token = backend.authorizer().await.map_err(text)?;
@@ -383,9 +376,9 @@ async fn fire_event(context: &Context, backend: &Backend, arguments: &[u8]) -> R
 }
 
 /// The central settings of a service, of which there are none. Without an answer, clients would not register proxies.
-async fn resolve_service_config(question: &Question) -> Vec<u8> {
+async fn resolve_service_config(backend: &Backend, question: &Question) -> Vec<u8> {
     if question.min_query_index > 0 {
-        tokio::time::sleep(wait(question)).await;
+        tokio::time::sleep(backend.options().wait(question.wait())).await;
     }
     let settings = Meta { index: 1, known_leader: true, last_contact_ms: 0 }.write();
     let settings = settings.field("ProxyConfig", &None::<()>).field("UpstreamIDConfigs", &None::<()>);

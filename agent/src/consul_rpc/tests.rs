@@ -67,6 +67,7 @@ impl Fixture {
             down_policy: DownPolicy::ExtendCache,
             ttl: Duration::from_secs(30),
             needs_list: false,
+            is_secondary: false,
         };
         let (server, tokens) = (&self.server, AgentTokens::new(&AclTokens::default()));
         self.context.backend = Backend::server(
@@ -165,6 +166,17 @@ async fn answers_that_nobody_reads_end_the_stream() {
     let calls = async { while client.write_all(&bytes(PING)).await.is_ok() {} };
     tokio::join!(served, calls);
     fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn a_call_with_too_many_values_is_not_decoded() {
+    let memory = Arc::new(Semaphore::new(1_000));
+    for (count, expected) in [(100_000, Ok(())), (200_000, Err(ReadError::TooLarge))] {
+        let list = encode(&vec![0_u8; count]);
+        let (mut stream, mut received, mut permits) = (&list[..], BytesMut::new(), Vec::new());
+        let read = read_document(&mut stream, &mut received, &memory, &mut permits, false).await;
+        assert_eq!(read.map(drop), expected);
+    }
 }
 
 #[tokio::test]

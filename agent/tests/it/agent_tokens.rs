@@ -38,3 +38,12 @@ fn dns_and_services_of_files_need_no_default_token() {
     eventually("the service in DNS", || count_records(&agent, "web.service.consul SRV"), |count| *count == Some(1));
     assert_eq!(agent.get("/v1/catalog/service/web").json(), json!([]), "HTTP has neither token");
 }
+
+#[test]
+fn a_secondary_datacenter_refuses_to_bootstrap_acls() {
+    let dir = scratch();
+    let agent = Agent::start(dir.path(), &["-dev", r#"-hcl=primary_datacenter = "other" acl { enabled = true }"#]);
+    agent.wait_for_leader();
+    let answer = agent.put("/v1/acl/bootstrap", "");
+    assert_eq!((answer.status, answer.body.trim()), (500, "ACL support disabled"));
+}

@@ -332,3 +332,20 @@ fn the_longest_value_is_written_through_a_follower_and_survives_a_restart_of_all
         assert!(server.get("/v1/kv/long?raw").body == value, "{} has another value", server.address);
     }
 }
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the header is compared with the time that has passed")]
+fn last_contact_counts_from_the_last_message_of_the_leader() {
+    let cluster = Cluster::launch(&[3, 3, 3]);
+    let leader = cluster.leader(None);
+    let (cut_off, other) = (&cluster.servers[(leader + 1) % 3], &cluster.servers[(leader + 2) % 3]);
+    // Nothing is read meanwhile.
+    let idle = std::time::Duration::from_secs(4);
+    std::thread::sleep(idle);
+    let start = std::time::Instant::now();
+    [&cluster.servers[leader], other].iter().for_each(|server| server.signal(Signal::KILL));
+    eventually("no leader", || cut_off.get("/v1/status/leader").body, |body| !body.contains(":8300"));
+    let answer = cut_off.get("/v1/catalog/nodes?stale");
+    let millis: u128 = answer.header("x-consul-lastcontact").and_then(|text| text.parse().ok()).expect("a number");
+    assert!(millis < (start.elapsed() + idle / 2).as_millis(), "{millis} ms after {:?}", start.elapsed());
+}

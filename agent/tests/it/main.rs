@@ -27,6 +27,7 @@ mod identity;
 mod kill;
 mod lab;
 mod log_files;
+mod memory;
 mod metrics;
 mod nemesis;
 mod pool;

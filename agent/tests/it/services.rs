@@ -371,3 +371,50 @@ fn scripts_are_run_bounded_and_ended_as_a_group() {
     put(&agent, "/v1/agent/check/deregister/hangs", &Value::Null);
     assert!(check_of(&agent, "hangs").is_null());
 }
+
+#[test]
+fn a_change_is_in_the_catalog_when_the_agent_answers() {
+    let (dir, other) = (scratch(), scratch());
+    let server = Agent::server(dir.path());
+    let client =
+        Agent::start(other.path(), &["-node=two", &format!("-data-dir={}", other.path().join("data").display())]);
+    assert_eq!(client.put("/v1/agent/service/register", r#"{"Name":"early"}"#).status, 200, "without servers");
+    assert_eq!(client.put(&format!("/v1/agent/join/{}", server.address), "").status, 200);
+    eventually("the client", || client.get("/v1/catalog/service/early").body, |body| body.contains("two"));
+    let change = |agent: &Agent, name: &str| {
+        let definition = format!(r#"{{"Name":"{name}","Check":{{"TTL":"1h"}}}}"#);
+        for (path, body, expected) in [
+            ("service/register".to_owned(), definition.as_str(), (1, 0)),
+            (format!("check/pass/service:{name}"), "", (1, 1)),
+            (format!("service/maintenance/{name}?enable=true"), "", (1, 0)),
+            (format!("service/maintenance/{name}?enable=false"), "", (1, 1)),
+            (format!("check/fail/service:{name}"), "", (1, 0)),
+            (format!("check/deregister/service:{name}"), "", (1, 1)),
+            (format!("service/deregister/{name}"), "", (0, 0)),
+        ] {
+            assert_eq!(agent.put(&format!("/v1/agent/{path}"), body).status, 200, "{path}");
+            let count = |only: &str| {
+                agent.get(&format!("/v1/health/service/{name}?consistent{only}")).json().as_array().map_or(9, Vec::len)
+            };
+            assert_eq!((count(""), count("&passing")), expected, "{path}");
+        }
+    };
+    std::thread::scope(|scope| {
+        for (number, agent) in [&server, &client].repeat(4).into_iter().enumerate() {
+            scope.spawn(move || (0..3).for_each(|round| change(agent, &format!("s{number}-{round}"))));
+        }
+    });
+}
+
+#[test]
+fn max_query_time_limits_the_blocking_queries_that_the_agent_answers_itself() {
+    let dir = scratch();
+    let agent = Agent::start(dir.path(), &["-dev", r#"-hcl=max_query_time = "50ms""#]);
+    agent.wait_for_leader();
+    agent.put("/v1/agent/service/register", r#"{"Name":"web"}"#);
+    let hash = agent.get("/v1/agent/service/web").json()["ContentHash"].as_str().expect("a hash").to_owned();
+    let service = format!("agent/service/web?hash={hash}");
+    for path in ["coordinate/nodes?index=99999", "event/list?index=1", "config/service-defaults?index=9", &service] {
+        assert_eq!(agent.get(&format!("/v1/{path}&wait=10m")).status, 200, "{path}");
+    }
+}

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::support::{Agent, eventually, own_address, scratch};
+use crate::support::{Agent, Stream, eventually, own_address, scratch};
 
 /// Runs a command of the agent's program in this directory.
 #[track_caller]
@@ -198,4 +198,50 @@ fn commands_use_https_and_a_reload_takes_new_certificates_over() {
     succeeds(dir.path(), &format!("members {shown}"), &renamed);
     let metrics = agent.get("/v1/agent/metrics").body;
     assert!(metrics.contains("consul.agent.tls.cert.expiry"), "{metrics}");
+}
+
+#[test]
+fn a_client_gets_the_lock_events_that_the_tokens_of_its_readers_may_read() {
+    const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
+    let dir = scratch();
+    make_certificates(dir.path());
+    let config = |kind: &str| {
+        let acl = format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ master = \"{MASTER}\" }} }}");
+        format!("-hcl={}{acl}", settings(dir.path(), kind, STRICT))
+    };
+    let server = Agent::start(dir.path(), &["-dev", "-node=one", &config("server")]);
+    let client = start_client(dir.path(), "client", &server, &config("client"));
+    let put = |path: &str, body: &str| server.put(&format!("{path}token={MASTER}"), body);
+    let rules = r#"agent_prefix "" { policy = "read" } key_prefix "open/" { policy = "read" }"#;
+    let policy = serde_json::json!({"Name": "p", "Rules": rules}).to_string();
+    eventually("a policy", || put("/v1/acl/policy?", &policy).status, |status| *status == 200);
+    let token = put("/v1/acl/token?", r#"{"Policies":[{"Name":"p"}]}"#).json()["SecretID"].clone();
+    let session = eventually("a session", || put("/v1/session/create?", ""), |answer| answer.status == 200).json();
+    let lock = |key: &str| put(&format!("/v1/kv/{key}?acquire={}&", session["ID"].as_str().expect("an ID")), "");
+    let open = |token: &str, since: Option<&str>| {
+        let open = || Stream::open(&client.http(), &format!("/v1/agent/events?token={token}"), since).expect("HTTP");
+        let status = eventually("the stream", || open().0.status, |status| *status == 200);
+        assert_eq!(status, 200);
+        open().1
+    };
+    let mut stream = open(token.as_str().expect("a secret"), None);
+    let seen = stream.until(|event, _| event == "raft");
+    lock("closed/k");
+    lock("open/k");
+    stream.until(|_, data| data["Key"] == "open/k");
+    // The client's buffer shows what the server has sent to it.
+    let mut all = open(MASTER, seen.last().map(|(id, ..)| id.as_str()));
+    let sent = all.until(|_, data| data["Key"] == "open/k");
+    assert!(sent.iter().all(|(.., data)| data["Key"] != "closed/k"), "{sent:?}");
+    lock("closed/later");
+    all.until(|_, data| data["Key"] == "closed/later");
+}
+
+#[test]
+fn a_server_with_the_certificate_of_a_client_does_not_start() {
+    let dir = scratch();
+    make_certificates(dir.path());
+    let (config, data) = (format!("-hcl={}", settings(dir.path(), "client", STRICT)), dir.path().join("data"));
+    let ended = Agent::launch(dir.path(), &["-server", &format!("-data-dir={}", data.display()), &config]).ended();
+    assert!(ended.code == Some(1) && ended.output.contains("is not a server's certificate"), "{ended:?}");
 }

@@ -16,6 +16,7 @@ pub mod local;
 pub mod logs;
 pub mod output_tail;
 pub mod prepared_query;
+mod query_rules;
 pub mod remote_exec;
 pub mod service_definition;
 pub mod subprocess;

@@ -227,7 +227,7 @@ const AGENT: &[Row] = &[
     Row { layer: 2, modules: &["raft::bootstrap"], may: RAFT_BELOW_BOOTSTRAP, not: HTTP },
     Row { layer: 2, modules: &["raft::transport"], may: RAFT_BELOW_TRANSPORT, not: HTTP },
     Row { layer: 2, modules: &["raft"], may: &["rpc", "store"], not: HTTP },
-    Row { layer: 3, modules: &["backend"], may: &["archive", "raft", "rpc", "store"], not: HTTP },
+    Row { layer: 3, modules: &["backend"], may: &["archive", "query_rules", "raft", "rpc", "store"], not: HTTP },
     // Workers must not import each other.
     Row { layer: 4, modules: &["local"], may: &["backend", "checks::spec", "store"], not: HTTP },
     Row {
@@ -252,20 +252,15 @@ const AGENT: &[Row] = &[
     Row { layer: 4, modules: &["watch"], may: &[], not: HTTP },
     Row {
         layer: 1,
-        modules: &["prepared_query::interpolation", "prepared_query::selection", "prepared_query::template"],
-        may: &[
-            "config::metadata_error",
-            "filter::regex",
-            "prepared_query::interpolation",
-            "store::command",
-            "store::query",
-        ],
+        modules: &["prepared_query::validation"],
+        may: &["config::metadata_error", "query_rules", "store::command"],
         not: &[],
     },
+    Row { layer: 1, modules: &["query_rules"], may: &["filter::regex", "store::command", "store::query"], not: &[] },
     Row {
         layer: 4,
         modules: &["prepared_query"],
-        may: &["backend", "gossip", "store::command", "store::query"],
+        may: &["backend", "gossip", "query_rules", "store::command", "store::query"],
         not: HTTP,
     },
     Row { layer: 1, modules: &["remote_exec::job"], may: &[], not: &[] },

@@ -134,7 +134,9 @@ enum Operand {
 
 impl Filter {
     pub fn compile(text: &str, schema: &'static Schema) -> Result<Self, Error> {
-        Ok(Self { root: compile_expression(parser::parse(text)?, schema)?, schema })
+        let expression = parser::parse(text)?;
+        let patterns = count_patterns(&expression);
+        Ok(Self { root: compile_expression(expression, schema, patterns)?, schema })
     }
 
     pub fn matches(&self, row: &Value) -> bool {
@@ -142,18 +144,28 @@ impl Filter {
     }
 }
 
-fn compile_expression(expression: Expression, schema: &'static Schema) -> Result<Condition, Error> {
-    let compile_all =
-        |list: Vec<Expression>| list.into_iter().map(|one| compile_expression(one, schema)).collect::<Result<_, _>>();
+fn count_patterns(expression: &Expression) -> usize {
+    match expression {
+        Expression::Not(inner) => count_patterns(inner),
+        Expression::And(list) | Expression::Or(list) => list.iter().map(count_patterns).sum(),
+        Expression::Comparison(one) => matches!(one.operator, Operator::Matches | Operator::NotMatches).into(),
+    }
+}
+
+/// `patterns` is the number of regular expressions in the whole filter.
+fn compile_expression(expression: Expression, schema: &'static Schema, patterns: usize) -> Result<Condition, Error> {
+    let compile_all = |list: Vec<Expression>| {
+        list.into_iter().map(|one| compile_expression(one, schema, patterns)).collect::<Result<_, _>>()
+    };
     Ok(match expression {
-        Expression::Not(inner) => Condition::Not(Box::new(compile_expression(*inner, schema)?)),
+        Expression::Not(inner) => Condition::Not(Box::new(compile_expression(*inner, schema, patterns)?)),
         Expression::And(list) => Condition::And(compile_all(list)?),
         Expression::Or(list) => Condition::Or(compile_all(list)?),
-        Expression::Comparison(comparison) => Condition::Predicate(compile_comparison(comparison, schema)?),
+        Expression::Comparison(comparison) => Condition::Predicate(compile_comparison(comparison, schema, patterns)?),
     })
 }
 
-fn compile_comparison(comparison: Comparison, schema: &'static Schema) -> Result<Predicate, Error> {
+fn compile_comparison(comparison: Comparison, schema: &'static Schema, patterns: usize) -> Result<Predicate, Error> {
     let Comparison { selector, operator, value } = comparison;
     let path = || selector.join(".");
     let field = schema.resolve(&selector).ok_or_else(|| Error::Selector(unresolved_prefix(&selector, schema)))?;
@@ -163,7 +175,7 @@ fn compile_comparison(comparison: Comparison, schema: &'static Schema) -> Result
     let invalid = |reason: String| Error::Value { value: value.clone(), selector: path(), reason };
     let operand = match (operator, field) {
         (Operator::IsEmpty | Operator::IsNotEmpty, _) => Operand::None,
-        (Operator::Matches | Operator::NotMatches, _) => Operand::Pattern(Box::new(compile_regex(value)?)),
+        (Operator::Matches | Operator::NotMatches, _) => Operand::Pattern(Box::new(compile_regex(value, patterns)?)),
         (_, Schema::Number) => Operand::Number(scalar::parse_int(&value).map_err(invalid)?),
         (_, Schema::Bool) => Operand::Bool(scalar::parse_bool(&value).map_err(invalid)?),
         _ => Operand::Text(value),
@@ -177,8 +189,8 @@ fn unresolved_prefix(selector: &[String], schema: &'static Schema) -> String {
     prefixes.find(|prefix| schema.resolve(prefix).is_none()).unwrap_or(selector).join(".")
 }
 
-fn compile_regex(pattern: String) -> Result<Regex, Error> {
-    regex::compile(&pattern).map_err(|reason| Error::Pattern { pattern, reason })
+fn compile_regex(pattern: String, patterns: usize) -> Result<Regex, Error> {
+    regex::compile_one_of(&pattern, patterns).map_err(|reason| Error::Pattern { pattern, reason })
 }
 
 impl Condition {

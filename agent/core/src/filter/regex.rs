@@ -7,6 +7,10 @@ use regex_lite::{Regex, RegexBuilder};
 
 /// Memory limit of one compiled expression.
 const BYTES_MAX: usize = 256 << 10;
+/// Memory limit of all expressions of one filter.
+const TOTAL_BYTES_MAX: usize = 4 * BYTES_MAX;
+/// A search takes memory for each capturing group in each state of the expression.
+const GROUPS_MAX: usize = 64;
 /// Go's limit on the count of a repetition, and on the product of nested counts.
 const COUNT_MAX: u32 = 1000;
 const ASCII_CLASSES: &[&str] = &[
@@ -14,13 +18,28 @@ const ASCII_CLASSES: &[&str] = &[
     "xdigit",
 ];
 
-/// The error is Go's message.
+/// Compiles a pattern that is only matched: its groups capture nothing. The error is Go's message.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
+    build(pattern, BYTES_MAX, None)
+}
+
+/// Compiles one of `count` patterns that are kept together, and share a memory limit.
+pub(super) fn compile_one_of(pattern: &str, count: usize) -> Result<Regex, String> {
+    build(pattern, BYTES_MAX.min(TOTAL_BYTES_MAX / count.max(1)), None)
+}
+
+/// Like [`compile`], with groups that capture.
+pub fn compile_with_groups(pattern: &str) -> Result<Regex, String> {
+    build(pattern, BYTES_MAX, Some(0))
+}
+
+fn build(pattern: &str, bytes_max: usize, groups: Option<usize>) -> Result<Regex, String> {
     let build = |translated: String| {
-        let built = RegexBuilder::new(&translated).size_limit(BYTES_MAX).build();
+        let built = RegexBuilder::new(&translated).size_limit(bytes_max).build();
         built.map_err(|error| error.to_string().replace('\n', " "))
     };
-    let translator = Translator { pattern, at: 0, out: String::new(), last_ascii_class_end: pattern.rfind(":]") };
+    let translator =
+        Translator { pattern, at: 0, out: String::new(), groups, last_ascii_class_end: pattern.rfind(":]") };
     translator.translate().and_then(build).map_err(|reason| format!("error parsing regexp: {reason}"))
 }
 
@@ -38,6 +57,8 @@ struct Translator<'a> {
     pattern: &'a str,
     at: usize,
     out: String,
+    /// The capturing groups so far. None: groups capture nothing.
+    groups: Option<usize>,
     /// The offset of the last `:]`. Without it, each later `[:` would search the rest of the pattern in vain.
     last_ascii_class_end: Option<usize>,
 }
@@ -154,7 +175,11 @@ impl<'a> Translator<'a> {
             return self.flags(start);
         }
         // Groups are only used by their numbers.
-        self.out.push('(');
+        self.out.push_str(if self.groups.is_some() { "(" } else { "(?:" });
+        self.groups = self.groups.map(|count| count + 1);
+        if self.groups > Some(GROUPS_MAX) {
+            return Err(format!("more than {GROUPS_MAX} groups"));
+        }
         Ok(true)
     }
 

@@ -237,3 +237,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_patterns_of_a_filter_share_a_memory_limit() {
+    let compiles = |pattern: &str, count| {
+        Filter::compile(&vec![format!("Node matches `{pattern}`"); count].join(" or "), &NODE).is_ok()
+    };
+    assert!(compiles("a{1000}b{1000}", 4) && compiles("^(web|db)-[0-9]+$", 400));
+    assert!(!compiles("a{1000}b{1000}", 400));
+}

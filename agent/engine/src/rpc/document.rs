@@ -31,15 +31,21 @@ pub struct Scan {
     at: usize,
     /// The values that are missing in each open list or map.
     missing: Vec<u64>,
+    values: usize,
 }
 
 impl Default for Scan {
     fn default() -> Self {
-        Self { at: 0, missing: vec![1] }
+        Self { at: 0, missing: vec![1], values: 0 }
     }
 }
 
 impl Scan {
+    /// The number of values so far.
+    pub fn values(&self) -> usize {
+        self.values
+    }
+
     /// The length of the document at the beginning of `bytes`, to which each call adds. None: more bytes are needed.
     pub fn end(&mut self, bytes: &[u8]) -> Result<Option<usize>, Malformed> {
         while let Some(missing) = self.missing.last_mut() {
@@ -54,6 +60,7 @@ impl Scan {
             };
             *missing -= 1;
             self.at += length;
+            self.values += 1;
             if values > 0 {
                 self.missing.push(values);
             }

@@ -82,6 +82,8 @@ pub struct Call {
     pub priority: Priority,
     /// The remote address of the connection. Its port is ephemeral.
     pub peer: SocketAddr,
+    /// The peer's certificate is that of a server, or the settings do not tell servers from clients.
+    pub may_be_server: bool,
     /// At this time the caller gives up, and the handler is dropped.
     pub deadline: Moment,
     pub payload: Bytes,

@@ -339,7 +339,8 @@ fn start_request(
         return Err(RefusalCode::Malformed);
     }
     connection.requests_total.increment(1);
-    let call = Call { service, priority, peer, deadline: clock::now() + time_left, payload };
+    let may_be_server = connection.is_server;
+    let call = Call { service, priority, peer, may_be_server, deadline: clock::now() + time_left, payload };
     let request = run_request(Arc::clone(connection), id, handler(call), cancelled, time_left, (memory, permit));
     server.tasks.spawn("rpc request", request);
     Ok(())

@@ -50,7 +50,7 @@ impl Interface {
     pub(super) fn expiries(&self) -> impl Iterator<Item = Expiry> {
         let file = self.rules.ca_file.as_ref().or(self.rules.ca_path.as_ref()).map(|path| path.display().to_string());
         let until = self.authorities.iter().filter_map(|certificate| valid_until(certificate)).max();
-        let authority = file.zip(until).map(|(file, until)| Expiry { file, until });
+        let authority = file.zip(until).map(|(file, until)| Expiry { file, until, is_ca: true });
         self.identity.iter().filter_map(Identity::expiry).chain(authority)
     }
 

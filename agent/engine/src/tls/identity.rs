@@ -53,6 +53,6 @@ impl Identity {
     /// The earliest end among the certificates of the chain.
     pub(super) fn expiry(&self) -> Option<Expiry> {
         let ends = self.key.cert.iter().filter_map(|certificate| shared::http::verifier::valid_until(certificate));
-        ends.min().map(|until| Expiry { file: self.file.clone(), until })
+        ends.min().map(|until| Expiry { file: self.file.clone(), until, is_ca: false })
     }
 }

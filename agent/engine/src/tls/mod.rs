@@ -77,6 +77,7 @@ pub struct Expiry {
     /// The configured path of the certificate.
     pub file: String,
     pub until: WallTime,
+    pub is_ca: bool,
 }
 
 /// A certificate that loads, but that agents with the same settings would refuse.

@@ -64,7 +64,7 @@ const NODE_IDENTITIES: GoType = GoType::List("[]*structs.ACLNodeIdentity", &GoTy
 
 /// Receives the body of a request that creates or changes something. `kind` names it in errors.
 async fn read_body(request: &mut ApiRequest, kind: &str, target: &'static Struct) -> Result<Fields, Error> {
-    let body = request.take_body(BODY_BYTES_MAX).await?;
+    let body = request.take_json(BODY_BYTES_MAX).await?;
     parse(&body, target).map_err(|reason| Error::BadRequest(format!("{kind} decoding failed: {reason}")))
 }
 

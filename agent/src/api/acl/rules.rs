@@ -36,7 +36,7 @@ struct Decision {
 /// `/v1/acl/rules/translate`
 pub(in crate::api) async fn translate(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.require_scope(Scope::Acl, Access::Read).await?;
-    let body = request.take_body(BODY_BYTES_MAX).await?;
+    let body = request.take_json(BODY_BYTES_MAX).await?;
     let translated = acl::translate(&String::from_utf8_lossy(&body));
     let text = translated.map_err(|error| Error::BadRequest(format!("Failed to parse rules: {error}")))?;
     Ok(response::text(StatusCode::OK, text))
@@ -44,7 +44,7 @@ pub(in crate::api) async fn translate(mut request: ApiRequest) -> Result<Respons
 
 /// `/v1/internal/acl/authorize`
 pub(in crate::api) async fn authorize(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let body = request.take_body(BODY_BYTES_MAX).await?;
+    let body = request.take_json(BODY_BYTES_MAX).await?;
     let failed = |reason| Error::BadRequest(format!("Failed to decode request body: {reason}"));
     let questions = parse_list(&body, &QUESTIONS).map_err(failed)?;
     if questions.len() > QUESTIONS_MAX {

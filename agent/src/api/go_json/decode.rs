@@ -82,7 +82,7 @@ pub(in crate::api) async fn read_body(
     bytes_max: usize,
     target: &'static Struct,
 ) -> Result<Fields, Error> {
-    let body = request.take_body(bytes_max).await.map_err(|error| match error {
+    let body = request.take_json(bytes_max).await.map_err(|error| match error {
         Error::ValueTooLarge { .. } | Error::BodyTooLarge(_) => Error::DefinitionTooLarge(bytes_max),
         other => other,
     })?;

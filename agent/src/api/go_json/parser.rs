@@ -7,6 +7,10 @@ use shared::quote::Quoted;
 
 /// Maximum nesting depth.
 const DEPTH_MAX: usize = 128;
+/// Objects in one body. An empty one has two bytes, and may become a struct of hundreds.
+const OBJECTS_MAX: usize = 8_192;
+/// Values in one body: as many as fit into 1 MiB.
+const VALUES_MAX: usize = 1 << 19;
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Json {
@@ -63,12 +67,14 @@ pub(super) fn first_value(body: &[u8]) -> Result<Json, String> {
     if body.trim_ascii().is_empty() {
         return Err("EOF".to_owned());
     }
-    Scanner { rest: body, depth: 0 }.value()
+    Scanner { rest: body, depth: 0, objects: 0, values: 0 }.value()
 }
 
 struct Scanner<'a> {
     rest: &'a [u8],
     depth: usize,
+    objects: usize,
+    values: usize,
 }
 
 impl<'a> Scanner<'a> {
@@ -95,7 +101,10 @@ impl<'a> Scanner<'a> {
 
     fn value(&mut self) -> Result<Json, String> {
         let before = self.rest;
+        self.values += 1;
         match self.next_token()? {
+            _ if self.values > VALUES_MAX => Err(format!("the body has more than {VALUES_MAX} JSON values")),
+            b'{' if self.objects == OBJECTS_MAX => Err(format!("the body has more than {OBJECTS_MAX} JSON objects")),
             token @ (b'{' | b'[') if self.depth == DEPTH_MAX => Err(invalid(token, "exceeded max depth")),
             b'{' => self.nested(Self::object),
             b'[' => self.nested(Self::list),
@@ -120,6 +129,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn object(&mut self) -> Result<Json, String> {
+        self.objects += 1;
         let mut fields = Vec::new();
         let mut token = self.next_token()?;
         if token == b'}' {

@@ -208,6 +208,7 @@ fn access_control(tasks: &crate::tasks::Tasks) -> AccessControl {
         down_policy: DownPolicy::Deny,
         ttl: Duration::ZERO,
         needs_list: false,
+        is_secondary: false,
     };
     AccessControl::new(Some(settings), AgentTokens::new(&AclTokens::default()), "one", "dc1", tasks)
 }
@@ -218,7 +219,7 @@ impl TestServer {
     }
 
     /// Creates a token whose secret is its number, with these rules.
-    async fn create_token(&self, number: u128, rules: &str) -> String {
+    pub(super) async fn create_token(&self, number: u128, rules: &str) -> String {
         let id = Uuid::from_u128(number);
         let policy = AclPolicyFields { id, name: format!("p{number}"), rules: rules.to_owned(), ..Default::default() };
         self.write(AclCommand::CreatePolicy(policy)).await;
@@ -230,7 +231,7 @@ impl TestServer {
     }
 
     /// Sends a request and returns the start of the body, since that of a stream has no end.
-    async fn answer(&self, line: &str, body: &str, token: &str) -> String {
+    pub(super) async fn answer(&self, line: &str, body: &str, token: &str) -> String {
         let (method, uri) = line.split_once(' ').expect("a method and a path");
         let request = Request::builder().method(method).uri(uri).header("host", "x").header("x-consul-token", token);
         let request = request.body(Body::from(body.to_owned())).expect("a request");

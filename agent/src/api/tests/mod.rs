@@ -7,6 +7,7 @@ mod connections;
 mod coordinate;
 mod operator;
 mod prepared_queries;
+mod replacement;
 mod requests;
 mod sessions;
 pub(super) mod test_server;

@@ -14,7 +14,7 @@ use serde_json::Value;
 use shared::event::{Level, Pool};
 use tokio::sync::mpsc;
 
-use crate::api::{Context, Control, ResponseCache, router};
+use crate::api::{Context, Control, MemoryBudget, ResponseCache, router};
 use crate::backend::{self, AccessControl, Backend, ServerPool, Watches};
 use crate::checks::spec::Check;
 use crate::checks::{self, Checks, LocalChecks};
@@ -223,6 +223,7 @@ impl TestServer {
             },
             backend,
             responses: ResponseCache::default(),
+            memory: MemoryBudget::default(),
             local,
             checks,
             lan,

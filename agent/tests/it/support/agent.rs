@@ -197,6 +197,20 @@ impl Agent {
         Duration::from_millis(ticks * 1_000 / rustix::param::clock_ticks_per_second())
     }
 
+    /// The most memory that it has had resident, in MiB.
+    pub(crate) fn peak_memory_mib(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it runs");
+        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
+        kib.expect("a peak").parse::<u64>().expect("a number") >> 10
+    }
+
+    /// Limits the memory that it may allocate. An allocation beyond it aborts the agent.
+    pub(crate) fn limit_memory(&self, mib: u64) {
+        use rustix::process::{Resource, Rlimit, prlimit};
+        let limit = Rlimit { current: Some(mib << 20), maximum: Some(mib << 20) };
+        prlimit(Some(self.pid()), Resource::Data, limit).expect("a limit is set");
+    }
+
     pub(crate) fn signal(&self, signal: rustix::process::Signal) {
         rustix::process::kill_process(self.pid(), signal).expect("a signal is sent");
     }

@@ -3,6 +3,7 @@
 //! A server looks into its own state, and remembers the result until access control changes. A client asks a server,
 //! remembers the answer for a time, and goes by `acl.down_policy` when no server answers.
 
+use std::collections::VecDeque;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use lru::LruCache;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::route::AttemptError;
@@ -20,7 +22,7 @@ use crate::agent_tokens::AgentTokens;
 use crate::clock;
 use crate::moment::{Moment, WallTime};
 use crate::store::Store;
-use crate::store::command::ANONYMOUS_TOKEN;
+use crate::store::command::{ANONYMOUS_TOKEN, Secret};
 use crate::store::query::{AclIdentity, Answer, Query};
 use crate::tasks::Tasks;
 
@@ -35,6 +37,9 @@ const ATTEMPTS_MAX: usize = 3;
 /// While no server answers, one request in this time asks again. The others do not wait.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// As many as there can be event streams. Beyond it, the oldest one is forgotten.
+pub const READER_TOKENS_MAX: usize = 256;
+
 /// The settings of access control that the backend needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AccessSettings {
@@ -44,6 +49,8 @@ pub struct AccessSettings {
     pub ttl: Duration,
     /// `acl.enable_key_list_policy`
     pub needs_list: bool,
+    /// `primary_datacenter` names another datacenter.
+    pub is_secondary: bool,
 }
 
 /// Clones share what they remember.
@@ -59,6 +66,8 @@ struct Inner {
     of_agent: Arc<Authorizer>,
     unrestricted: Arc<Authorizer>,
     remembered: Mutex<Remembered>,
+    /// The tokens of those who read events on this client.
+    reader_tokens: watch::Sender<VecDeque<Secret>>,
     tasks: Tasks,
 }
 
@@ -83,6 +92,16 @@ enum Valid {
     At(u64),
     /// On a client.
     Until(Moment),
+}
+
+/// The result of asking the servers for a token.
+enum Lookup {
+    Decided(Result<Arc<Authorizer>, Error>),
+    /// No server answers, or none has a leader.
+    Down,
+    /// A server answered with another error, such as its rate limit. It may have been a denial, so it lets no unknown
+    /// token in, whatever `acl.down_policy` says.
+    Failed(Error),
 }
 
 impl Known {
@@ -143,6 +162,7 @@ impl AccessControl {
             of_agent: Arc::new(Authorizer::new([&Rules::of_agent(node_name)], DefaultPolicy::Deny)),
             unrestricted: Arc::new(Authorizer::unrestricted()),
             remembered: Mutex::new(remembered),
+            reader_tokens: watch::Sender::default(),
             tasks: tasks.clone(),
         }))
     }
@@ -158,6 +178,21 @@ impl AccessControl {
 
     pub(super) fn tokens(&self) -> &AgentTokens {
         &self.0.tokens
+    }
+
+    pub(super) fn add_reader_token(&self, secret: &str) {
+        self.0.reader_tokens.send_if_modified(|tokens| {
+            let is_new = !tokens.iter().any(|known| acl::is_same_secret(known.as_str(), secret));
+            if is_new {
+                tokens.push_front(secret.into());
+                tokens.truncate(READER_TOKENS_MAX);
+            }
+            is_new
+        });
+    }
+
+    pub(super) fn reader_tokens(&self) -> watch::Receiver<VecDeque<Secret>> {
+        self.0.reader_tokens.subscribe()
     }
 
     pub(super) fn unrestricted(&self) -> Arc<Authorizer> {
@@ -222,11 +257,12 @@ impl AccessControl {
             }
         }
         match (self.ask(servers, options, secret).await, settings.down_policy, known) {
-            (Some(answer), ..) => answer,
-            (None, DownPolicy::Allow, _) => Ok(self.unrestricted()),
-            (None, DownPolicy::Deny, _) => Err(Error::PermissionDenied),
-            (None, DownPolicy::ExtendCache | DownPolicy::AsyncCache, Some(known)) => known.authorizer(clock::wall()),
-            (None, DownPolicy::ExtendCache | DownPolicy::AsyncCache, None) => Err(Error::AclNotFound),
+            (Lookup::Decided(answer), ..) => answer,
+            (Lookup::Down, DownPolicy::Allow, _) => Ok(self.unrestricted()),
+            (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => Err(Error::PermissionDenied),
+            (Lookup::Down | Lookup::Failed(_), _, Some(known)) => known.authorizer(clock::wall()),
+            (Lookup::Down, _, None) => Err(Error::AclNotFound),
+            (Lookup::Failed(error), _, None) => Err(error),
         }
     }
 
@@ -242,18 +278,13 @@ impl AccessControl {
         });
     }
 
-    /// The answer of the servers, which is remembered. None when there is none.
-    async fn ask(
-        &self,
-        servers: &ServerPool,
-        options: &Options,
-        secret: &str,
-    ) -> Option<Result<Arc<Authorizer>, Error>> {
-        let settings = self.settings()?;
+    /// Asks the servers, and remembers their answer.
+    async fn ask(&self, servers: &ServerPool, options: &Options, secret: &str) -> Lookup {
+        let Some(settings) = self.settings() else { return Lookup::Decided(Ok(self.unrestricted())) };
         {
             let mut remembered = self.0.remembered.lock();
             if remembered.retry_at.is_some_and(|at| clock::now() < at) {
-                return None;
+                return Lookup::Down;
             }
             if remembered.retry_at.is_some() {
                 remembered.retry_at = Some(clock::now() + RETRY_AFTER);
@@ -261,18 +292,23 @@ impl AccessControl {
         }
         let read = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
         let request = Request::read(self.query(secret), read);
-        let identity = match timeout(ANSWER_TIME_MAX, ask_each(servers, &request, options)).await {
-            Ok(Ok(identity)) => identity,
+        let answer = timeout(ANSWER_TIME_MAX, ask_each(servers, &request, options)).await;
+        let identity = match answer.unwrap_or(Err(Error::NoServers)) {
+            Ok(identity) => identity.or_else(|| anonymous_without_policies(secret)),
+            Err(error) if matches!(error.origin(), Error::AclNotFound) => None,
             // The client's own limit does not mean that the servers are down.
-            Ok(Err(Error::RateExceeded)) => return Some(Err(Error::RateExceeded)),
-            Ok(Err(_)) | Err(_) => {
+            Err(Error::RateExceeded) => return Lookup::Decided(Err(Error::RateExceeded)),
+            Err(Error::NoServers) => {
                 self.0.remembered.lock().retry_at = Some(clock::now() + RETRY_AFTER);
-                return None;
+                return Lookup::Down;
+            }
+            Err(error) => {
+                self.0.remembered.lock().retry_at = None;
+                return Lookup::Failed(error);
             }
         };
         let until = Valid::Until(clock::now() + settings.ttl);
         let before = self.0.remembered.lock().tokens.peek(&digest(secret)).cloned();
-        let identity = identity.or_else(|| anonymous_without_policies(secret));
         let known = identity.map(|identity| Known::new(identity, before, settings.default_policy, until));
         let authorizer = known.as_ref().map_or(Err(Error::AclNotFound), |known| known.authorizer(clock::wall()));
         let mut remembered = self.0.remembered.lock();
@@ -281,11 +317,11 @@ impl AccessControl {
             Some(known) => remembered.tokens.put(digest(secret), known),
             None => remembered.tokens.pop(&digest(secret)),
         };
-        Some(authorizer)
+        Lookup::Decided(authorizer)
     }
 }
 
-/// Asks one server after the other.
+/// Asks one server after the other. [`Error::NoServers`]: none can answer now.
 async fn ask_each(
     servers: &ServerPool,
     request: &Request,
@@ -295,7 +331,7 @@ async fn ask_each(
     for _ in 0..servers.count().min(ATTEMPTS_MAX) {
         match servers.send_to_any(request, None, options).await {
             Ok(Response::Read { answer: Answer::AclIdentity(identity), .. }) => return Ok(identity),
-            Ok(_) => break,
+            Ok(_) => return Err(super::mismatch()),
             Err(AttemptError::Permanent(error)) => return Err(error),
             Err(AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_)) => {}
         }
@@ -327,6 +363,7 @@ mod tests {
                 down_policy: DownPolicy::ExtendCache,
                 ttl: Duration::from_secs(30),
                 needs_list: false,
+                is_secondary: false,
             };
             let tokens = AgentTokens::new(&acl::AclTokens::default());
             let access = AccessControl::new(Some(settings), tokens, "one", "dc1", &Tasks::new());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use shared::event::{MemberState, MemberStatus, Pool};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -12,15 +13,23 @@ use super::*;
 use crate::acl::AclTokens;
 use crate::acl::{Access, DefaultPolicy, DownPolicy, Resource};
 use crate::agent_tokens::AgentTokens;
-use crate::store::command::{AclBuiltin, AclCommand, AclDraft, AclPolicyFields, AclReference, AclTokenDraft};
+use crate::store::command::{
+    AclBuiltin, AclCommand, AclDraft, AclPolicyFields, AclReference, AclTokenDraft, NodeFields, PreparedQueryCommand,
+    PreparedQueryFields, Registration, ServiceFields,
+};
 use crate::tasks::Tasks;
 
 const TOKEN: &str = "0000000a-0000-0000-0000-000000000000";
 const ID: Uuid = Uuid::from_u128(10 << 96);
 
 fn access(down_policy: DownPolicy, tasks: &Tasks) -> AccessControl {
-    let settings =
-        AccessSettings { default_policy: DefaultPolicy::Deny, down_policy, ttl: Duration::ZERO, needs_list: false };
+    let settings = AccessSettings {
+        default_policy: DefaultPolicy::Deny,
+        down_policy,
+        ttl: Duration::ZERO,
+        needs_list: false,
+        is_secondary: false,
+    };
     let tokens = AclTokens { agent_master: "master".to_owned(), ..AclTokens::default() };
     AccessControl::new(Some(settings), AgentTokens::new(&tokens), "two", "dc1", tasks)
 }
@@ -29,6 +38,8 @@ struct Cluster {
     server: Server,
     members: watch::Sender<Arc<Vec<MemberState>>>,
     member: MemberState,
+    /// The error with which the server answers everything, in the words of one of Consul's.
+    error: Arc<Mutex<Option<&'static str>>>,
 }
 
 impl Cluster {
@@ -60,7 +71,16 @@ impl Cluster {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("bound").port().to_string();
         let limits = rpc::Limits { handshake: Duration::from_secs(5), connections_per_address_max: 0 };
-        let handlers = [(rpc::Service::Backend, secured.handler())].into_iter().collect();
+        let error = Arc::new(Mutex::new(None));
+        let (text, answer) = (Arc::clone(&error), secured.handler());
+        let handler: rpc::Handler = Arc::new(move |call| match *text.lock() {
+            Some(text) => {
+                let response = Response::from(failure::classify_consul_error(text).error().clone());
+                std::future::ready(Ok(payload::encode(FORMAT, &response))).boxed()
+            }
+            None => answer(call),
+        });
+        let handlers = [(rpc::Service::Backend, handler)].into_iter().collect();
         rpc::serve(listener, handlers, None, limits, Default::default(), &server.tasks);
         let tags =
             [("role", "consul"), ("dc", "dc1"), ("port", &port), ("id", "s"), ("impl", "quorate"), ("state", "3")];
@@ -79,7 +99,7 @@ impl Cluster {
                 .map(|(k, v)| (k.to_owned(), v.to_owned()))
                 .collect(),
         };
-        Self { server, members: watch::channel(Arc::new(vec![member.clone()])).0, member }
+        Self { server, members: watch::channel(Arc::new(vec![member.clone()])).0, member, error }
     }
 
     fn client(&self, down_policy: DownPolicy) -> Backend {
@@ -178,5 +198,69 @@ async fn a_server_judges_what_a_client_forwards() {
     assert!(client.write(set("a/b", "v")).await.is_err());
     cluster.server.backend.write(AclCommand::DeleteToken { accessor: ID }.into()).await.expect("written");
     assert_eq!(write(TOKEN, "a/b").await, "rpc error making call: ACL not found");
+    cluster.server.end().await;
+}
+
+#[tokio::test]
+async fn only_an_outage_brings_in_the_down_policy() {
+    let cluster = Cluster::open().await;
+    let (unknown, limit) = ("ACL not found", "rate limit exceeded, try again later or against a different server");
+    for (text, policy, known, other) in [
+        ("token does not exist: ACL not found", DownPolicy::ExtendCache, unknown, unknown),
+        ("token does not exist: ACL not found", DownPolicy::Allow, unknown, unknown),
+        ("No cluster leader", DownPolicy::ExtendCache, "true", unknown),
+        ("No cluster leader", DownPolicy::Allow, "true", "true"),
+        (limit, DownPolicy::ExtendCache, "true", limit),
+        (limit, DownPolicy::Allow, "true", limit),
+        ("something new", DownPolicy::Allow, "true", "something new"),
+        ("something new", DownPolicy::Deny, "Permission denied", "Permission denied"),
+    ] {
+        let client = cluster.client(policy);
+        cluster.set_reachable(true, &client).await;
+        assert_eq!(decision(&client, TOKEN).await, "true");
+        *cluster.error.lock() = Some(text);
+        for (token, expected) in [(TOKEN, known), ("nobody", other)] {
+            let found = decision(&client, token).await;
+            assert!(found.ends_with(expected), "{text}, {policy:?}, {token}: {found}");
+        }
+        *cluster.error.lock() = None;
+    }
+    cluster.server.end().await;
+}
+
+#[tokio::test]
+async fn a_template_lends_its_token_only_for_what_it_selects() {
+    let cluster = Cluster::open().await;
+    let write = async |command: Command| cluster.server.backend.write(command).await.expect("written");
+    let rules = r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#.to_owned();
+    let policy = AclPolicyFields { id: ID, name: "p".to_owned(), rules, ..AclPolicyFields::default() };
+    write(AclCommand::UpdatePolicy(policy).into()).await;
+    for (id, name, tag) in [("w1", "web", "open"), ("w2", "web", "closed"), ("v", "vault", "open")] {
+        let service = ServiceFields { id: id.into(), name: name.into(), tags: vec![tag.into()], ..Default::default() };
+        let node = NodeFields { name: "n".to_owned(), ..NodeFields::default() };
+        write(Registration { node, service: Some(service), ..Registration::default() }.into()).await;
+    }
+    let mut query = PreparedQueryFields { id: ID, name: "open-".into(), token: TOKEN.into(), ..Default::default() };
+    (query.template.kind, query.template.regexp) = ("name_prefix_match".into(), "^open-(?:all-)?(web)$".into());
+    (query.service.service, query.service.tags) = ("${match(1)}".into(), Some(vec!["open".into()]));
+    write(Command::PreparedQuery(PreparedQueryCommand::Create(Box::new(query.clone())))).await;
+    let client = cluster.client(DownPolicy::Deny);
+    cluster.set_reachable(true, &client).await;
+    // Earlier versions send their token instead of the name: here the anonymous one.
+    for (name, service, expected) in [
+        ("open-all-web", "web", vec!["w1"]),
+        ("", "web", vec!["w1"]),
+        ("", "vault", vec![]),
+        ("open-web", "vault", vec![]),
+        ("open-vault", "vault", vec![]),
+    ] {
+        let read = Query::ServiceHealth { service: service.to_owned(), tag: None, passing_only: false };
+        let found = match client.executing(&query, name).read(read, ReadOptions::default()).await {
+            Ok(Reply { answer: Answer::Health(found), .. }) => found,
+            Err(error) if matches!(error.origin(), Error::AclNotFound) => Vec::new(),
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(found.iter().map(|one| &one.service.fields.id).collect::<Vec<_>>(), expected, "{name} {service}");
+    }
     cluster.server.end().await;
 }

@@ -11,11 +11,11 @@ use super::filtering;
 use super::wire::Request;
 use crate::acl::{Access, Authorizer, Resource, Scope};
 use crate::store::command::{
-    AclCommand, Command, Deregistration, KvCommand, Outcome, PreparedQueryCommand, Registration, SessionCommand,
-    TxnError, TxnOp, TxnRead,
+    AclCommand, Command, Deregistration, KvCommand, NodeFields, Outcome, PreparedQueryCommand, Registration,
+    SessionCommand, TxnError, TxnOp, TxnRead,
 };
 use crate::store::query::{AclQuery, Answer, NodeHealth, PreparedQuery, Query, Session};
-use crate::store::{Store, is_same_name};
+use crate::store::{SERF_HEALTH, Store, is_same_name};
 
 /// Consul's text for an operation of a transaction.
 const DENIED: &str = "Permission denied";
@@ -53,13 +53,17 @@ pub(super) fn is_public(request: &Request) -> bool {
         // Consul: anybody may know the addresses of the servers.
         Request::RaftPeers { .. } => true,
         // Works only while nobody has a token that could permit it.
-        Request::Write(Command::Acl(command)) => matches!(**command, AclCommand::Bootstrap { .. }),
+        Request::Write(_) => is_bootstrap(request),
         // The secret of a token is enough to read it and to know what it may do.
         Request::Read { query, .. } => {
             matches!(query, Query::AclIdentity { .. } | Query::Acl(AclQuery::TokenWithSecret { .. }))
         }
         _ => false,
     }
+}
+
+pub(super) fn is_bootstrap(request: &Request) -> bool {
+    matches!(request, Request::Write(Command::Acl(command)) if matches!(**command, AclCommand::Bootstrap { .. }))
 }
 
 /// Decides about a query. `needs_list` is `acl.enable_key_list_policy`.
@@ -172,7 +176,7 @@ fn command_decision(command: &Command, view: &Store, token: &Authorizer) -> Deci
         Command::Kv(command) => may_write_keys(command, token).into(),
         Command::Autopilot(_) => token.allows_scope(Scope::Operator, Access::Write).into(),
         Command::Session(SessionCommand::Create(session)) => {
-            token.allows(Resource::Session, &session.node, Access::Write).into()
+            writes_on_node(Resource::Session, &session.node, view, token).into()
         }
         Command::Session(SessionCommand::Destroy { id }) => may_change_session(view, *id, token).into(),
         // Only the leader proposes it, for itself.
@@ -218,18 +222,39 @@ fn name_of_service<'a>(node: Option<&'a NodeHealth>, id: &str) -> Option<&'a str
     Some(&service.fields.name)
 }
 
+/// Whether the token may write a resource of the node, under the given name and under the stored one: the store finds
+/// nodes without regard to case, and rules do not.
+fn writes_on_node(resource: Resource, name: &str, view: &Store, token: &Authorizer) -> bool {
+    let may_write = |name: &str| token.allows(resource, name, Access::Write);
+    may_write(name) && view.node_name(name).is_none_or(may_write)
+}
+
+/// A node replaces the one that has its ID.
+fn may_put_node(node: &NodeFields, view: &Store, token: &Authorizer) -> bool {
+    let may_write = |name: &str| writes_on_node(Resource::Node, name, view, token);
+    may_write(&node.name) && view.node_name_by_id(&node.id).is_none_or(may_write)
+}
+
+/// Whether a check may take this ID: the token could deregister the check that has it. Gossip's check belongs to the
+/// node before it exists.
+fn may_replace_check(node: &str, id: &str, view: &Store, token: &Authorizer) -> bool {
+    let is_own = |service: &str| !service.is_empty() && token.allows(Resource::Service, service, Access::Write);
+    let is_free = !is_same_name(id, SERF_HEALTH) && view.service_of_check(node, id).is_none_or(is_own);
+    is_free || writes_on_node(Resource::Node, node, view, token)
+}
+
 /// Consul: a registration needs the rights for what it changes, so that services can be registered together with their
 /// node by a token that may not change the node.
 fn register_decision(registration: &Registration, view: &Store, token: &Authorizer) -> Decision {
     let Registration { node: fields, skip_node_update, service, checks } = registration;
     let found = view.node_health(&fields.name);
     let writes_service = |name: &str| token.allows(Resource::Service, name, Access::Write);
-    let writes_node = || token.allows(Resource::Node, &fields.name, Access::Write);
+    let writes_node = || writes_on_node(Resource::Node, &fields.name, view, token);
     let is_node_changed = match &found {
         Some(found) => !skip_node_update && found.node.fields != *fields,
         None => true,
     };
-    if is_node_changed && !writes_node() {
+    if is_node_changed && !may_put_node(fields, view, token) {
         return Decision::Denied;
     }
     if let Some(service) = service {
@@ -248,7 +273,7 @@ fn register_decision(registration: &Registration, view: &Store, token: &Authoriz
                 None => return Decision::Refused(format!("Unknown service '{id}' for check '{}'", check.id)),
             },
         };
-        if !is_allowed {
+        if !is_allowed || !may_replace_check(&fields.name, &check.id, view, token) {
             return Decision::Denied;
         }
     }
@@ -261,7 +286,7 @@ fn deregister_decision(what: &Deregistration, view: &Store, token: &Authorizer) 
             node
         }
     };
-    if token.allows(Resource::Node, name, Access::Write) {
+    if writes_on_node(Resource::Node, name, view, token) {
         return Decision::Allowed;
     }
     let found = view.node_health(name);
@@ -326,19 +351,20 @@ fn may_operate(operation: &TxnOp, all: &[TxnOp], view: &Store, token: &Authorize
     match operation {
         TxnOp::Read(read) => may_read(read, token),
         TxnOp::Kv(command) => may_write_keys(command, token),
-        TxnOp::Node { node, .. } => token.allows(Resource::Node, &node.name, Access::Write),
+        TxnOp::Node { node, .. } => may_put_node(node, view, token),
         TxnOp::Service { node: name, service, .. } => {
             let found = view.node_health(name);
             let replaced = name_of_service(found.as_ref(), &service.id);
             let writes_destination = service.destination().as_deref().is_none_or(writes_service);
             writes_service(&service.name) && replaced.is_none_or(writes_service) && writes_destination
         }
+        TxnOp::Check { node, check, .. } if !may_replace_check(node, &check.id, view, token) => false,
         TxnOp::Check { node: name, check, .. } => match &*check.service_id {
-            "" => token.allows(Resource::Node, name, Access::Write),
+            "" => writes_on_node(Resource::Node, name, view, token),
             // The store refuses a check of an unknown service, unless an earlier operation registers it.
             id => match name_of_service(view.node_health(name).as_ref(), id) {
                 Some(service) => writes_service(service),
-                None => registers(all, name, id) || token.allows(Resource::Node, name, Access::Write),
+                None => registers(all, name, id) || writes_on_node(Resource::Node, name, view, token),
             },
         },
         TxnOp::Deregister { what, .. } => deregister_decision(what, view, token) == Decision::Allowed,

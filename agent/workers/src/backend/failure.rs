@@ -54,7 +54,8 @@ pub(super) fn classify_consul_error(text: &str) -> AttemptError {
         "node is not the leader" => WireError::NotLeader,
         // Some have a cause behind it.
         _ if reason.starts_with("Permission denied") => WireError::PermissionDenied,
-        _ if reason.starts_with("ACL not found") => WireError::AclNotFound,
+        // Since Consul 1.15 a cause comes before it.
+        _ if reason.contains("ACL not found") => WireError::AclNotFound,
         // The server could not reach the leader, or did not begin the write.
         _ if has(&["rpc error getting client", "timed out enqueuing operation", "leadership transfer in progress"]) => {
             return AttemptError::NotApplied(wire::remote_error(hops, WireError::Unreachable(reason.to_owned())));
@@ -99,6 +100,7 @@ mod tests {
         check("leadership lost while committing log", "maybe applied", &once("leadership lost while committing log"));
         check("Permission denied", "permanent", &once("Permission denied"));
         check("Permission denied: Missing key:write", "permanent", &once("Permission denied"));
+        check("token does not exist: ACL not found", "permanent", &once("ACL not found"));
         check("Must provide node", "permanent", &once("Must provide node"));
     }
 }

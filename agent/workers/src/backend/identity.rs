@@ -1,8 +1,10 @@
 //! The identity behind the requests of a [`Backend`]: the agent itself, or a client with a token.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::access_control::AccessControl;
@@ -10,7 +12,9 @@ use super::credentials::Credentials;
 use super::{Backend, Error};
 use crate::acl::{Authorizer, DefaultPolicy};
 use crate::agent_tokens::AgentTokens;
+use crate::query_rules;
 use crate::store::Store;
+use crate::store::command::{PreparedQueryFields, Secret};
 use crate::store::query::{Answer, Query};
 
 #[derive(Clone)]
@@ -26,7 +30,8 @@ pub(super) enum Identity {
     /// The secret of a token. Empty: the anonymous one.
     Token(Arc<str>),
     /// A token that executes the prepared query with this ID. If the query has a token of its own, that one reads the
-    /// service, and its secret stays on the servers.
+    /// service, and its secret stays on the servers. The caller's token then decides nothing, and `token` has the name
+    /// that was asked for instead, from which a server derives the service of a template.
     Execution { query: Uuid, token: Arc<str> },
 }
 
@@ -67,27 +72,45 @@ impl Rights<'_> {
 
     /// The rights to read the answer to a query.
     pub(super) fn reader(self, view: &Store, query: &Query) -> Result<Option<Arc<Authorizer>>, Error> {
-        match self.0 {
-            Some((Identity::Execution { query: id, .. }, access)) => match token_of_query(view, *id, query) {
-                Some(secret) => access.resolve(view, &secret),
-                None => self.authorizer(view),
-            },
+        match (self.lender(view, query), self.0) {
+            (Some(lender), Some((_, access))) => access.resolve(view, &lender.token),
             _ => self.authorizer(view),
         }
+    }
+
+    /// The prepared query whose token counts for `read`, as it is executed: it has a token, and `read` is a read of its
+    /// service.
+    pub(super) fn lender(self, view: &Store, read: &Query) -> Option<PreparedQueryFields> {
+        let (Identity::Execution { query: id, token: name }, _) = self.0? else { return None };
+        let Query::ServiceHealth { service, .. } = read else { return None };
+        let found = |query| match view.query(&query).1 {
+            Answer::PreparedQueries(mut found) => found.pop(),
+            _ => None,
+        };
+        let query = found(Query::PreparedQuery { id: *id }).filter(|query| !query.fields.token.is_empty())?;
+        let fields = &query.fields;
+        if !fields.is_template() {
+            return (fields.service.service == *service).then(|| fields.clone());
+        }
+        // Earlier versions send no name. These guesses find that of most templates.
+        let rest = fields.variable_part(service).unwrap_or(service);
+        let names = [name.to_string(), format!("{}{rest}", fields.name), rest.to_owned()];
+        let is_its = |name: &String| {
+            found(Query::ResolvePreparedQuery { id_or_name: name.clone() }).is_some_and(|found| found.fields.id == *id)
+        };
+        let mut rendered = names.into_iter().filter(is_its).filter_map(|name| query_rules::render(fields, &name).ok());
+        rendered.find(|rendered| rendered.service.service == *service)
+    }
+
+    /// Whether the first token belongs to another datacenter.
+    pub(super) fn is_secondary(self) -> bool {
+        self.0.and_then(|(_, access)| access.settings()).is_some_and(|settings| settings.is_secondary)
     }
 
     /// Whether listing keys needs an access of its own.
     pub(super) fn needs_list(self) -> bool {
         self.0.and_then(|(_, access)| access.settings()).is_some_and(|settings| settings.needs_list)
     }
-}
-
-/// The token of a prepared query, if it has one and `read` is a read of its service.
-fn token_of_query(view: &Store, id: Uuid, read: &Query) -> Option<String> {
-    let Query::ServiceHealth { service, .. } = read else { return None };
-    let Answer::PreparedQueries(found) = view.query(&Query::PreparedQuery { id }).1 else { return None };
-    let fields = &found.first()?.fields;
-    (fields.may_read(service) && !fields.token.is_empty()).then(|| fields.token.clone())
 }
 
 impl Backend {
@@ -133,9 +156,10 @@ impl Backend {
         self.identity.secret(&self.access)
     }
 
-    /// The same backend with the rights to read the service of a prepared query that the token executes.
-    pub fn executing(&self, query: Uuid) -> Self {
-        Self { identity: Identity::Execution { query, token: self.secret() }, ..self.clone() }
+    /// The same backend with the rights to read the service of a prepared query that the token executes under `name`.
+    pub fn executing(&self, query: &PreparedQueryFields, name: &str) -> Self {
+        let token = if query.token.is_empty() { self.secret() } else { name.into() };
+        Self { identity: Identity::Execution { query: query.id, token }, ..self.clone() }
     }
 
     /// The same backend with the rights of the agent's own token, for work that others asked for.
@@ -167,6 +191,18 @@ impl Backend {
             Ok(_) => self.access.accessor(&self.secret()),
             Err(_) => String::new(),
         }
+    }
+
+    /// Has a client ask the servers for the events of sessions and locks that this token may read.
+    pub fn follow_events(&self) {
+        if self.local.is_none() && self.has_access_control() {
+            self.access.add_reader_token(&self.secret());
+        }
+    }
+
+    /// The latest tokens of [`Self::follow_events`].
+    pub fn reader_tokens(&self) -> watch::Receiver<VecDeque<Secret>> {
+        self.access.reader_tokens()
     }
 
     /// The tokens that this agent uses itself.

@@ -10,7 +10,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use metrics::{Histogram, histogram};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -23,9 +22,11 @@ use uuid::Uuid;
 
 use super::authorization::{self, Decision, Reading};
 use super::identity::Rights;
+use super::latencies::Latencies;
 use super::route::{AttemptError, LocalRole};
 use super::session_timers::SessionTimers;
 use super::snapshot_export::Exports;
+use super::token_expiry::expire_by_wall_clock;
 use super::watches::WAITING_MAX;
 use super::wire::{self, Request, Response};
 use super::{
@@ -35,10 +36,11 @@ use super::{
 use crate::acl::Authorizer;
 use crate::clock;
 use crate::moment::{Moment, WallTime};
+use crate::query_rules;
 use crate::raft::{ChangeError, Operation, Raft, WriteError};
-use crate::store::Store;
 use crate::store::command::{AclCommand, Command, KvCommand, Outcome, SessionCommand};
 use crate::store::query::{Answer, Query};
+use crate::store::{Store, TooLarge};
 
 /// Consul gives an append 30 seconds. Later its outcome is unknown here.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -49,7 +51,8 @@ pub(super) struct LocalServer {
     state: watch::Receiver<RaftState>,
     watches: Watches,
     options: Options,
-    leadership: Arc<Leadership>,
+    /// The last term that this server led in and in which it applied everything acknowledged before.
+    caught_up_term: Arc<AtomicU64>,
     rng: Arc<Mutex<SmallRng>>,
     /// The latest health report, and the term in which this server led when it was made.
     health: Arc<watch::Sender<Option<(u64, OperatorHealth)>>>,
@@ -59,57 +62,8 @@ pub(super) struct LocalServer {
     pub(super) reset_file: OnceLock<PathBuf>,
 }
 
-/// Latencies of the leader in milliseconds, under Consul's names.
-#[derive(Clone)]
-struct Latencies {
-    kv: Histogram,
-    register: Histogram,
-    deregister: Histogram,
-    session: Histogram,
-    txn: Histogram,
-    prepared_query: Histogram,
-    consistent_read: Histogram,
-    /// Time since the last contact with a follower.
-    last_contact: Histogram,
-}
-
-impl Latencies {
-    fn new() -> Self {
-        Self {
-            kv: histogram!("consul.kvs.apply"),
-            register: histogram!("consul.catalog.register"),
-            deregister: histogram!("consul.catalog.deregister"),
-            session: histogram!("consul.session.apply"),
-            txn: histogram!("consul.txn.apply"),
-            prepared_query: histogram!("consul.prepared-query.apply"),
-            consistent_read: histogram!("consul.rpc.consistentRead"),
-            last_contact: histogram!("consul.raft.leader.lastContact"),
-        }
-    }
-
-    fn of(&self, command: &Command) -> Option<&Histogram> {
-        match command {
-            Command::Kv(_) => Some(&self.kv),
-            Command::Register(_) => Some(&self.register),
-            Command::Deregister(_) => Some(&self.deregister),
-            Command::Autopilot(_) | Command::Restore(_) | Command::Acl(_) => None,
-            Command::Session(_) => Some(&self.session),
-            Command::Txn(_) => Some(&self.txn),
-            Command::PreparedQuery(_) => Some(&self.prepared_query),
-        }
-    }
-}
-
 fn millis(span: Duration) -> f64 {
     span.as_secs_f64() * 1_000.0
-}
-
-#[derive(Default)]
-struct Leadership {
-    /// The last term that this server led in and in which it applied everything acknowledged before.
-    caught_up_term: AtomicU64,
-    /// When a leader was last known here, in microseconds; 0 for never.
-    last_contact_at: AtomicU64,
 }
 
 impl LocalServer {
@@ -121,7 +75,7 @@ impl LocalServer {
             state,
             watches,
             options,
-            leadership: Arc::default(),
+            caught_up_term: Arc::default(),
             rng: Arc::new(Mutex::new(SmallRng::from_os_rng())),
             health: Arc::new(health),
             latencies: Latencies::new(),
@@ -139,11 +93,24 @@ impl LocalServer {
         shared: Option<&Arc<dyn SharedWatch>>,
         rights: Rights<'_>,
     ) -> Result<Completion, AttemptError> {
+        if rights.is_secondary() && authorization::is_bootstrap(request) {
+            tracing::warn!(
+                target: "agent.server.acl",
+                "ACL bootstrap refused: primary_datacenter names another datacenter; set acl.tokens.initial_management"
+            );
+            // Consul: the text.
+            return Err(refused("ACL support disabled".to_owned()));
+        }
         let rights = if authorization::is_public(request) { Rights::ALL } else { rights };
         if let Request::Read { query, consistency, min_index, wait_ms }
         | Request::ReadWithSessions { query, consistency, min_index, wait_ms } = request
         {
             let options = wire::options(*consistency, *min_index, *wait_ms);
+            if let Query::Txn(reads) = query {
+                let view = self.store();
+                rights.reader(&view, query).map_err(AttemptError::Permanent)?;
+                view.check_reads(reads).map_err(too_large)?;
+            }
             if options.min_index > 0 {
                 self.check_waiting(query, rights)?;
             }
@@ -348,7 +315,7 @@ impl LocalServer {
         compatibility::check_servers(format, &self.raft.id().to_string(), peers, format_of)
     }
 
-    pub(super) async fn write(&self, command: Command) -> Result<Response, AttemptError> {
+    pub(super) async fn write(&self, mut command: Command) -> Result<Response, AttemptError> {
         let (start, latency) = (clock::now(), self.latencies.of(&command));
         let key = match &command {
             Command::Kv(KvCommand::Lock(fields)) => fields.key.clone(),
@@ -358,6 +325,13 @@ impl LocalServer {
             && let Some(reason) = session_ttl::fault(&session.ttl, self.options.session_ttl_min)
         {
             return Err(AttemptError::Permanent(Error::Refused(reason)));
+        }
+        self.store().check_command(&command).map_err(too_large)?;
+        if let Command::Acl(acl) = &mut command
+            && let AclCommand::CreateToken(draft) = &mut **acl
+        {
+            expire_by_wall_clock(draft, self.store().time(), clock::wall())
+                .map_err(|error| refused(error.to_string()))?;
         }
         match timeout(WRITE_TIME_MAX, self.raft.write(command)).await {
             Ok(Ok((_, Outcome::Refused(reason)))) => Err(AttemptError::Permanent(Error::Refused(reason))),
@@ -473,9 +447,17 @@ impl LocalServer {
         let view = self.store();
         let (known_leader, last_contact_ms) = self.contact();
         let authorizer = rights.reader(&view, query).map_err(AttemptError::Permanent)?;
-        let part = match &authorizer {
-            None => None,
-            Some(token) => match authorization::reading(query, token, rights.needs_list()) {
+        let part = match (&authorizer, rights.lender(&view, query)) {
+            (None, _) => None,
+            // A query lends its token for the instances that it selects.
+            (Some(token), Some(lender)) => {
+                let mut part = authorization::answer(&view, query, token);
+                if let Some((_, Answer::Health(instances))) = &mut part {
+                    query_rules::select(&lender.service, instances);
+                }
+                Some(part)
+            }
+            (Some(token), None) => match authorization::reading(query, token, rights.needs_list()) {
                 Reading::Whole => None,
                 Reading::Part => Some(authorization::answer(&view, query, token)),
                 Reading::Denied => Some(None),
@@ -493,25 +475,20 @@ impl LocalServer {
         Ok(Reply { index, answer, known_leader, last_contact_ms })
     }
 
-    /// Whether a leader is known, and for how many milliseconds none was.
+    /// Whether a leader is known, and otherwise the milliseconds since the last contact with one.
     fn contact(&self) -> (bool, u64) {
-        let is_leader_known = knows_leader(&self.state.borrow());
-        let now = clock::now();
-        let last_contact_ms = if is_leader_known {
-            self.leadership.last_contact_at.store(now.micros(), Ordering::Relaxed);
-            0
-        } else {
-            let at = Moment::from_micros(self.leadership.last_contact_at.load(Ordering::Relaxed));
-            u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX)
-        };
-        (is_leader_known, last_contact_ms)
+        if knows_leader(&self.state.borrow()) {
+            return (true, 0);
+        }
+        let silence = clock::now().since(self.raft.last_contact().unwrap_or_default());
+        (false, u64::try_from(silence.as_millis()).unwrap_or(u64::MAX))
     }
 
     /// Whether this leader may answer a read of that consistency without a [`Self::barrier`].
     fn is_caught_up(&self, consistency: Consistency) -> bool {
         // A new leader may not have applied yet what an earlier one acknowledged.
         let term = self.state.borrow().term;
-        consistency == Consistency::Default && self.leadership.caught_up_term.load(Ordering::Acquire) == term
+        consistency == Consistency::Default && self.caught_up_term.load(Ordering::Acquire) == term
     }
 
     /// Returns once this leader is confirmed by a quorum and has applied everything acknowledged before.
@@ -521,7 +498,7 @@ impl LocalServer {
         match timeout(hold_until.since(start), self.raft.barrier()).await {
             Ok(Ok(())) => {
                 self.latencies.consistent_read.record(millis(clock::now().since(start)));
-                self.leadership.caught_up_term.fetch_max(term, Ordering::AcqRel);
+                self.caught_up_term.fetch_max(term, Ordering::AcqRel);
                 Ok(())
             }
             Ok(Err(_)) => Err(AttemptError::NotApplied(Error::NotLeader)),
@@ -555,6 +532,11 @@ fn ready(query: &Query, mut answer: Answer) -> LazyAnswer {
 
 fn refused(reason: String) -> AttemptError {
     AttemptError::Permanent(Error::Refused(reason))
+}
+
+fn too_large(error: TooLarge) -> AttemptError {
+    metrics::counter!("quorate.backend.too_large").increment(1);
+    refused(error.to_string())
 }
 
 fn role(state: &RaftState) -> LocalRole {

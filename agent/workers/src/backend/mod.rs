@@ -14,7 +14,9 @@ mod credentials;
 mod failure;
 mod filtering;
 mod identity;
+mod latencies;
 mod local_server;
+mod options;
 mod query_execution;
 mod rate_limit;
 mod route;
@@ -29,6 +31,7 @@ mod snapshot_export;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+mod token_expiry;
 mod tokens;
 mod watches;
 mod wire;
@@ -46,9 +49,10 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use uuid::Uuid;
 
-pub use self::access_control::{AccessControl, AccessSettings};
+pub use self::access_control::{AccessControl, AccessSettings, READER_TOKENS_MAX};
 use self::identity::Identity;
 use self::local_server::LocalServer;
+pub use self::options::Options;
 pub use self::query_execution::QueryExecution;
 pub use self::rate_limit::RateLimit;
 use self::route::{AttemptError, LocalRole, Origin, RequestKind, Route};
@@ -98,7 +102,7 @@ pub struct Reply<T = Answer> {
     pub index: u64,
     pub answer: T,
     pub known_leader: bool,
-    /// Time since a leader was known; 0 while one is.
+    /// Time since the last contact with a leader; 0 while one is known.
     pub last_contact_ms: u64,
 }
 
@@ -207,38 +211,6 @@ impl Error {
     }
 }
 
-/// Time limits from the configuration.
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// How long a request waits for a leader (`performance.rpc_hold_timeout`).
-    pub rpc_hold_timeout: Duration,
-    /// How long a blocking query waits that names no time (`default_query_time`).
-    pub default_query_time: Duration,
-    /// The longest time that a blocking query may name (`max_query_time`).
-    pub max_query_time: Duration,
-    /// The shortest TTL of a session (`session_ttl_min`).
-    pub session_ttl_min: Duration,
-}
-
-impl Default for Options {
-    /// Consul's defaults.
-    fn default() -> Self {
-        Self {
-            rpc_hold_timeout: Duration::from_secs(7),
-            default_query_time: Duration::from_secs(300),
-            max_query_time: Duration::from_secs(600),
-            session_ttl_min: Duration::from_secs(10),
-        }
-    }
-}
-
-impl Options {
-    /// How long a blocking query waits that asks for `requested`. Consul: the maximum does not limit the default.
-    fn wait(&self, requested: Duration) -> Duration {
-        if requested.is_zero() { self.default_query_time } else { requested.min(self.max_query_time) }
-    }
-}
-
 /// The state of this agent's own Raft node; empty on a client.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
@@ -297,6 +269,10 @@ impl Backend {
 
     pub fn client(servers: ServerPool, options: Options, access: AccessControl) -> Self {
         Self { local: None, servers, options, access, identity: Identity::Agent, sent_writes: TaskTracker::new() }
+    }
+
+    pub fn options(&self) -> &Options {
+        &self.options
     }
 
     /// Limits the requests that a client sends to servers from now on. Consul: servers have no limit.
@@ -424,7 +400,7 @@ impl Backend {
         Arc::new(move |call| {
             let backend = backend.clone();
             Box::pin(async move {
-                let Envelope { from_server, request } = payload::decode(FORMAT, &call.payload)?;
+                let Envelope { from_server, request } = payload::decode_untrusted(FORMAT, &call.payload)?;
                 let (request, token) = request.split_token();
                 let (request, wants_sessions) = request.accept();
                 let is_write = matches!(request, Request::Write(_) | Request::Operate(_) | Request::RemovePeer(_));
@@ -510,6 +486,8 @@ impl Backend {
             };
             match attempt {
                 Ok(completion) => return Ok(completion),
+                // The caller reports it: the text may quote a secret of the request.
+                Err(AttemptError::Permanent(error)) => return Err(error),
                 Err(failure) => {
                     tracing::debug!(target: "agent", error = %failure.error(), "request attempt failed");
                     last = Some(failure);

@@ -277,7 +277,7 @@ pub(super) const KEYS: &[Key] = &[
     unneeded("ports.sidecar_max_port", Int, NO_MESH),
     unneeded("ports.sidecar_min_port", Int, NO_MESH),
     works("primary_datacenter", Text, "(same as datacenter)",
-        "Name of the primary datacenter; nothing is replicated from it."),
+        "Name of the primary datacenter; nothing is replicated from it. Other datacenters refuse an ACL bootstrap."),
     ignored("primary_gateways", TextList, NO_MESH),
     unneeded("primary_gateways_interval", Duration, NO_MESH),
     works("protocol", Int, "2", "Consul protocol version to announce, 2 or 3."),

@@ -3,9 +3,10 @@
 //! Servers follow the elections of all other servers permanently, and their replication, sessions and locks while a
 //! local stream is open.
 //! A client agent follows one server, and only while a local stream is open. Requests are long polls over RPC; a
-//! response has the same frames as any event stream. The root registers [`handler`] and starts [`Relay`].
+//! response has the same frames as any event stream. With ACLs a client sends the tokens of its readers, and gets the
+//! sessions and locks that one of them may read. The root registers [`handler`] and starts [`Relay`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,17 +15,24 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use shared::consul_server::ConsulServer;
-use shared::event::{Event, EventId, Level, MemberState};
+use shared::event::{Body, Event, EventId, Level, MemberState};
 use shared::http::sse::{self, Parser};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::bus::{Bus, Filter, Item};
-use crate::rpc::{Call, Handler, HandlerResult, Pool, Priority, Refusal, RefusalCode, Service, payload};
+use crate::acl::Authorizer;
+use crate::backend::{Backend, READER_TOKENS_MAX};
+use crate::rpc::{self, Call, Handler, HandlerResult, Pool, Priority, Refusal, RefusalCode, Service, payload};
+use crate::store::command::Secret;
 use crate::tasks::Tasks;
 
 const FORMAT: u8 = 1;
+/// An [`EventsRequest`] with a list of tokens behind it.
+const FORMAT_WITH_TOKENS: u8 = 2;
+/// Far above a request with the most tokens.
+const REQUEST_BYTES_MAX: usize = 256 << 10;
 /// How long a request waits for an event.
 const LONG_POLL_WAIT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -50,17 +58,55 @@ struct EventsRequest {
     replication: bool,
 }
 
+/// Whether a token may read an event.
+pub type MayRead = fn(&Event, &Authorizer) -> bool;
+
 /// The RPC handler that serves the events of `bus` to other agents.
-pub fn handler(bus: &Bus) -> Handler {
-    let bus = bus.clone();
+pub fn handler(bus: &Bus, backend: &Backend, may_read: MayRead) -> Handler {
+    let (bus, backend) = (bus.clone(), backend.clone());
     Arc::new(move |call| {
-        let bus = bus.clone();
-        Box::pin(async move { answer(&bus, &call).await })
+        let (bus, backend) = (bus.clone(), backend.clone());
+        Box::pin(async move {
+            let (request, secrets) = decode(&call)?;
+            let is_trusted = call.may_be_server || !backend.has_access_control();
+            let tokens = if is_trusted { None } else { Some(resolve(&backend, &secrets).await) };
+            let is_readable = |frame: &Bytes| {
+                let Some((tokens, event)) = tokens.as_ref().and_then(|tokens| Some((tokens, event_in(frame)?))) else {
+                    return true;
+                };
+                RELAYED_KINDS.contains(&event.body.kind())
+                    || matches!(event.body, Body::Replication(_))
+                    || tokens.iter().any(|token| may_read(&event, token))
+            };
+            answer(&bus, request, is_readable).await
+        })
     })
 }
 
-async fn answer(bus: &Bus, call: &Call) -> HandlerResult {
-    let request: EventsRequest = payload::decode(FORMAT, &call.payload)?;
+fn decode(call: &Call) -> Result<(EventsRequest, Vec<Secret>), Refusal> {
+    Ok(match call.payload.first() {
+        _ if call.payload.len() > REQUEST_BYTES_MAX => return Err(Refusal::new(RefusalCode::Malformed, "too large")),
+        Some(&FORMAT_WITH_TOKENS) => payload::decode(FORMAT_WITH_TOKENS, &call.payload)?,
+        _ => (payload::decode(FORMAT, &call.payload)?, Vec::new()),
+    })
+}
+
+/// The permissions of the anonymous token, and of those secrets that are tokens.
+async fn resolve(backend: &Backend, secrets: &[Secret]) -> Vec<Arc<Authorizer>> {
+    let mut tokens = Vec::new();
+    for secret in secrets.iter().take(READER_TOKENS_MAX).map(Secret::as_str).chain([""]) {
+        tokens.extend(backend.with_sent_token(secret).authorizer().await);
+    }
+    tokens
+}
+
+/// None for the frames that structure a stream.
+fn event_in(frame: &[u8]) -> Option<Event> {
+    let data = frame.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"data: "))?;
+    serde_json::from_slice(data).ok()
+}
+
+async fn answer(bus: &Bus, request: EventsRequest, is_readable: impl Fn(&Bytes) -> bool) -> HandlerResult {
     let since: Option<EventId> = request.since.map(|id| id.parse()).transpose().map_err(|problem| {
         let text = format!("since: {problem}");
         Refusal::new(RefusalCode::Malformed, text)
@@ -71,17 +117,18 @@ async fn answer(bus: &Bus, call: &Call) -> HandlerResult {
     let subscription =
         bus.subscribe(filter, since.as_ref()).map_err(|full| Refusal::new(RefusalCode::Busy, full.to_string()))?;
     let mut reader = subscription.reader;
-    let mut text = subscription.frames.concat();
-    if text.is_empty()
-        && let Ok(Some(Item::Frame(frame))) = timeout(LONG_POLL_WAIT, reader.next()).await
+    let mut text: Vec<u8> = subscription.frames.into_iter().filter(&is_readable).collect::<Vec<_>>().concat();
+    let until = Instant::now() + LONG_POLL_WAIT;
+    while text.is_empty()
+        && let Ok(Some(Item::Frame(frame))) = timeout_at(until, reader.next()).await
     {
-        text.extend_from_slice(&frame);
+        text.extend_from_slice(if is_readable(&frame) { &frame } else { &[] });
     }
     // Events that this reader loses follow with the next response, since the request names the last known event.
     while text.len() < RESPONSE_BYTES_MAX
         && let Some(Some(Item::Frame(frame))) = reader.next().now_or_never()
     {
-        text.extend_from_slice(&frame);
+        text.extend_from_slice(if is_readable(&frame) { &frame } else { &[] });
     }
     Ok(Bytes::from(text))
 }
@@ -96,6 +143,8 @@ pub struct Relay {
     pub node_name: String,
     /// Whether this agent is a server.
     pub server: bool,
+    /// The tokens of those who read events here. Empty on a server, and without ACLs.
+    pub tokens: watch::Receiver<VecDeque<Secret>>,
 }
 
 /// RPC addresses of servers, by node name.
@@ -187,7 +236,8 @@ impl Relay {
     /// Imports events of a server until a request fails.
     async fn follow(&self, address: SocketAddr, since: &mut Option<String>) {
         let mut reader_count = self.bus.watch_reader_count();
-        let mut had_replication = false;
+        let mut tokens = self.tokens.clone();
+        let (mut had_replication, mut takes_tokens) = (false, true);
         loop {
             let replication = *reader_count.borrow_and_update() > 0;
             if replication && !had_replication {
@@ -196,13 +246,23 @@ impl Relay {
             }
             had_replication = replication;
             let request = EventsRequest { since: since.clone(), own_only: self.server, replication };
-            let request = payload::encode(FORMAT, &request);
+            let secrets = tokens.borrow_and_update().clone();
+            let has_tokens = takes_tokens && !secrets.is_empty();
+            let request = match has_tokens {
+                true => payload::encode(FORMAT_WITH_TOKENS, &(request, secrets)),
+                false => payload::encode(FORMAT, &request),
+            };
             let answer = tokio::select! {
                 answer = self.pool.call(address, Priority::Bulk, Service::Events, request, RESPONSE_TIMEOUT) => answer,
                 _ = reader_count.wait_for(|readers| (*readers > 0) != replication) => continue,
+                Ok(()) = tokens.changed() => continue,
             };
             match answer {
                 Ok(frames) => self.import(&frames, since),
+                // A server of an earlier version, which sends everything.
+                Err(rpc::Error::Refused { refusal, .. }) if has_tokens && refusal.code == RefusalCode::Malformed => {
+                    takes_tokens = false;
+                }
                 Err(error) => {
                     tracing::debug!(target: "agent.events", server = %address, %error, "event request failed");
                     return;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use shared::event::{Body, ElectionEvent, ElectionRecord, ElectionResult, RaftEvent, RaftState, Role};
 
 use super::*;
-use crate::moment::{Moment, WallTime};
+use crate::moment::WallTime;
 
 fn record(term: u64) -> ElectionRecord {
     ElectionRecord {
@@ -28,14 +28,7 @@ fn publish(bus: &Bus, term: u64) {
 
 async fn ask(bus: &Bus, since: &Option<String>, own_only: bool) -> Bytes {
     let request = EventsRequest { since: since.clone(), own_only, replication: false };
-    let call = Call {
-        service: Service::Events,
-        priority: Priority::Bulk,
-        peer: ([127, 0, 0, 1], 1).into(),
-        deadline: Moment::from_micros(0),
-        payload: payload::encode(FORMAT, &request),
-    };
-    answer(bus, &call).await.expect("an answer")
+    answer(bus, request, |_| true).await.expect("an answer")
 }
 
 fn relay(bus: &Bus, tasks: &Tasks) -> Relay {
@@ -47,6 +40,7 @@ fn relay(bus: &Bus, tasks: &Tasks) -> Relay {
         datacenter: "dc1".to_owned(),
         node_name: "b".to_owned(),
         server: true,
+        tokens: watch::channel(VecDeque::new()).1,
     }
 }
 

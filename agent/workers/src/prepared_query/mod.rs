@@ -1,10 +1,6 @@
 //! Executes prepared queries for the edges: finds the query, reads the service, then selects and orders the instances.
-//!
-//! [`template`], [`interpolation`] and [`selection`] are pure.
 
-mod interpolation;
-mod selection;
-mod template;
+mod validation;
 
 use std::net::IpAddr;
 
@@ -13,9 +9,11 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use uuid::Uuid;
 
-pub use self::template::validate;
+pub use self::validation::validate;
+use crate::acl::{Access, Resource};
 use crate::backend::{self, Backend, QueryExecution, ReadOptions};
 use crate::gossip::Gossip;
+use crate::query_rules::{move_to_front, render, select};
 use crate::store::command::{PreparedQueryFields, QueriedService};
 use crate::store::query::{Answer, InstanceHealth, PreparedQuery, Query};
 
@@ -67,6 +65,13 @@ pub struct Executed {
     pub last_contact_ms: u64,
 }
 
+/// Refuses a template unless the token may write it. Called before [`validate`], which compiles and renders it.
+pub async fn authorize_template(backend: &Backend, query: &PreparedQueryFields) -> Result<(), backend::Error> {
+    let is_allowed =
+        !query.is_template() || backend.authorizer().await?.allows(Resource::Query, &query.name, Access::Write);
+    if is_allowed { Ok(()) } else { Err(backend::Error::PermissionDenied) }
+}
+
 impl PreparedQueries {
     /// The query that an ID or a name stands for. A template is applied to the name.
     pub async fn resolve(&self, id_or_name: &str, options: ReadOptions) -> Result<Executed, Error> {
@@ -78,7 +83,7 @@ impl PreparedQueries {
             if Uuid::try_parse(id_or_name).is_ok_and(|id| id == query.fields.id) {
                 return Err(Error::TemplateById);
             }
-            query.fields = template::render(&query.fields, id_or_name).map_err(Error::InvalidTemplate)?;
+            query.fields = render(&query.fields, id_or_name).map_err(Error::InvalidTemplate)?;
         }
         let (known_leader, last_contact_ms) = (reply.known_leader, reply.last_contact_ms);
         Ok(Executed { query, instances: Vec::new(), known_leader, last_contact_ms })
@@ -95,9 +100,10 @@ impl PreparedQueries {
             return Ok(resolved);
         }
         let query = Query::ServiceHealth { service: service.service.clone(), tag: None, passing_only: false };
-        let reply = self.backend.executing(resolved.query.fields.id).read(query, execution.options).await?;
+        let backend = self.backend.executing(&resolved.query.fields, execution.id_or_name);
+        let reply = backend.read(query, execution.options).await?;
         let Answer::Health(mut instances) = reply.answer else { return Err(Error::WrongAnswerType) };
-        selection::select(service, &mut instances);
+        select(service, &mut instances);
         instances.shuffle(&mut SmallRng::from_os_rng());
         let near = if execution.near.is_empty() { service.near.as_str() } else { execution.near };
         if let Some(node) = self.node_near(near, execution).await? {
@@ -106,7 +112,7 @@ impl PreparedQueries {
             {
                 distances.sort(&mut instances, |instance| &instance.node.fields.name);
             }
-            selection::move_to_front(&mut instances, &node);
+            move_to_front(&mut instances, &node);
         }
         Ok(Executed { instances, ..resolved })
     }

@@ -25,16 +25,10 @@ impl PreparedQueryFields {
         !self.template.kind.is_empty()
     }
 
-    /// Whether an execution may read this service. For a template, the text around its expressions must match.
-    pub fn may_read(&self, service: &str) -> bool {
-        let own = self.service.service.as_str();
-        match own.split_once('$').filter(|_| self.is_template()) {
-            Some((before, rest)) => {
-                let after = rest.rsplit(['}', '$']).next().unwrap_or_default();
-                service.strip_prefix(before).is_some_and(|rest| rest.ends_with(after))
-            }
-            None => own == service,
-        }
+    /// The part of `service` between the texts around the expressions of a template's service. None: they do not match.
+    pub fn variable_part<'a>(&self, service: &'a str) -> Option<&'a str> {
+        let (before, rest) = self.service.service.split_once('$')?;
+        service.strip_prefix(before)?.strip_suffix(rest.rsplit('}').next()?)
     }
 
     /// The name to which rules for queries apply. None: the query is known only by its ID, which is enough. A template
@@ -78,24 +72,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_query_reads_only_services_that_it_can_name() {
-        let check = |kind: &str, own: &str, service: &str, expected: bool| {
-            let mut query = PreparedQueryFields::default();
-            (query.template.kind, query.service.service) = (kind.to_owned(), own.to_owned());
-            assert_eq!(query.may_read(service), expected, "{own} and {service}");
-        };
-        check("", "web", "web", true);
-        check("", "${name.full}", "web", false);
+    fn the_variable_part_of_a_service_lacks_the_texts_around_the_expressions() {
         for (own, service, expected) in [
-            ("web", "web", true),
-            ("web", "vault", false),
-            ("${name.suffix}", "vault", true),
-            ("db-${match(1)}-ro", "db-shop-ro", true),
-            ("db-${match(1)}-ro", "db-shop", false),
-            ("db-${match(1)}-ro", "vault-ro", false),
-            ("a$$b", "a$b", true),
+            ("web", "web", None),
+            ("${name.suffix}", "vault", Some("vault")),
+            ("db-${match(1)}-ro", "db-shop-ro", Some("shop")),
+            ("db-${match(1)}-ro", "db-shop", None),
+            ("db-${match(1)}-ro", "vault-ro", None),
         ] {
-            check("name_prefix_match", own, service, expected);
+            let mut query = PreparedQueryFields::default();
+            query.service.service = own.to_owned();
+            assert_eq!(query.variable_part(service), expected, "{own} and {service}");
         }
     }
 }

@@ -172,7 +172,14 @@ impl Net {
             let Some((handler, _)) = net.host(to) else { return };
             held(&net.judge).asked(&payload);
             let deadline = clock::now() + within;
-            let call = Call { service, priority: Priority::Bulk, peer: from, deadline, payload: payload.clone() };
+            let call = Call {
+                service,
+                priority: Priority::Bulk,
+                peer: from,
+                may_be_server: true,
+                deadline,
+                payload: payload.clone(),
+            };
             let Ok(reply) = timeout(within, handler(call)).await else { return };
             // A response after the power failure is not sent.
             if net.host(to).is_none() {

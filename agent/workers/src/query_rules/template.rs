@@ -1,56 +1,27 @@
-//! PURE: validates prepared queries, and turns a template into the query for one name.
+//! PURE: turns a template into the query for one name.
 
 use regex_lite::Regex;
 
 use super::interpolation::{self, Variables, interpolate};
-use crate::config::metadata_error;
 use crate::filter::regex;
-use crate::store::command::{PreparedQueryFields, QueriedService, QueryTemplate, Secret};
+use crate::store::command::{PreparedQueryFields, QueriedService, QueryTemplate};
 
 /// The only type of template.
 const NAME_PREFIX_MATCH: &str = "name_prefix_match";
 
-/// Returns the reason why a query cannot be stored, in Consul's words and order.
-pub fn validate(query: &PreparedQueryFields) -> Result<(), String> {
-    let invalid = |reason: String| Err(format!("Invalid prepared query: {reason}"));
-    if query.name.is_empty() && query.session.is_none() && !query.is_template() {
-        return invalid("Must be bound to a session".to_owned());
-    }
-    if query.token == Secret::HIDDEN {
-        let reason = "it looks like a query definition with a redacted token was submitted";
-        return invalid(format!("Bad Token '{}', {reason}", query.token));
-    }
-    if query.service.service.is_empty() {
-        return invalid("Must provide a Service name to query".to_owned());
-    }
-    if query.service.nearest_n < 0 {
-        return invalid(format!("Bad NearestN '{}', must be >= 0", query.service.nearest_n));
-    }
-    if let Some(reason) = query.service.node_meta.as_ref().and_then(metadata_error) {
-        return invalid(reason);
-    }
-    match shared::duration::parse_signed(&query.dns_ttl) {
-        _ if query.dns_ttl.is_empty() => {}
-        Ok(_) if query.dns_ttl.starts_with('-') => {
-            let nanoseconds = shared::duration::parse(&query.dns_ttl[1..]).map_or(0, |ttl| ttl.as_nanos());
-            if nanoseconds > 0 {
-                return invalid(format!("DNS TTL '-{nanoseconds}', must be >=0"));
-            }
-        }
-        Ok(_) => {}
-        Err(error) => return invalid(format!("Bad DNS TTL '{}': {error}", query.dns_ttl)),
-    }
-    if query.is_template() {
-        render(query, &query.name).map_err(|reason| format!("failed compiling template: {reason}"))?;
-    }
-    Ok(())
-}
+/// The longest name that a template is applied to. A regular expression takes time for each of its bytes.
+const NAME_BYTES_MAX: usize = 1_024;
+/// The most that all expressions of a template add to it.
+const EXPANSION_BYTES_MAX: usize = 64 << 10;
 
 /// The query that a template stands for when `name` is asked for.
-pub(super) fn render(query: &PreparedQueryFields, name: &str) -> Result<PreparedQueryFields, String> {
+pub(crate) fn render(query: &PreparedQueryFields, name: &str) -> Result<PreparedQueryFields, String> {
     let QueryTemplate { kind, regexp, remove_empty_tags } = &query.template;
     if kind != NAME_PREFIX_MATCH {
         return Err(format!("Bad Template.Type '{kind}'"));
+    }
+    if name.len() > NAME_BYTES_MAX {
+        return Err(format!("the name has {} bytes, the limit for templates is {NAME_BYTES_MAX}", name.len()));
     }
     let pattern = if regexp.is_empty() { None } else { Some(compile(regexp)?) };
     let groups = pattern.as_ref().and_then(|pattern| pattern.captures(name));
@@ -62,9 +33,10 @@ pub(super) fn render(query: &PreparedQueryFields, name: &str) -> Result<Prepared
         suffix: name.get(query.name.len()..).unwrap_or_default(),
         groups: groups.collect(),
     };
-    let mut rendered = query.clone();
+    let (mut rendered, mut room) = (query.clone(), EXPANSION_BYTES_MAX);
     for_each_text(&mut rendered.service, &mut |place, text| {
-        let result = interpolate(text, &variables).map_err(|error| match &error {
+        let result = interpolate(text, &variables, &mut room).map_err(|error| match &error {
+            interpolation::Error::TooLong => format!("{error} of {EXPANSION_BYTES_MAX} bytes in Service{place}"),
             interpolation::Error::Syntax(_) => format!("Bad format '{text}' in Service{place}: {error}"),
             interpolation::Error::Evaluation(..) => format!("Bad evaluation for '{text}' in Service{place}: {error}"),
         });
@@ -78,7 +50,7 @@ pub(super) fn render(query: &PreparedQueryFields, name: &str) -> Result<Prepared
 }
 
 fn compile(regexp: &str) -> Result<Regex, String> {
-    regex::compile(regexp).map_err(|reason| format!("Bad Regexp: {reason}"))
+    regex::compile_with_groups(regexp).map_err(|reason| format!("Bad Regexp: {reason}"))
 }
 
 /// Calls `change` for every text of the query that may have expressions, with its place.
@@ -160,47 +132,16 @@ mod tests {
     }
 
     #[test]
-    fn invalid_queries_are_refused_with_consuls_reason() {
-        let check = |change: &dyn Fn(&mut PreparedQueryFields), expected: &str| {
-            let mut query = query("web", "web");
-            change(&mut query);
-            assert_eq!(validate(&query), Err(expected.to_owned()));
-        };
-        assert_eq!(validate(&query("web", "web")), Ok(()));
-        assert_eq!(validate(&template("", "", "web")), Ok(()));
-        check(&|query| query.name.clear(), "Invalid prepared query: Must be bound to a session");
-        check(
-            &|query| query.token = Secret::HIDDEN.to_owned(),
-            "Invalid prepared query: Bad Token '<hidden>', it looks like a query definition with a redacted token was submitted",
-        );
-        check(&|query| query.service.service.clear(), "Invalid prepared query: Must provide a Service name to query");
-        check(&|query| query.service.nearest_n = -1, "Invalid prepared query: Bad NearestN '-1', must be >= 0");
-        for (ttl, reason) in [
-            ("soon", "Bad DNS TTL 'soon': time: invalid duration \"soon\""),
-            ("10", "Bad DNS TTL '10': time: missing unit in duration \"10\""),
-            ("-1ms", "DNS TTL '-1000000', must be >=0"),
-        ] {
-            check(&|query| query.dns_ttl = ttl.to_owned(), &format!("Invalid prepared query: {reason}"));
-        }
-        check(
-            &|query| query.service.node_meta = Some([("a b".to_owned(), "c".to_owned())].into()),
-            "Invalid prepared query: Couldn't load metadata pair ('a b', 'c'): Key contains invalid characters",
-        );
-        check(&|query| query.template.kind = "nope".to_owned(), "failed compiling template: Bad Template.Type 'nope'");
-        check(
-            &|query| *query = template("web", "(", "web"),
-            "failed compiling template: Bad Regexp: error parsing regexp: missing closing ): `(`",
-        );
-        check(
-            &|query| *query = template("web", "", "${nope"),
-            "failed compiling template: Bad format '${nope' in Service.Service: parse error: syntax error",
-        );
-        check(
-            &|query| {
-                *query = template("web", "", "web");
-                query.service.tags = Some(vec!["a".to_owned(), "${nope}".to_owned()]);
-            },
-            "failed compiling template: Bad evaluation for '${nope}' in Service.Tags[1]: 1:3: unknown variable accessed: nope",
-        );
+    fn the_expansion_of_a_template_is_limited() {
+        let name = "n".repeat(NAME_BYTES_MAX);
+        let mut query = template(&name, "", &"${name.full}".repeat(64));
+        assert!(render(&query, &name).is_ok());
+        query.service.tags = Some(vec!["${name.full}".to_owned()]);
+        let expected = "the expressions expand beyond the limit of 65536 bytes in Service.Tags[0]";
+        assert_eq!(render(&query, &name), Err(expected.to_owned()));
+        let expected = "the name has 1025 bytes, the limit for templates is 1024";
+        assert_eq!(render(&template("", "", "web"), &format!("{name}n")), Err(expected.to_owned()));
+        let expected = "Bad Regexp: error parsing regexp: more than 64 groups";
+        assert_eq!(render(&template("", &"()".repeat(65), "web"), "a"), Err(expected.to_owned()));
     }
 }

@@ -25,6 +25,7 @@ pub(super) enum Error {
     Syntax(&'static str),
     /// The line and column of the expression, from 1, and the reason.
     Evaluation(usize, usize, String),
+    TooLong,
 }
 
 impl fmt::Display for Error {
@@ -32,12 +33,14 @@ impl fmt::Display for Error {
         match self {
             Self::Syntax(reason) => write!(f, "parse error: {reason}"),
             Self::Evaluation(line, column, reason) => write!(f, "{line}:{column}: {reason}"),
+            Self::TooLong => write!(f, "the expressions expand beyond the limit"),
         }
     }
 }
 
-pub(super) fn interpolate(text: &str, variables: &Variables) -> Result<String, Error> {
-    let mut parser = Parser { text, at: 0, depth: 0, variables };
+/// The bytes that expressions add are taken from `room`.
+pub(super) fn interpolate(text: &str, variables: &Variables, room: &mut usize) -> Result<String, Error> {
+    let mut parser = Parser { text, at: 0, depth: 0, variables, room };
     parser.text(None)
 }
 
@@ -46,6 +49,7 @@ struct Parser<'a> {
     at: usize,
     depth: usize,
     variables: &'a Variables<'a>,
+    room: &'a mut usize,
 }
 
 const SYNTAX: Error = Error::Syntax("syntax error");
@@ -75,12 +79,14 @@ impl<'a> Parser<'a> {
 
     /// The text up to `end`, or to the end of the template.
     fn text(&mut self, end: Option<char>) -> Result<String, Error> {
-        let mut out = String::with_capacity(self.text.len());
+        let mut out = String::new();
         loop {
             if self.accept("$$") {
                 out.push('$');
             } else if self.accept("${") {
-                out.push_str(&self.expression()?);
+                let value = self.expression()?;
+                *self.room = self.room.checked_sub(value.len()).ok_or(Error::TooLong)?;
+                out.push_str(&value);
             } else {
                 match self.next() {
                     next if next == end => return Ok(out),
@@ -206,12 +212,12 @@ mod tests {
 
     #[track_caller]
     fn check(text: &str, expected: &str) {
-        assert_eq!(interpolate(text, &variables()), Ok(expected.to_owned()), "{text}");
+        assert_eq!(interpolate(text, &variables(), &mut 1_000), Ok(expected.to_owned()), "{text}");
     }
 
     #[track_caller]
     fn refused(text: &str, expected: &str) {
-        let result = interpolate(text, &variables()).map_err(|error| error.to_string());
+        let result = interpolate(text, &variables(), &mut 1_000).map_err(|error| error.to_string());
         assert_eq!(result, Err(expected.to_owned()), "{text}");
     }
 

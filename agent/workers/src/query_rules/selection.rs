@@ -9,7 +9,7 @@ use crate::store::query::InstanceHealth;
 const FRONT_SEARCH_MAX: usize = 10;
 
 /// Removes the instances that the query does not want.
-pub(super) fn select(query: &QueriedService, instances: &mut Vec<InstanceHealth>) {
+pub(crate) fn select(query: &QueriedService, instances: &mut Vec<InstanceHealth>) {
     let tags: Vec<_> = query.tags.iter().flatten().map(|tag| tag.to_lowercase()).collect();
     instances.retain(|instance| {
         is_healthy(query, instance)
@@ -41,7 +41,7 @@ fn has_tags(wanted: &[String], has: &[String]) -> bool {
 }
 
 /// Moves the instance on `node` to the front, if it is among the first.
-pub(super) fn move_to_front(instances: &mut [InstanceHealth], node: &str) {
+pub(crate) fn move_to_front(instances: &mut [InstanceHealth], node: &str) {
     let is_there = |instance: &InstanceHealth| instance.node.fields.name.eq_ignore_ascii_case(node);
     if let Some(at) = instances.iter().take(FRONT_SEARCH_MAX).position(is_there) {
         instances.swap(0, at);

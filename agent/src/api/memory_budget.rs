@@ -1,0 +1,88 @@
+//! Limits the memory that large requests and responses take together. Small ones never wait: the limit of connections
+//! bounds them. A large one waits for its turn, and gets status 429 if that takes too long.
+//!
+//! Each stage has a budget of its own, so that a client that sends or reads slowly holds only its own bytes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use super::error::Error;
+
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// Memory for one byte and for one value of a JSON body, in all its forms from the parser to the command.
+const BYTE_COST: usize = 8;
+const VALUE_COST: usize = 256;
+
+/// Memory that is in use until this is dropped. None for small amounts.
+pub(super) type Reservation = Option<OwnedSemaphorePermit>;
+
+pub struct MemoryBudget {
+    /// Bodies, from their first bytes to the end of their handlers.
+    pub(super) receiving: Stage,
+    /// Decoded bodies.
+    pub(super) decoding: Stage,
+    /// Responses with keys, until they are sent.
+    pub(super) sending: Stage,
+}
+
+pub(super) struct Stage {
+    kib: Arc<Semaphore>,
+    /// Amounts up to this are not counted.
+    pub(super) small_bytes: usize,
+    /// Larger amounts count as this much, so that each gets its turn.
+    share_bytes_max: usize,
+}
+
+impl Default for MemoryBudget {
+    fn default() -> Self {
+        Self {
+            receiving: Stage::new(64 << 20, 16 << 10, 1),
+            decoding: Stage::new(128 << 20, 256 << 10, 1),
+            // It takes four clients that do not read to hold up the others.
+            sending: Stage::new(64 << 20, 256 << 10, 4),
+        }
+    }
+}
+
+impl Stage {
+    fn new(bytes: usize, small_bytes: usize, shares_min: usize) -> Self {
+        Self { kib: Arc::new(Semaphore::new(bytes >> 10)), small_bytes, share_bytes_max: bytes / shares_min }
+    }
+
+    pub(super) async fn reserve(&self, bytes: usize) -> Result<Reservation, Error> {
+        if bytes <= self.small_bytes {
+            return Ok(None);
+        }
+        let kib = u32::try_from(bytes.min(self.share_bytes_max) >> 10).unwrap_or(u32::MAX);
+        let permit = timeout(WAIT_MAX, Arc::clone(&self.kib).acquire_many_owned(kib)).await;
+        permit.ok().and_then(Result::ok).map(Some).ok_or_else(|| {
+            metrics::counter!("quorate.http.refused_no_memory").increment(1);
+            Error::NoMemory
+        })
+    }
+}
+
+/// Estimates the memory that a JSON body takes once it is decoded. Punctuation within strings counts too.
+pub(super) fn decoded_bytes(body: &[u8]) -> usize {
+    let values = body.iter().filter(|byte| matches!(byte, b',' | b':' | b'[' | b'{')).count();
+    body.len() * BYTE_COST + values * VALUE_COST
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn large_amounts_take_turns_and_small_ones_never_wait() {
+        let stage = Stage::new(4 << 20, 1 << 10, 2);
+        let first = stage.reserve(1 << 30).await.expect("a share");
+        let _second = stage.reserve(2 << 20).await.expect("a share");
+        assert!(matches!(stage.reserve(1 << 10).await, Ok(None)));
+        assert!(matches!(stage.reserve(2 << 10).await, Err(Error::NoMemory)));
+        let (third, ()) = tokio::join!(stage.reserve(2 << 20), async { drop(first) });
+        assert!(matches!(third, Ok(Some(_))));
+    }
+}
