@@ -4,13 +4,14 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-/// Counts connections by client address. Clones share the counts.
+/// Counts connections by client address. Clones share the limit and the counts.
 #[derive(Clone)]
 pub struct ConnectionLimit {
-    limit: usize,
+    limit: Arc<AtomicUsize>,
     counts: Arc<Mutex<HashMap<IpAddr, usize>>>,
 }
 
@@ -23,14 +24,26 @@ pub struct ConnectionPermit {
 impl ConnectionLimit {
     /// `limit` applies to each address. 0 means no limit.
     pub fn new(limit: usize) -> Self {
-        Self { limit, counts: Arc::default() }
+        Self { limit: Arc::new(limit.into()), counts: Arc::default() }
+    }
+
+    /// Shares the limit alone.
+    #[must_use]
+    pub fn with_own_counts(&self) -> Self {
+        Self { limit: Arc::clone(&self.limit), counts: Arc::default() }
+    }
+
+    /// Changes the limit for new connections.
+    pub fn set(&self, limit: usize) {
+        self.limit.store(limit, Ordering::Relaxed);
     }
 
     /// None if the address has reached the limit.
     pub fn try_acquire(&self, address: IpAddr) -> Option<ConnectionPermit> {
         let mut counts = self.counts.lock();
         let count = counts.entry(address).or_default();
-        if self.limit != 0 && *count >= self.limit {
+        let limit = self.limit.load(Ordering::Relaxed);
+        if limit != 0 && *count >= limit {
             return None;
         }
         *count += 1;

@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use base64::Engine;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, NameConstraints, PublicKeyData, SanType, SignatureAlgorithm,
-    SubjectPublicKeyInfo, date_time_ymd,
+    BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
+    GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints, SanType, date_time_ymd,
 };
 use rustls::SignatureScheme;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::{CertifiedKey, Signer, SigningKey};
-use shared::http::verifier::{crypto_provider, valid_until};
+use rustls::pki_types::{CertificateDer, UnixTime, alg_id};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::SigningKey;
+use shared::http::explain_certificate;
+use shared::http::identity::{self, IdentityError};
+use shared::http::verifier::Verifier;
+use shared::http::x509::{BIT_STRING, Certificate, SEQUENCE, encode};
 
 use crate::moment::WallTime;
 
@@ -60,16 +62,16 @@ pub struct Validity {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("no certificate in PEM")]
-    NoCertificate,
-    #[error("no private key in PEM")]
-    NoKey,
-    #[error("the key is not that of the certificate")]
-    OtherKey,
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
     #[error("the certificate is not one of an authority")]
     NoAuthority,
     #[error("the authority's certificate has expired")]
     Expired,
+    #[error("the new certificate {}", explain_certificate(.0))]
+    Unverifiable(rustls::CertificateError),
+    #[error("sign the certificate: {0}")]
+    Signing(rustls::Error),
     #[error("{0}")]
     Invalid(#[from] rcgen::Error),
 }
@@ -90,8 +92,15 @@ pub fn create_authority(domains: Option<&[String]>, validity: Validity) -> Resul
 
 /// Makes a certificate that the authority signs. `certificate` and `key` are the contents of its files.
 pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validity) -> Result<Pair, Error> {
-    let issuer = issuer(certificate, key, validity.now)?;
+    let authority = identity::load(certificate, key)?;
+    let issuer = authority.cert.first().and_then(|der| Certificate::parse(der));
+    let issuer = issuer.filter(Certificate::is_ca).ok_or(Error::NoAuthority)?;
+    if issuer.validity().is_some_and(|[_, until]| until < validity.now) {
+        return Err(Error::Expired);
+    }
     let mut params = params(&request.name, validity);
+    params.use_authority_key_identifier_extension = false;
+    params.custom_extensions.extend(issuer.key_identifier().map(authority_key_identifier));
     let names = request.dns_names.iter().map(String::as_str).chain([request.name.as_str(), "localhost"]);
     for name in names {
         params.subject_alt_names.push(SanType::DnsName(name.try_into()?));
@@ -106,68 +115,40 @@ pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validit
     }
     params.subject_alt_names.extend(addresses.into_iter().map(SanType::IpAddress));
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-    let certificate = params.signed_by(&key, &issuer)?.pem();
-    Ok(Pair { certificate, key: key_pem(&key) })
-}
-
-/// The key of an authority, of any kind and format that rustls reads. `rcgen` alone does not read those of Consul.
-struct AuthorityKey {
-    signer: Box<dyn Signer>,
-    algorithm: &'static SignatureAlgorithm,
-    public: SubjectPublicKeyInfo,
-}
-
-impl AuthorityKey {
-    fn new(key: &dyn SigningKey) -> Result<Self, Error> {
-        let schemes = [
-            (SignatureScheme::ECDSA_NISTP256_SHA256, &rcgen::PKCS_ECDSA_P256_SHA256),
-            (SignatureScheme::ECDSA_NISTP384_SHA384, &rcgen::PKCS_ECDSA_P384_SHA384),
-            (SignatureScheme::ED25519, &rcgen::PKCS_ED25519),
-            (SignatureScheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
-        ];
-        let signer =
-            schemes.into_iter().find_map(|(scheme, algorithm)| Some((key.choose_scheme(&[scheme])?, algorithm)));
-        let ((signer, algorithm), public) = signer.zip(key.public_key()).ok_or(Error::NoKey)?;
-        Ok(Self { signer, algorithm, public: SubjectPublicKeyInfo::from_der(&public)? })
+    let signed = reissue(params.self_signed(&key)?.der(), &issuer, &*authority.key)?;
+    // Finds names outside the name constraints of the CA.
+    let now = UnixTime::since_unix_epoch(Duration::from_micros(validity.now.micros().unsigned_abs()));
+    match Verifier::with_roots(authority.cert.first().cloned()).verify_client_cert(&signed, &[], now) {
+        Ok(_) => Ok(Pair { certificate: pem("CERTIFICATE", &signed), key: key_pem(&key) }),
+        Err(rustls::Error::InvalidCertificate(error)) => Err(Error::Unverifiable(error)),
+        Err(error) => Err(Error::Signing(error)),
     }
 }
 
-impl PublicKeyData for AuthorityKey {
-    fn der_bytes(&self) -> &[u8] {
-        self.public.der_bytes()
-    }
-
-    fn algorithm(&self) -> &'static SignatureAlgorithm {
-        self.algorithm
-    }
+fn authority_key_identifier(identifier: &[u8]) -> CustomExtension {
+    // The implicit element 0 of the extension.
+    CustomExtension::from_oid_content(&[2, 5, 29, 35], encode(SEQUENCE, &encode(0x80, identifier)))
 }
 
-impl rcgen::SigningKey for AuthorityKey {
-    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
-        self.signer.sign(message).map_err(|_| rcgen::Error::RemoteKeyError)
-    }
-}
-
-fn issuer(certificate: &[u8], key: &[u8], now: WallTime) -> Result<Issuer<'static, AuthorityKey>, Error> {
-    let certificate = CertificateDer::from_pem_slice(certificate).map_err(|_| Error::NoCertificate)?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| Error::NoKey)?;
-    let pair =
-        CertifiedKey::from_der(vec![certificate.clone()], key, &crypto_provider()).map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => Error::OtherKey,
-            rustls::Error::InvalidCertificate(_) => Error::NoCertificate,
-            _ => Error::NoKey,
-        })?;
-    if valid_until(&certificate).is_some_and(|until| until < now) {
-        return Err(Error::Expired);
-    }
-    let issuer = Issuer::from_ca_cert_der(&certificate, AuthorityKey::new(&*pair.key)?)?;
-    let usages = issuer.key_usages();
-    // Without the extension every use is permitted.
-    if usages.is_empty() || usages.contains(&KeyUsagePurpose::KeyCertSign) {
-        Ok(issuer)
-    } else {
-        Err(Error::NoAuthority)
-    }
+/// Signs a certificate anew in the name of `issuer`. `rcgen` cannot: it drops repeated parts of a CA's name, such as
+/// the second `DC`, and reads neither Consul's keys nor P-521.
+fn reissue(draft: &[u8], issuer: &Certificate<'_>, key: &dyn SigningKey) -> Result<CertificateDer<'static>, Error> {
+    let schemes = [
+        (SignatureScheme::ECDSA_NISTP256_SHA256, alg_id::ECDSA_SHA256),
+        (SignatureScheme::ECDSA_NISTP384_SHA384, alg_id::ECDSA_SHA384),
+        (SignatureScheme::ECDSA_NISTP521_SHA512, alg_id::ECDSA_SHA512),
+        (SignatureScheme::ED25519, alg_id::ED25519),
+        (SignatureScheme::RSA_PKCS1_SHA256, alg_id::RSA_PKCS1_SHA256),
+    ];
+    let signer = schemes.into_iter().find_map(|(scheme, algorithm)| Some((key.choose_scheme(&[scheme])?, algorithm)));
+    let (signer, algorithm) = signer.ok_or(IdentityError::UnsupportedKey)?;
+    let algorithm = encode(SEQUENCE, &algorithm);
+    let mut certificate = Certificate::parse(draft).ok_or(IdentityError::InvalidCertificate)?;
+    (certificate.issuer, certificate.algorithm) = (issuer.subject, &algorithm);
+    let signed = certificate.to_signed();
+    // A bit string begins with the number of its unused bits.
+    let signature = [vec![0], signer.sign(&signed).map_err(Error::Signing)?].concat();
+    Ok(encode(SEQUENCE, &[signed, algorithm, encode(BIT_STRING, &signature)].concat()).into())
 }
 
 fn params(name: &str, validity: Validity) -> CertificateParams {
@@ -195,18 +176,21 @@ fn key_pem(key: &KeyPair) -> String {
     let number = pkcs8.windows(NUMBER.len()).position(|window| window == NUMBER);
     let number = number.and_then(|at| pkcs8.get(at..at + NUMBER.len() + 32));
     let Some(number) = number.filter(|_| key.public_key_raw().len() == 65) else { return key.serialize_pem() };
-    let body = [number, CURVE, POINT, key.public_key_raw()].concat();
-    let length = u8::try_from(body.len()).expect("119 bytes");
-    let text = base64::engine::general_purpose::STANDARD.encode([&[0x30, length], body.as_slice()].concat());
+    pem("EC PRIVATE KEY", &encode(SEQUENCE, &[number, CURVE, POINT, key.public_key_raw()].concat()))
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    let text = base64::engine::general_purpose::STANDARD.encode(der);
     let lines: String = text.as_bytes().chunks(64).map(|line| String::from_utf8_lossy(line) + "\n").collect();
-    format!("-----BEGIN EC PRIVATE KEY-----\n{lines}-----END EC PRIVATE KEY-----\n")
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
 #[cfg(test)]
 mod tests {
     use rustls::client::danger::ServerCertVerifier;
-    use rustls::pki_types::{ServerName, UnixTime};
-    use shared::http::verifier::Verifier;
+    use rustls::pki_types::ServerName;
+    use rustls::pki_types::pem::PemObject;
+    use shared::http::x509::valid_until;
 
     use super::*;
 
@@ -245,12 +229,11 @@ mod tests {
     #[test]
     fn a_constrained_authority_signs_for_its_domains_alone() {
         let authority = create_authority(Some(&["consul".to_owned(), "localhost".to_owned()]), NOW).expect("made");
-        let sign = |name| {
-            sign(authority.certificate.as_bytes(), authority.key.as_bytes(), &request(Role::Cli, name), NOW)
-                .expect("signed")
-        };
-        assert!(verify(&authority, &sign("cli.dc1.consul"), "cli.dc1.consul"));
-        assert!(!verify(&authority, &sign("cli.dc1.example"), "cli.dc1.example"));
+        let sign =
+            |name| sign(authority.certificate.as_bytes(), authority.key.as_bytes(), &request(Role::Server, name), NOW);
+        assert!(verify(&authority, &sign("server.dc1.consul").expect("signed"), "server.dc1.consul"));
+        let error = sign("server.dc1.example").expect_err("another domain").to_string();
+        assert_eq!(error, "the new certificate has a name outside the name constraints of its CA");
     }
 
     #[test]

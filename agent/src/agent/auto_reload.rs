@@ -1,35 +1,42 @@
-//! Implements `auto_reload_config`: reloads the configuration when a file has changed.
+//! Implements `auto_reload_config`: reloads the configuration when a file or a certificate has changed.
 //!
 //! Polls, because inotify misses changes on network file systems and in the nested symbolic links of Kubernetes.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
+use super::start_context::StartContext;
 use crate::config::{FileStamps, file_stamps};
 use crate::control::Control;
 use crate::tasks::Tasks;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Watches the files at `paths`. `loaded` is their state when they were read.
-pub(super) fn start(paths: Vec<String>, loaded: FileStamps, control: Control, tasks: &Tasks) {
+pub(super) fn start(start: &StartContext, control: Control, tasks: &Tasks) {
     let token = tasks.token();
+    let paths: Vec<PathBuf> = start.config_paths.iter().map(PathBuf::from).collect();
+    let certificates = start.certificates.clone();
+    let mut applied = (start.config_stamps.clone(), file_stamps(&certificates.paths()));
     tasks.spawn("auto-reload", async move {
-        let (mut applied, mut last) = (loaded.clone(), loaded);
-        loop {
-            tokio::select! {
-                () = token.cancelled() => return,
-                () = tokio::time::sleep(INTERVAL) => {}
-            }
-            let paths = paths.clone();
-            let Ok(now) = tokio::task::spawn_blocking(move || file_stamps(&paths)).await else { continue };
+        let mut last = applied.clone();
+        while token.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
+            let watched = certificates.paths();
+            let now = (stamps(paths.clone()).await, stamps(watched.clone()).await);
             // Wait for a poll without changes: a file that still changes may be incomplete.
             if now == last && now != applied {
                 applied.clone_from(&now);
                 tracing::info!(target: "agent", "configuration files changed, reloading");
                 // The root logs errors. The next change triggers another attempt.
                 let _ = control.reload().await;
+                if certificates.paths() != watched {
+                    applied.1 = stamps(certificates.paths()).await;
+                }
             }
             last = now;
         }
     });
+}
+
+async fn stamps(paths: Vec<PathBuf>) -> FileStamps {
+    tokio::task::spawn_blocking(move || file_stamps(&paths)).await.unwrap_or_default()
 }

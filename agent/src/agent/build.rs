@@ -17,6 +17,7 @@ use super::tags::{self, tags};
 use super::{auto_reload, certificates, coordinate_updates, local_wiring, protection, rpc_server, watch_api};
 use crate::backend::{self, AccessControl, AccessSettings, Backend, RateLimit, ServerPool, Watches};
 use crate::config::{Config, JoinTarget};
+use crate::connection_limit::ConnectionLimit;
 use crate::control::{Control, Request};
 use crate::events::{self, Bus, Relay, Sources, pump, session_events};
 use crate::gossip::seal::{Key, Seal};
@@ -67,6 +68,8 @@ pub(super) struct Running {
     pub addresses: edges::Addresses,
     /// The DNS servers, for a reload.
     pub names: Vec<dns::Handle>,
+    /// `limits.rpc_max_conns_per_client`, for a reload.
+    pub rpc_connections: Option<ConnectionLimit>,
     pub systemd: Systemd,
 }
 
@@ -105,12 +108,11 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     let bootstrap = raft.as_ref().map(|raft| bootstrap_coordinator(start, raft, pool.clone(), &lan, &workers));
     relay(start, &bus, pool, &lan, &backend).start(&workers);
     let (server, handlers) = (tasks.child(), handlers(&backend, raft.as_ref(), bootstrap.as_ref(), &bus));
-    if let Some(listener) = rpc {
-        rpc_server::serve(start, listener, handlers, &backend, &lan, wan.as_ref(), &server);
-    }
+    let rpc_connections =
+        rpc.map(|listener| rpc_server::serve(start, listener, handlers, &backend, &lan, wan.as_ref(), &server));
     let ((control, requests), edges) = (Control::new(), tasks.child());
     if config.auto_reload {
-        auto_reload::start(start.config_paths.clone(), start.config_stamps.clone(), control.clone(), &edges);
+        auto_reload::start(start, control.clone(), &edges);
     }
     start_workers(start, &workers, &lan, wan.as_ref(), raft.as_ref(), &backend);
     let (local, checks) = local_wiring::open(start, local_notices, &backend, &workers).map_err(StartError)?;
@@ -127,6 +129,7 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     Ok(Running {
         watches: watch_api::watches(api, start.descriptors, &watchers),
         watchers,
+        rpc_connections,
         edges,
         workers,
         engines,

@@ -1,6 +1,7 @@
 //! Connects local registrations (`local`) with the check runner (`checks`), which do not know each other, and creates
 //! the catalog entry of this node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shared::event::Body;
@@ -30,7 +31,7 @@ pub(super) fn open(
 fn local(start: &StartContext, notices: mpsc::Sender<Body>) -> Local {
     let config = &start.config;
     Local::new(local::Settings {
-        node: node(start),
+        node: node(start, &config.node_meta),
         update_interval: config.checks.update_interval,
         discard_output: config.checks.discard_output,
         enable_script_checks: config.checks.enable_script,
@@ -78,13 +79,13 @@ impl CheckRunner for Runner {
     }
 }
 
-/// The catalog entry of this node.
-fn node(start: &StartContext) -> NodeFields {
+/// The catalog entry of this node, with the metadata of the latest configuration.
+pub(super) fn node(start: &StartContext, meta: &BTreeMap<String, String>) -> NodeFields {
     let config = &start.config;
     let (lan, wan) = (config.advertise_addr, config.advertise_addr_wan);
     let id = start.node_id.to_string();
     let mut node = local::node_fields(&config.node_name, &id, &config.datacenter, lan, wan);
     node.tagged_addresses.extend(config.tagged_addresses.clone());
-    node.meta.extend(config.node_meta.clone());
+    node.meta.extend(meta.clone());
     node
 }

@@ -36,6 +36,7 @@ use self::systemd::Systemd;
 pub use self::tags::{API_VERSION, VERSION};
 use crate::agent_tokens::AgentTokens;
 use crate::config::{self, Config};
+use crate::connection_limit::ConnectionLimit;
 use crate::control::{Refused, Request};
 use crate::datadir::DataDir;
 use crate::discovery::{self, RetryJoin};
@@ -45,6 +46,7 @@ use crate::raft::Raft;
 use crate::tasks::Tasks;
 use crate::telemetry::Telemetry;
 use crate::tls::Certificates;
+use crate::tls::settings::Tls;
 use crate::watch;
 
 /// Why the agent did not start: the text for standard error and the exit code.
@@ -91,6 +93,7 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         raft_dir: data.as_ref().map(DataDir::raft),
         serf_dir: data.as_ref().map(DataDir::serf),
         certificates,
+        http_connections: ConnectionLimit::new(config.limits.http_max_conns_per_client),
         node_id,
         tokens: tokens(&config),
         logs,
@@ -297,7 +300,9 @@ async fn reload(
     let watches = watch_definitions(&loaded.config).inspect_err(|error| {
         tracing::error!(target: "agent", error, "Failed to reload the watches, keeping the old ones");
     })?;
-    start.certificates.reload(&loaded.config.tls).map_err(|reason| {
+    // The open ports are those of the start.
+    let tls = Tls { needs_certificate: start.config.tls.needs_certificate, ..loaded.config.tls.clone() };
+    start.certificates.reload(&tls).map_err(|reason| {
         // Consul: the text.
         let error = format!("Failed reloading tls configuration: {reason}");
         tracing::error!(target: "agent", error, "Reload config failed");
@@ -318,9 +323,14 @@ async fn reload(
     }
     if config.limits != loaded.config.limits {
         running.backend.set_rate_limit(build::rate_limit(&loaded.config));
+        start.http_connections.set(loaded.config.limits.http_max_conns_per_client);
+        running.rpc_connections.iter().for_each(|limit| limit.set(loaded.config.limits.rpc_max_conns_per_client));
+        config.limits.http_max_conns_per_client = loaded.config.limits.http_max_conns_per_client;
+        config.limits.rpc_max_conns_per_client = loaded.config.limits.rpc_max_conns_per_client;
         config.limits.rpc_rate = loaded.config.limits.rpc_rate;
         config.limits.rpc_max_burst = loaded.config.limits.rpc_max_burst;
     }
+    running.local.reconfigure(local_wiring::node(start, &loaded.config.node_meta), loaded.config.checks.discard_output);
     if start.tokens.reload(&loaded.config.acl.tokens) {
         running.local.request_sync();
     }

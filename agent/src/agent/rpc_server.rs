@@ -4,12 +4,13 @@ use tokio::net::TcpListener;
 
 use super::start_context::StartContext;
 use crate::backend::Backend;
+use crate::connection_limit::ConnectionLimit;
 use crate::consul_rpc;
 use crate::gossip::Gossip;
 use crate::rpc::{self, Handlers, Limits};
 use crate::tasks::Tasks;
 
-/// `handlers` serve the agents of Quorate.
+/// `handlers` serve the agents of Quorate. Returns the limit of connections from one address.
 pub(super) fn serve(
     start: &StartContext,
     listener: TcpListener,
@@ -18,7 +19,7 @@ pub(super) fn serve(
     lan: &Gossip,
     wan: Option<&Gossip>,
     tasks: &Tasks,
-) {
+) -> ConnectionLimit {
     let config = &start.config;
     let context = consul_rpc::Context {
         backend: backend.clone(),
@@ -31,5 +32,5 @@ pub(super) fn serve(
         connections_per_address_max: config.limits.rpc_max_conns_per_client,
     };
     let consul = Some(consul_rpc::handler(context, tasks));
-    rpc::serve(listener, handlers, consul, limits, start.certificates.clone(), tasks);
+    rpc::serve(listener, handlers, consul, limits, start.certificates.clone(), tasks)
 }

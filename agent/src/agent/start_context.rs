@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::systemd::Systemd;
 use crate::agent_tokens::AgentTokens;
 use crate::config::{Config, FileStamps, Settings};
+use crate::connection_limit::ConnectionLimit;
 use crate::logs::Logs;
 use crate::telemetry::Telemetry;
 use crate::tls::Certificates;
@@ -17,6 +18,8 @@ pub(super) struct StartContext {
     pub config_paths: Vec<String>,
     pub config_stamps: FileStamps,
     pub certificates: Certificates,
+    /// `limits.http_max_conns_per_client`, for all listeners.
+    pub http_connections: ConnectionLimit,
     pub node_id: uuid::Uuid,
     /// `raft/` in the data directory. None with `-dev`.
     pub raft_dir: Option<PathBuf>,

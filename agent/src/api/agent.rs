@@ -7,7 +7,6 @@ use axum::response::Response;
 use serde_json::{Map, Value, json};
 use shared::api::agent::AgentMember;
 use shared::api::query;
-use shared::cluster::registration::AGENT_METADATA;
 use shared::consul_server::ConsulServer;
 use shared::event::{MemberState, MemberStatus, RaftState, Role};
 
@@ -21,8 +20,6 @@ use crate::gossip::{ForceLeaveOutcome, Gossip};
 pub(super) async fn self_info(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let context = &request.context;
     let member = context.lan.members().borrow().iter().find(|m| m.name == context.node_name).map(convert::member);
-    let mut meta = context.node_meta.clone();
-    meta.entry(AGENT_METADATA.to_owned()).or_default();
     let info = json!({
         "Config": {
             "Datacenter": context.datacenter,
@@ -36,7 +33,7 @@ pub(super) async fn self_info(request: ApiRequest) -> Result<Response, ErrorResp
         "Coord": context.lan.coordinates().await.own,
         "Member": member,
         "Stats": stats(context),
-        "Meta": meta,
+        "Meta": context.local.node().meta,
     });
     response::json(&request, &info)
 }

@@ -63,8 +63,6 @@ mod uuid_param;
 mod web_view;
 mod wire;
 
-use std::collections::BTreeMap;
-
 use axum::http::{HeaderName, HeaderValue};
 use futures_util::future::BoxFuture;
 
@@ -79,6 +77,7 @@ pub use self::server::{serve, serve_unix};
 pub use self::web_view::{ClientApi, Ui, WebView};
 use crate::backend::Backend;
 use crate::checks::Checks;
+use crate::connection_limit::ConnectionLimit;
 use crate::events::Bus;
 use crate::gossip::Gossip;
 use crate::local::Local;
@@ -119,7 +118,6 @@ pub struct Context {
     pub version: &'static str,
     /// Quorate's version, as in the `build` tag after the colon.
     pub revision: String,
-    pub node_meta: BTreeMap<String, String>,
     /// `DebugConfig` of `/v1/agent/self`.
     pub debug_config: serde_json::Value,
     /// `-dev`: indent all JSON responses.
@@ -130,7 +128,7 @@ pub struct Context {
     /// `limits.txn_max_req_len`.
     pub txn_max_request_len: usize,
     /// Maximum number of connections from one address; 0 for no limit.
-    pub max_conns_per_client: usize,
+    pub max_conns_per_client: ConnectionLimit,
     /// `http_config.response_headers`.
     pub response_headers: Vec<(HeaderName, HeaderValue)>,
     /// `http_config.block_endpoints`.

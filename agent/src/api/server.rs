@@ -27,7 +27,6 @@ use super::request_target::TargetEscaper;
 use super::shared_stream::SharedStream;
 use super::wire::Wire;
 use super::{Context, fast_path, router};
-use crate::connection_limit::ConnectionLimit;
 use crate::sockets;
 use crate::tasks::Tasks;
 use crate::unix_socket::UnixSocket;
@@ -66,7 +65,7 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
     https: Option<Https>,
     tasks: Tasks,
 ) {
-    let connections = ConnectionLimit::new(context.max_conns_per_client);
+    let connections = context.max_conns_per_client.with_own_counts();
     let stop = tasks.token();
     let (half_closed, https) = (Semaphore::new(HALF_CLOSED_MAX), https.map(Arc::new));
     let shared = Arc::new(Listener {

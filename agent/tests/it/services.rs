@@ -221,6 +221,31 @@ fn changed_files_are_taken_over_without_a_reload() {
 }
 
 #[test]
+fn a_reload_applies_node_metadata_and_limits() {
+    let dir = scratch();
+    let agent = server(dir.path(), &json!({"node_meta": {"rack": "1", "old": "x"}}));
+    register(&agent, &json!({"Name": "web", "Check": {"CheckID": "up", "TTL": "10m"}}));
+    let reload = |connections: u32| {
+        let limits = json!({"http_max_conns_per_client": connections, "rpc_max_conns_per_client": 7});
+        let config = json!({"node_meta": {"rack": "2"}, "discard_check_output": true, "limits": limits});
+        std::fs::write(dir.path().join("config.json"), config.to_string()).expect("written");
+        assert_eq!(agent.put("/v1/agent/reload", "").status, 200);
+    };
+    reload(100);
+    let expected = json!({"consul-network-segment": "", "rack": "2"});
+    assert_eq!(agent.get("/v1/agent/self").json()["Meta"], expected);
+    eventually("the catalog", || agent.get("/v1/catalog/nodes").json()[0]["Meta"].clone(), |meta| *meta == expected);
+    put(&agent, "/v1/agent/check/pass/up?note=well", &Value::Null);
+    assert_eq!(agent.get("/v1/agent/checks").json()["up"]["Output"], "");
+    reload(2);
+    let connect = || std::net::TcpStream::connect(agent.http()).expect("connected");
+    let (_held, mut third) = ([connect(), connect()], connect());
+    third.set_read_timeout(Some(std::time::Duration::from_secs(30))).expect("set");
+    assert_eq!(std::io::Read::read(&mut third, &mut [0]).ok(), Some(0), "the third connection is closed");
+    assert!(!agent.log().contains("takes effect after a restart"), "{}", agent.log());
+}
+
+#[test]
 fn files_win_and_a_reload_takes_over_what_changed() {
     let dir = scratch();
     let ttl = |note: &str| json!({"id": "up", "name": "up", "ttl": "10m", "notes": note});

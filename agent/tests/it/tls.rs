@@ -245,3 +245,83 @@ fn a_server_with_the_certificate_of_a_client_does_not_start() {
     let ended = Agent::launch(dir.path(), &["-server", &format!("-data-dir={}", data.display()), &config]).ended();
     assert!(ended.code == Some(1) && ended.output.contains("is not a server's certificate"), "{ended:?}");
 }
+
+#[test]
+fn a_renewed_certificate_is_taken_over_without_a_reload() {
+    let dir = scratch();
+    make_certificates(dir.path());
+    let config = format!("-hcl={}", settings(dir.path(), "server", "auto_reload_config = true ports { https = 8501 }"));
+    let agent = Agent::start(dir.path(), &["-dev", &config]);
+    succeeds(dir.path(), "tls cert create -server -additional-dnsname=renewed", &[]);
+    let line = format!("members -http-addr=https://{}:8501 -ca-file=consul-agent-ca.pem", agent.address);
+    let has_name = |name| run(dir.path(), &line, &[("CONSUL_TLS_SERVER_NAME", name)]).status.success();
+    assert_eq!(["127.0.0.1:8501", "127.0.0.2", "renewed"].map(has_name), [true, false, false]);
+    for end in [".pem", "-key.pem"] {
+        let file = |number: u8| dir.path().join(format!("dc1-server-consul-{number}{end}"));
+        std::fs::rename(file(1), file(0)).expect("renamed");
+    }
+    eventually("the new certificate", || has_name("renewed"), |is_new| *is_new);
+}
+
+/// Makes `ca.pem`, and `agent.pem` with `agent.key`. `$AGENT` is the agent's program.
+const SELF_MADE: [(&str, &str); 5] = [
+    (
+        "one self-signed certificate",
+        "ca ec:P-256 /CN=consul -addext subjectAltName=DNS:localhost; cp ca.pem agent.pem; cp ca.key agent.key",
+    ),
+    ("version 1", "ca rsa:2048 /CN=CA; leaf"),
+    (
+        "critical policies and a mislabelled key",
+        "ca rsa:2048 /CN=CA; printf 'certificatePolicies=critical,1.2.3.4\\nsubjectAltName=DNS:localhost' > more; \
+         leaf -extfile more; sed -i 's/PRIVATE KEY/RSA PRIVATE KEY/' agent.key",
+    ),
+    ("a CA with P-521", "ca ec:P-521 /CN=CA; ours"),
+    ("a CA with repeated parts in its name", "ca rsa:2048 /DC=com/DC=example/OU=a+OU=b/CN=CA; ours"),
+];
+const SELF_MADE_TOOLS: &str = r#"set -e
+ca() {
+    case $1 in ec:*) key="ec -pkeyopt ec_paramgen_curve:${1#ec:}";; *) key=$1;; esac
+    name=$2; shift 2
+    openssl req -x509 -nodes -newkey $key -subj "$name" -keyout ca.key -out ca.pem "$@"
+}
+leaf() {
+    openssl req -nodes -newkey rsa:2048 -subj /CN=agent -keyout agent.key -out agent.csr
+    openssl x509 -req -in agent.csr -CA ca.pem -CAkey ca.key -set_serial 2 -out agent.pem "$@"
+}
+ours() {
+    "$AGENT" tls cert create -server -ca=ca.pem -key=ca.key
+    mv dc1-server-consul-0.pem agent.pem; mv dc1-server-consul-0-key.pem agent.key
+    openssl verify -CAfile ca.pem agent.pem
+}
+"#;
+
+#[test]
+fn self_made_certificates_work_between_agents_and_with_the_commands() {
+    if Command::new("openssl").arg("version").output().is_err() {
+        return println!("self_made_certificates_work_between_agents_and_with_the_commands did not run: no openssl");
+    }
+    for (what, script) in SELF_MADE {
+        let dir = scratch();
+        let script = format!("{SELF_MADE_TOOLS}{script}; mkdir -p cas/below; cp ca.pem cas/below");
+        let mut shell = Command::new("sh");
+        let made = shell.args(["-c", &script]).current_dir(dir.path()).env("AGENT", env!("CARGO_BIN_EXE_agent"));
+        let made = made.output().expect("a shell");
+        assert!(made.status.success(), "{what}: {made:?}");
+        let at = dir.path().display();
+        let config = format!(
+            "-hcl=ca_path = \"{at}/cas\" cert_file = \"{at}/agent.pem\" key_file = \"{at}/agent.key\" \
+             verify_incoming = true verify_outgoing = true ports {{ https = 8501 }}"
+        );
+        let data = format!("-data-dir={at}/data");
+        let server = Agent::start(dir.path(), &["-server", "-bootstrap", "-node=s", &data, &config]);
+        let client = start_client(dir.path(), "c", &server, &config);
+        eventually(what, || client.put("/v1/kv/a", "b").body, |body| body.trim() == "true");
+        // Version 1 has no names.
+        let is_verified = if what == "version 1" { "false" } else { "true" };
+        let environment = [("CONSUL_TLS_SERVER_NAME", "localhost:8501"), ("CONSUL_HTTP_SSL_VERIFY", is_verified)];
+        let get = format!("kv get -http-addr=https://{}:8501 -ca-path=cas", server.address);
+        let line = format!("{get} -client-cert=agent.pem -client-key=agent.key a");
+        assert_eq!(succeeds(dir.path(), &line, &environment), "b\n", "{what}");
+        assert!(!run(dir.path(), &format!("{get} a"), &environment).status.success(), "{what}");
+    }
+}

@@ -162,8 +162,7 @@ impl Failure {
         use rustls::{CertificateError, Error as Tls, InvalidMessage};
         match cause {
             Tls::InvalidMessage(InvalidMessage::InvalidContentType) => Self::NotTls,
-            // `Other` includes self-signed certificates.
-            Tls::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::Other(_)) => {
+            Tls::InvalidCertificate(CertificateError::UnknownIssuer) => {
                 Self::Certificate("certificate signed by unknown authority".to_owned())
             }
             Tls::InvalidCertificate(

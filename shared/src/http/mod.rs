@@ -6,15 +6,17 @@
 pub mod blocking;
 mod error;
 pub mod escape;
+pub mod identity;
 mod settings;
 pub mod sse;
 #[cfg(test)]
 mod tests;
 mod tls_failure;
 pub mod verifier;
+pub mod x509;
 
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,14 +24,16 @@ use bytes::{Bytes, BytesMut};
 use reqwest::Method;
 use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderName, HeaderValue};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::sign::SingleCertAndKey;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::api::query;
 use crate::encoding;
 pub use error::{Error, Failure, system_text};
-pub use settings::{ADDRESS_DEFAULT, Settings, open_text};
+use identity::IdentityError;
+pub use settings::{ADDRESS_DEFAULT, Settings, ca_files, open_text};
 pub use tls_failure::{explain_alert, explain_certificate};
 use verifier::Verifier;
 
@@ -72,13 +76,14 @@ impl Client {
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_keepalive(Duration::from_secs(30))
             .default_headers(headers(token.as_deref())?);
-        if host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
+        if host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
             // Like Go, uses no proxy for loopback addresses.
             builder = builder.no_proxy();
         }
         builder = builder.tls_backend_preconfigured(tls(settings, scheme == "https")?);
         let mut target = base.clone();
-        if let (Some(name), "https") = (&settings.tls_server_name, scheme) {
+        // A URL with an IP address would lead there. The verifier checks that kind of name.
+        if let (Some(name), "https") = (settings.server_name().filter(|name| name.parse::<IpAddr>().is_err()), scheme) {
             target = format!("https://{name}:{port}");
             builder = builder.resolve_to_addrs(name, &resolve(&host, port));
         }
@@ -157,26 +162,26 @@ fn tls(settings: &Settings, is_tls: bool) -> Result<rustls::ClientConfig, Error>
         (true, true) if authorities.is_empty() => Verifier::system(),
         (true, true) => Verifier::with_roots(authorities),
     };
+    let trust = match settings.server_name().and_then(|name| name.parse::<IpAddr>().ok()) {
+        Some(address) => trust.for_name(ServerName::from(address)),
+        None => trust,
+    };
     let builder = Arc::new(trust).into_config();
     let mut config = match identity.filter(|_| is_tls) {
         None => builder.with_no_client_auth(),
         Some(pem) => {
-            let fault = |cause: String| Error::Settings(format!("load client certificate: {cause}"));
-            let certificates: Vec<_> = CertificateDer::pem_slice_iter(&pem).flatten().collect();
-            let path = |file: &Option<PathBuf>| file.clone().unwrap_or_default();
-            if certificates.is_empty() {
-                return Err(fault(no_pem(&path(&settings.client_cert), pem)));
-            }
-            let key = PrivateKeyDer::from_pem_slice(&pem)
-                .map_err(|_| fault(format!("no private key in PEM in: {}", path(&settings.client_key).display())))?;
-            verifier::with_client_certificate(builder, certificates, key).map_err(|error| {
-                let [key, certificate] = [&settings.client_key, &settings.client_cert].map(path);
-                let (key, certificate) = (key.display(), certificate.display());
-                fault(match error {
-                    rustls::Error::InconsistentKeys(_) => format!("{key} is not the key of {certificate}"),
-                    error => format!("{certificate} with the key {key}: {error}"),
-                })
-            })?
+            let identity = identity::load(&pem, &pem).map_err(|error| {
+                let [key, certificate] =
+                    [&settings.client_key, &settings.client_cert].map(|file| file.clone().unwrap_or_default());
+                let cause = match error {
+                    IdentityError::NoCertificate => no_pem(&certificate, pem.clone()),
+                    IdentityError::NoKey => format!("{error} in: {}", key.display()),
+                    IdentityError::OtherKey => format!("{} is not the key of {}", key.display(), certificate.display()),
+                    _ => format!("{} with the key {}: {error}", certificate.display(), key.display()),
+                };
+                Error::Settings(format!("load client certificate: {cause}"))
+            })?;
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
         }
     };
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];

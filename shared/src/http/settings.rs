@@ -12,6 +12,11 @@ use crate::encoding;
 /// The default address of an agent's HTTP API.
 pub const ADDRESS_DEFAULT: &str = "127.0.0.1:8500";
 
+/// The most entries of a directory of CA certificates, with those of its subdirectories.
+const CA_ENTRIES_MAX: usize = 4_096;
+/// Larger files in its subdirectories are no certificates.
+const CA_BYTES_MAX: u64 = 4 << 20;
+
 /// The settings of a [`super::Client`]. Files are read when the client is built. `Debug` shows no secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Settings {
@@ -118,6 +123,16 @@ impl Settings {
         Ok((scheme, if is_port { format!("127.0.0.1{authority}") } else { authority.to_owned() }))
     }
 
+    /// The host of `tls_server_name`. Consul: it may have a port.
+    pub(super) fn server_name(&self) -> Option<&str> {
+        let name = self.tls_server_name.as_deref()?;
+        let host = match name.rsplit_once(':') {
+            Some((host, _)) if !host.contains(':') || host.ends_with(']') => host,
+            _ => name,
+        };
+        Some(host.trim_matches(['[', ']']))
+    }
+
     /// The token to send: from the token file if that has one.
     pub(super) fn effective_token(&self) -> Result<Option<String>, Error> {
         let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
@@ -140,10 +155,7 @@ impl Settings {
             return Ok(vec![(path.clone(), read(path).map_err(fault)?)]);
         }
         let Some(directory) = &self.ca_path else { return Ok(Vec::new()) };
-        let entries = std::fs::read_dir(directory).map_err(|e| fault(open_text(directory, &e)))?;
-        let mut paths: Vec<PathBuf> =
-            entries.flatten().map(|entry| entry.path()).filter(|path| path.is_file()).collect();
-        paths.sort();
+        let paths = ca_files(directory).map_err(|e| fault(open_text(directory, &e)))?;
         paths.into_iter().map(|path| Ok((path.clone(), read(&path).map_err(fault)?))).collect()
     }
 
@@ -161,6 +173,35 @@ impl Settings {
             _ => Err(Error::IncompleteClientCertificate),
         }
     }
+}
+
+/// The files of a directory of CA certificates, sorted. Of its subdirectories only files with certificates count:
+/// `/etc/ssl/certs` has a key store of Java there. Links to directories are not followed.
+pub fn ca_files(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let has_certificate = |path: &Path| {
+        path.metadata().is_ok_and(|file| file.len() <= CA_BYTES_MAX)
+            && std::fs::read(path).is_ok_and(|pem| memchr::memmem::find(&pem, b"-----BEGIN CERTIFICATE-----").is_some())
+    };
+    let mut open = vec![std::fs::read_dir(directory)?];
+    let mut files = Vec::new();
+    for _ in 0..CA_ENTRIES_MAX {
+        let Some(entries) = open.last_mut() else {
+            files.sort();
+            return Ok(files);
+        };
+        let Some(entry) = entries.next().transpose()? else {
+            open.pop();
+            continue;
+        };
+        let path = entry.path();
+        if entry.file_type()?.is_dir() {
+            // One that this user may not read, such as `private`, is not meant.
+            open.extend(std::fs::read_dir(&path).ok());
+        } else if path.is_file() && (open.len() == 1 || has_certificate(&path)) {
+            files.push(path);
+        }
+    }
+    Err(std::io::Error::other(format!("more than {CA_ENTRIES_MAX} files")))
 }
 
 fn to_bool(text: &str) -> Option<bool> {
@@ -237,6 +278,15 @@ mod tests {
         check_endpoint("ftp://h", false, Err("Unknown protocol scheme: ftp"));
         check_endpoint("unix:///run/x", true, Ok(("http", "localhost")));
         check_endpoint("unix://", false, Err("Unknown protocol scheme: unix"));
+    }
+
+    #[test]
+    fn the_server_name_may_have_a_port() {
+        for (given, host) in
+            [("a.b", "a.b"), ("a.b:8501", "a.b"), ("::1", "::1"), ("[::1]:8501", "::1"), ("[::1]", "::1")]
+        {
+            assert_eq!(with(&[("CONSUL_TLS_SERVER_NAME", given)]).server_name(), Some(host));
+        }
     }
 
     #[test]

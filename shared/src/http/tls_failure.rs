@@ -8,7 +8,15 @@ pub fn explain_certificate(error: &CertificateError) -> String {
     match error {
         Cause::Expired | Cause::ExpiredContext { .. } => "has expired".to_owned(),
         Cause::NotValidYet | Cause::NotValidYetContext { .. } => "is not valid yet: compare the clocks".to_owned(),
-        Cause::UnknownIssuer | Cause::BadSignature => "is signed by another authority than those in ca_file".to_owned(),
+        Cause::UnknownIssuer => "is signed by another authority than those in ca_file".to_owned(),
+        Cause::BadSignature => {
+            "is signed by another authority than those in ca_file, or uses an RSA key below 2,048 bits".to_owned()
+        }
+        Cause::UnsupportedSignatureAlgorithmContext { .. } => {
+            "is signed with an unsupported algorithm, such as SHA-1: sign it with SHA-256".to_owned()
+        }
+        Cause::BadEncoding => "is not valid X.509".to_owned(),
+        Cause::Other(other) => explain_chain(other.0.downcast_ref()).to_owned(),
         Cause::NotValidForName => "has another name".to_owned(),
         Cause::NotValidForNameContext { expected, presented } if presented.is_empty() => {
             format!("is not valid for any names, but wanted to match {}", expected.to_str())
@@ -19,6 +27,17 @@ pub fn explain_certificate(error: &CertificateError) -> String {
         }
         Cause::InvalidPurpose | Cause::InvalidPurposeContext { .. } => "is for another use".to_owned(),
         other => format!("is refused: {other}"),
+    }
+}
+
+fn explain_chain(error: Option<&webpki::Error>) -> &'static str {
+    use webpki::Error as Cause;
+    match error {
+        Some(Cause::EndEntityUsedAsCa | Cause::UnsupportedCertVersion) => "is signed by a certificate that is no CA",
+        Some(Cause::NameConstraintViolation) => "has a name outside the name constraints of its CA",
+        Some(Cause::PathLenConstraintViolated) => "has more intermediate CAs than its CA permits",
+        Some(Cause::UnsupportedCriticalExtension) => "has a critical extension that is not supported",
+        _ => "or one of its chain is malformed: check them with openssl verify",
     }
 }
 

@@ -1,23 +1,26 @@
-//! A certificate verifier for TLS clients that accepts the certificates that Go accepts.
+//! Verifies the certificates of TLS servers and clients, and accepts those that Go accepts.
 //!
-//! webpki refuses two kinds that Go accepts and that are common among self-made certificates: one that is itself in the
-//! trust store but has an unknown issuer, and a server certificate with the CA flag, which `openssl req -x509` sets.
+//! webpki refuses kinds that are common among self-made certificates: one that is itself in the trust store, a leaf
+//! with the CA flag (`openssl req -x509`) or of version 1 (`openssl x509 -req`), and a critical list of policies. It
+//! therefore verifies copies without these properties, and the signatures of the originals.
 
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::client::{WantsClientCert, verify_server_name};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, PrivateKeyDer, ServerName, SignatureVerificationAlgorithm,
-    UnixTime,
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName, SignatureVerificationAlgorithm, UnixTime,
 };
 use rustls::server::ParsedCertificate;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore};
-use rustls::{InconsistentKeys, SignatureScheme, client::WantsClientCert};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error, OtherError,
+    RootCertStore, SignatureScheme,
+};
+use webpki::{EndEntityCert, KeyUsage};
 
-use crate::time::WallTime;
+use super::x509::{Certificate, Position};
 
 /// The cryptography of all TLS connections but those to old servers.
 #[cfg(feature = "post-quantum")]
@@ -32,32 +35,26 @@ pub fn crypto_provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
-/// Completes a configuration with a client certificate. webpki cannot parse those of X.509 version 1, which MicroK8s
-/// issues and Go accepts: the server judges them.
-pub fn with_client_certificate(
-    builder: ConfigBuilder<ClientConfig, WantsClientCert>,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-) -> Result<ClientConfig, Error> {
-    let identity = CertifiedKey::new(chain, crypto_provider().key_provider.load_private_key(key)?);
-    match identity.keys_match() {
-        Err(error @ (Error::InconsistentKeys(InconsistentKeys::KeyMismatch) | Error::NoCertificatesPresented)) => {
-            Err(error)
-        }
-        _ => Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))),
-    }
-}
-
-/// Verifies the certificates of servers.
+/// Verifies the certificates of servers and clients.
 #[derive(Debug)]
 pub struct Verifier {
     /// None: every certificate and signature is accepted.
     roots: Option<RootCertStore>,
     /// The certificates behind `roots`.
     trusted: Vec<CertificateDer<'static>>,
-    /// Whether the certificate must have the server's name.
-    checks_name: bool,
+    /// The names of `roots`, by which a client selects its certificate.
+    subjects: Vec<DistinguishedName>,
+    name: RequiredName,
     provider: Arc<CryptoProvider>,
+}
+
+/// The name that a server's certificate must have.
+#[derive(Debug)]
+enum RequiredName {
+    /// The host of the connection.
+    Host,
+    Any,
+    Fixed(ServerName<'static>),
 }
 
 impl Verifier {
@@ -71,18 +68,25 @@ impl Verifier {
         let trusted: Vec<_> = certificates.into_iter().collect();
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
-        Self { roots: Some(roots), trusted, ..Self::insecure() }
+        Self { subjects: roots.subjects(), roots: Some(roots), trusted, ..Self::insecure() }
     }
 
     /// Accepts every certificate and signature.
     pub fn insecure() -> Self {
-        Self { roots: None, trusted: Vec::new(), checks_name: true, provider: Arc::new(crypto_provider()) }
+        let provider = Arc::new(crypto_provider());
+        Self { roots: None, trusted: Vec::new(), subjects: Vec::new(), name: RequiredName::Host, provider }
     }
 
     /// Accepts trusted certificates with any name.
     #[must_use]
     pub fn for_any_name(self) -> Self {
-        Self { checks_name: false, ..self }
+        Self { name: RequiredName::Any, ..self }
+    }
+
+    /// Requires this name instead of the host of the connection.
+    #[must_use]
+    pub fn for_name(self, name: ServerName<'static>) -> Self {
+        Self { name: RequiredName::Fixed(name), ..self }
     }
 
     /// A client configuration with this verifier.
@@ -97,6 +101,37 @@ impl Verifier {
     fn algorithms(&self) -> &WebPkiSupportedAlgorithms {
         &self.provider.signature_verification_algorithms
     }
+
+    /// Verifies signatures, validity and usage up to a trusted certificate.
+    fn verify_chain(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: KeyUsage,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let Some(roots) = &self.roots else { return Ok(()) };
+        let copy = for_webpki(leaf, Position::Leaf);
+        let parsed = EndEntityCert::try_from(&copy).map_err(to_rustls)?;
+        if self.trusted.contains(leaf) {
+            return check_validity(leaf, now);
+        }
+        let copies: Vec<_> = intermediates.iter().map(|one| for_webpki(one, Position::Intermediate)).collect();
+        let pairs = std::iter::once((&copy, leaf)).chain(copies.iter().zip(intermediates));
+        let originals: Vec<_> = pairs
+            .filter_map(|(copy, original)| {
+                Some((Certificate::parse(copy)?.signed, Certificate::parse(original)?.signed))
+            })
+            .collect();
+        let algorithms: Vec<_> = self
+            .algorithms()
+            .all
+            .iter()
+            .map(|inner| OriginalSignature { inner: *inner, originals: &originals })
+            .collect();
+        let algorithms: Vec<_> = algorithms.iter().map(|each| each as &dyn SignatureVerificationAlgorithm).collect();
+        parsed.verify_for_usage(&algorithms, &roots.roots, &copies, now, usage, None, None).map(drop).map_err(to_rustls)
+    }
 }
 
 impl ServerCertVerifier for Verifier {
@@ -108,25 +143,12 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(roots) = &self.roots else { return Ok(ServerCertVerified::assertion()) };
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        if self.trusted.contains(certificate) {
-            check_validity(certificate, now)?;
-        } else {
-            let plain = without_ca_flag(certificate);
-            let algorithms: Vec<_> = self
-                .algorithms()
-                .all
-                .iter()
-                .map(|inner| OriginalSignature { inner: *inner, plain: &plain, certificate })
-                .collect();
-            let algorithms: Vec<_> =
-                algorithms.iter().map(|each| each as &dyn SignatureVerificationAlgorithm).collect();
-            let parsed = ParsedCertificate::try_from(&plain)?;
-            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, &algorithms)?;
-        }
-        if self.checks_name {
-            verify_server_name(&parsed, name)?;
+        self.verify_chain(certificate, intermediates, KeyUsage::server_auth(), now)?;
+        match &self.name {
+            _ if self.roots.is_none() => {}
+            RequiredName::Any => {}
+            RequiredName::Host => verify_name(certificate, name)?,
+            RequiredName::Fixed(name) => verify_name(certificate, name)?,
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -138,7 +160,9 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match self.roots {
-            Some(_) => verify_tls12_signature(message, certificate, signed, self.algorithms()),
+            Some(_) => {
+                verify_tls12_signature(message, &for_webpki(certificate, Position::Leaf), signed, self.algorithms())
+            }
             None => Ok(HandshakeSignatureValid::assertion()),
         }
     }
@@ -150,7 +174,9 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match self.roots {
-            Some(_) => verify_tls13_signature(message, certificate, signed, self.algorithms()),
+            Some(_) => {
+                verify_tls13_signature(message, &for_webpki(certificate, Position::Leaf), signed, self.algorithms())
+            }
             None => Ok(HandshakeSignatureValid::assertion()),
         }
     }
@@ -170,39 +196,89 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// Clears the CA flag in the certificate's basic constraints, so that webpki can verify everything else.
-/// [`OriginalSignature`] verifies the signature with the original certificate.
-fn without_ca_flag(certificate: &CertificateDer<'_>) -> CertificateDer<'static> {
-    // The object identifier id-ce-basicConstraints, and the encoding of a critical extension.
-    const EXTENSION: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x13];
-    const CRITICAL: &[u8] = &[0x01, 0x01, 0xff];
-    let mut der = certificate.to_vec();
-    let found = der.windows(EXTENSION.len()).rposition(|window| window == EXTENSION);
-    if let Some(at) = found.map(|at| at + EXTENSION.len()) {
-        let at = if der[at..].starts_with(CRITICAL) { at + CRITICAL.len() } else { at };
-        // An OCTET STRING and a SEQUENCE with short lengths, then the flag.
-        if let Some([0x04, _, 0x30, _, 0x01, 0x01, flag]) = der.get_mut(at..at + 7) {
-            *flag = 0;
-        }
+impl ClientCertVerifier for Verifier {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.subjects
     }
-    der.into()
+
+    fn verify_client_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.verify_chain(certificate, intermediates, KeyUsage::client_auth(), now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        ServerCertVerifier::verify_tls12_signature(self, message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        ServerCertVerifier::verify_tls13_signature(self, message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        ServerCertVerifier::supported_verify_schemes(self)
+    }
 }
 
-/// Verifies the signature of `certificate` when webpki verifies that of `plain`, its copy without the CA flag.
+/// Checks the alternative names of a certificate, and nothing else. As in today's Go, the common name does not count.
+pub fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+    verify_server_name(&ParsedCertificate::try_from(&for_webpki(certificate, Position::Leaf))?, name)
+}
+
+/// What cannot be parsed stays as it is, for webpki to refuse.
+fn for_webpki(certificate: &[u8], position: Position) -> CertificateDer<'static> {
+    Certificate::parse(certificate).map_or_else(|| certificate.to_vec(), |parsed| parsed.for_webpki(position)).into()
+}
+
+/// The errors that decide the alert to the peer. `tls_failure` has the words for the others.
+fn to_rustls(error: webpki::Error) -> Error {
+    use webpki::Error as Cause;
+    Error::InvalidCertificate(match error {
+        Cause::BadDer | Cause::BadDerTime | Cause::TrailingData(_) => CertificateError::BadEncoding,
+        Cause::CertExpired { .. } | Cause::InvalidCertValidity => CertificateError::Expired,
+        Cause::CertNotValidYet { .. } => CertificateError::NotValidYet,
+        Cause::UnknownIssuer => CertificateError::UnknownIssuer,
+        // The second: a CA of the same name has another kind of key.
+        Cause::InvalidSignatureForPublicKey | Cause::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            CertificateError::BadSignature
+        }
+        Cause::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
+        Cause::UnsupportedSignatureAlgorithmContext(context) => {
+            CertificateError::UnsupportedSignatureAlgorithmContext {
+                signature_algorithm_id: context.signature_algorithm_id,
+                supported_algorithms: context.supported_algorithms,
+            }
+        }
+        other => CertificateError::Other(OtherError(Arc::new(other))),
+    })
+}
+
+/// Verifies the signature of the original when webpki verifies that of a copy.
 #[derive(Debug)]
 struct OriginalSignature<'a> {
     inner: &'static dyn SignatureVerificationAlgorithm,
-    plain: &'a [u8],
-    certificate: &'a [u8],
+    /// The signed part of each copy, with that of its original.
+    originals: &'a [(&'a [u8], &'a [u8])],
 }
 
 impl SignatureVerificationAlgorithm for OriginalSignature<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        // The signed part follows the header of the outer sequence, which has two to five bytes.
-        let position =
-            (2..=5).map(|at| at..at + message.len()).find(|position| self.plain.get(position.clone()) == Some(message));
-        let message = position.map_or(message, |position| &self.certificate[position]);
-        self.inner.verify_signature(key, message, signature)
+        let (_, original) = self.originals.iter().find(|(copy, _)| *copy == message).ok_or(InvalidSignature)?;
+        self.inner.verify_signature(key, original, signature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
@@ -216,62 +292,13 @@ impl SignatureVerificationAlgorithm for OriginalSignature<'_> {
 
 /// Whether `now` is within the validity period of the certificate.
 fn check_validity(certificate: &[u8], now: UnixTime) -> Result<(), Error> {
-    let [from, until] = validity(certificate).ok_or(CertificateError::BadEncoding)?;
-    let now = jiff::Timestamp::from_second(now.as_secs().cast_signed()).map_err(|_| CertificateError::BadEncoding)?;
-    let now = now.strftime("%Y%m%d%H%M%S").to_string();
-    if now < from {
-        return Err(CertificateError::NotValidYet.into());
+    let validity = Certificate::parse(certificate).and_then(|parsed| parsed.validity());
+    let [from, until] = validity.ok_or(CertificateError::BadEncoding)?.map(|at| at.micros() / 1_000_000);
+    match now.as_secs().cast_signed() {
+        now if now < from => Err(CertificateError::NotValidYet.into()),
+        now if now > until => Err(CertificateError::Expired.into()),
+        _ => Ok(()),
     }
-    if now > until { Err(CertificateError::Expired.into()) } else { Ok(()) }
-}
-
-/// The last second in which a certificate is valid. None if it cannot be parsed.
-pub fn valid_until(certificate: &[u8]) -> Option<WallTime> {
-    let [_, until] = validity(certificate)?;
-    let time = jiff::civil::DateTime::strptime("%Y%m%d%H%M%S", until).ok()?;
-    let time = time.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
-    Some(WallTime::from_micros(time.timestamp().as_microsecond()))
-}
-
-/// `notBefore` and `notAfter`, as `20261231235959`.
-fn validity(certificate: &[u8]) -> Option<[String; 2]> {
-    let (_, certificate, _) = element(certificate)?;
-    let (_, fields, _) = element(certificate)?;
-    // The version is optional. Serial number, algorithm and issuer follow.
-    let others = if fields.first() == Some(&0xa0) { 4 } else { 3 };
-    let fields = (0..others).try_fold(fields, |fields, _| element(fields).map(|(_, _, rest)| rest))?;
-    let (_, times, _) = element(fields)?;
-    let (kind, from, rest) = element(times)?;
-    let from = time(kind, from)?;
-    let (kind, until, _) = element(rest)?;
-    Some([from, time(kind, until)?])
-}
-
-/// A `UTCTime` has a year of two digits, from 1950 to 2049. A `GeneralizedTime` has four.
-fn time(kind: u8, text: &[u8]) -> Option<String> {
-    let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
-    let century = match kind {
-        0x17 if text < "50" => "20",
-        0x17 => "19",
-        _ => "",
-    };
-    Some(format!("{century}{text}"))
-}
-
-/// Splits the first element off some DER: its tag, its content, and the rest.
-fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&tag, rest) = der.split_first()?;
-    let (&first, rest) = rest.split_first()?;
-    let (length, rest) = match first {
-        0..=0x7f => (usize::from(first), rest),
-        0x81..=0x84 => {
-            let (length, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-            (length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)), rest)
-        }
-        _ => return None,
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some((tag, content, rest))
 }
 
 #[cfg(test)]
@@ -345,6 +372,72 @@ mod tests {
         let at = changed.len() / 2;
         changed[at] ^= 1;
         check(changed.into(), "x509: certificate signed by unknown authority, or with an RSA key below 2,048 bits");
+    }
+
+    /// Made with `openssl`; the subject of each is its name here.
+    mod made {
+        pub(super) const CA: &str = include_str!("../../tests/certificates/ca.pem");
+        pub(super) const VERSION_1: &str = include_str!("../../tests/certificates/ca-version-1.pem");
+        /// Signed with the key of `VERSION_1`.
+        pub(super) const BY_VERSION_1: &str = include_str!("../../tests/certificates/by-version-1.pem");
+        /// A leaf and its intermediate CA, both with critical policies.
+        pub(super) const POLICIES: &str = include_str!("../../tests/certificates/ca-policies.pem");
+        pub(super) const UNKNOWN_CRITICAL: &str = include_str!("../../tests/certificates/ca-unknown-critical.pem");
+        pub(super) const SERVER_ONLY: &str = include_str!("../../tests/certificates/ca-server-only.pem");
+    }
+
+    /// The words for a chain that a server shows, and for one that a client shows. Empty if it is accepted.
+    fn judge(trusted: &str, chain: &[CertificateDer<'_>], now: u64) -> [String; 2] {
+        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(now));
+        let verifier = Verifier::with_roots([read(trusted)]).for_any_name();
+        let name = ServerName::try_from("any").expect("a name");
+        let server = verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], now).err();
+        let client = verifier.verify_client_cert(&chain[0], &chain[1..], now).err();
+        [server, client].map(|error| error.map(|error| Failure::from_tls(&error).to_string()).unwrap_or_default())
+    }
+
+    fn chain(pem: &str) -> Vec<CertificateDer<'static>> {
+        CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect()
+    }
+
+    #[test]
+    fn self_made_certificates_pass_in_both_directions_and_are_still_verified() {
+        for (trusted, shown) in
+            [(AUTHORITY, AUTHORITY), (AUTHORITY, ISSUED), (made::CA, made::VERSION_1), (made::CA, made::POLICIES)]
+        {
+            let chain = chain(shown);
+            assert_eq!(judge(trusted, &chain, NOW), ["", ""]);
+            assert_eq!(
+                judge(trusted, &chain, 10_000_000_000),
+                ["x509: certificate has expired or is not yet valid"; 2]
+            );
+            assert_eq!(judge(FOREIGN, &chain, NOW), ["x509: certificate signed by unknown authority"; 2]);
+            // No byte can be changed, also none that the copy for webpki lacks.
+            for link in 0..chain.len() {
+                for at in 0..chain[link].len() {
+                    let (mut changed, mut der) = (chain.clone(), chain[link].to_vec());
+                    der[at] ^= 1;
+                    changed[link] = der.into();
+                    assert!(!judge(trusted, &changed, NOW).contains(&String::new()), "byte {at} of {link}: {shown}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_leaf_of_version_1_is_no_ca_and_has_no_name() {
+        let forged = [read(made::BY_VERSION_1), read(made::VERSION_1)];
+        let expected = "x509: certificate is signed by a certificate that is no CA";
+        assert_eq!(judge(made::CA, &forged, NOW), [expected; 2]);
+        let name = ServerName::try_from("version-1").expect("a name");
+        assert!(verify_name(&read(made::VERSION_1), &name).is_err());
+    }
+
+    #[test]
+    fn usage_and_unknown_critical_extensions_are_checked() {
+        assert_eq!(judge(made::CA, &chain(made::SERVER_ONLY), NOW), ["", "x509: certificate is for another use"]);
+        let expected = "x509: certificate has a critical extension that is not supported";
+        assert_eq!(judge(made::CA, &chain(made::UNKNOWN_CRITICAL), NOW), [expected; 2]);
     }
 
     #[test]

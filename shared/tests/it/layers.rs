@@ -253,7 +253,7 @@ const AGENT: &[Row] = &[
     Row {
         layer: 1,
         modules: &["prepared_query::validation"],
-        may: &["config::metadata_error", "query_rules", "store::command"],
+        may: &["config::metadata_filter_error", "query_rules", "store::command"],
         not: &[],
     },
     Row { layer: 1, modules: &["query_rules"], may: &["filter::regex", "store::command", "store::query"], not: &[] },

@@ -47,7 +47,8 @@ const WRITE_BYTES: usize = 256 << 10;
 /// The first byte of HashiCorp's agents before a TLS handshake.
 pub(super) const CONSUL_TLS: u8 = 3;
 
-/// Starts accepting connections; ends with `tasks`. `consul`: serves HashiCorp's agents.
+/// Starts accepting connections; ends with `tasks`. `consul`: serves HashiCorp's agents. Returns the limit of
+/// connections from one address, which may be changed.
 pub fn serve(
     listener: TcpListener,
     handlers: Handlers,
@@ -55,8 +56,9 @@ pub fn serve(
     limits: Limits,
     certificates: Certificates,
     tasks: &Tasks,
-) {
+) -> ConnectionLimit {
     let token = tasks.token();
+    let connections_per_address = ConnectionLimit::new(limits.connections_per_address_max);
     let server = Arc::new(Server {
         handlers: handlers.into_iter().collect(),
         consul,
@@ -65,13 +67,14 @@ pub fn serve(
         handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
         connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
         handshakes_per_address: ConnectionLimit::new(HANDSHAKES_PER_ADDRESS_MAX),
-        connections_per_address: ConnectionLimit::new(limits.connections_per_address_max),
+        connections_per_address: connections_per_address.clone(),
         requests_per_address: ConnectionLimit::new(REQUESTS_PER_ADDRESS_MAX),
         tasks: tasks.clone(),
     });
     tasks.spawn("rpc", async move {
         token.run_until_cancelled(accept(listener, server)).await;
     });
+    connections_per_address
 }
 
 struct Server {

@@ -9,9 +9,6 @@ use rustls::pki_types::pem::PemObject;
 use super::settings::TlsInterface;
 use super::{LoadError, missing, read};
 
-/// The most files that are read from `ca_path`.
-const FILES_MAX: usize = 1_024;
-
 /// Returns no certificates if no authority is configured.
 pub(super) fn load(from: &TlsInterface) -> Result<Vec<CertificateDer<'static>>, LoadError> {
     let files = match (&from.ca_file, &from.ca_path) {
@@ -39,31 +36,21 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let mut roots = RootCertStore::empty();
     for (at, certificate) in found.iter().enumerate() {
         if roots.add(certificate.clone()).is_err() {
-            return Err(format!("certificate {} in this file is damaged", at + 1));
+            return Err(format!("certificate {} in this file is not valid X.509", at + 1));
         }
     }
     Ok(found)
 }
 
-/// The files of a directory, in the order of their names.
+/// The files of a directory and its subdirectories, in the order of their names.
 fn list(directory: &Path) -> Result<Vec<PathBuf>, LoadError> {
     let failed = |error: std::io::Error| {
         let reason = shared::http::system_text(&error);
         LoadError(format!("lstat {}: {reason}", directory.display()))
     };
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(directory).map_err(failed)? {
-        let path = entry.map_err(failed)?.path();
-        if path.is_file() {
-            files.push(path);
-        }
-        if files.len() > FILES_MAX {
-            return Err(LoadError(format!("{}: more than {FILES_MAX} files", directory.display())));
-        }
-    }
+    let files = shared::http::ca_files(directory).map_err(failed)?;
     if files.is_empty() {
         return Err(LoadError(format!("{}: no file in this directory", directory.display())));
     }
-    files.sort();
     Ok(files)
 }

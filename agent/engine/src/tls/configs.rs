@@ -6,12 +6,13 @@ use std::time::Duration;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::{NoClientAuth, NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier};
+use rustls::server::{NoClientAuth, NoServerSessionStorage, danger::ClientCertVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use rustls::{CertificateError, ClientConfig, Error, ServerConfig, SupportedProtocolVersion};
 use shared::http::explain_certificate;
-use shared::http::verifier::{Verifier, crypto_provider, valid_until};
+use shared::http::verifier::{Verifier, crypto_provider};
+use shared::http::x509::valid_until;
 
 use super::identity::Identity;
 use super::settings::TlsInterface;
@@ -30,7 +31,7 @@ impl Interface {
     /// Reads the files, and checks that there are those which the rules need.
     pub(super) fn load(rules: &TlsInterface) -> Result<Self, LoadError> {
         let provider = Arc::new(provider(&rules.cipher_suites));
-        let identity = Identity::load(rules, &provider)?;
+        let identity = Identity::load(rules)?;
         let authorities = authorities::load(rules)?;
         // Consul: the texts.
         let missing = match (authorities.is_empty(), identity.is_none()) {
@@ -83,10 +84,7 @@ impl Interface {
         let Some(identity) = &self.identity else { return Ok(None) };
         let refused = |error: &dyn std::fmt::Display| LoadError(format!("TLS settings: {error}"));
         let clients: Arc<dyn ClientCertVerifier> = if verifies {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(self.authorities.iter().cloned());
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&self.provider));
-            verifier.build().map_err(|error| refused(&error))?
+            Arc::new(Verifier::with_roots(self.authorities.iter().cloned()))
         } else {
             Arc::new(NoClientAuth)
         };

@@ -13,14 +13,13 @@ pub mod settings;
 pub(crate) mod tests;
 
 use std::collections::HashSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
-use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::ParsedCertificate;
+use shared::http::verifier::verify_name;
 
 pub use self::configs::{Outgoing, RpcClient};
 use self::settings::Tls;
@@ -62,6 +61,7 @@ pub struct Certificates {
 struct Set {
     servers: configs::Servers,
     expiries: Vec<Expiry>,
+    paths: Vec<PathBuf>,
     /// Why other agents would refuse this one as a client, and as a server.
     flaws: [Option<Flaw>; 2],
     outgoing: Outgoing,
@@ -126,8 +126,7 @@ impl Certificates {
     pub fn may_be_server(&self, shown: Option<&[CertificateDer<'_>]>) -> bool {
         let set = self.current.load();
         let Some(name) = &set.server_name else { return true };
-        let parsed = shown.and_then(|all| ParsedCertificate::try_from(all.first()?).ok());
-        parsed.is_some_and(|certificate| verify_server_name(&certificate, name).is_ok())
+        shown.and_then(<[_]>::first).is_some_and(|certificate| verify_name(certificate, name).is_ok())
     }
 
     /// Whether connections to other agents use TLS, and their configuration.
@@ -138,6 +137,11 @@ impl Certificates {
     /// Whether every connection to another agent must use TLS.
     pub fn always_encrypts(&self) -> bool {
         matches!(self.current.load().outgoing, Outgoing::Always(_))
+    }
+
+    /// The files and directories that they were read from.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        self.current.load().paths.clone()
     }
 
     /// When the certificates and their authorities end, each file once.
@@ -164,8 +168,10 @@ impl Set {
         let mut files = HashSet::new();
         expiries.retain(|expiry| files.insert(expiry.file.clone()));
         let server_name = ServerName::try_from(settings.server_name.clone()).ok();
+        let paths = [&settings.rpc, &settings.https].map(|it| [&it.ca_file, &it.ca_path, &it.cert_file, &it.key_file]);
         Ok(Self {
             expiries,
+            paths: paths.into_iter().flatten().flatten().cloned().collect(),
             flaws: [false, true].map(|is_server| rpc.flaw(server_name.as_ref()?, is_server)),
             server_name: server_name.filter(|_| demands_name),
             servers: configs::Servers::new(&rpc, &https)?,

@@ -1,6 +1,5 @@
 //! A complete server for tests of the API: Raft and store in memory, gossip on loopback.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +77,7 @@ fn register_service(backend: &Backend, tasks: &Tasks) -> (Local, Checks) {
         interval: Duration::from_secs(1),
         ..Check::default()
     };
-    let local = Local::new(local::Settings::default());
+    let local = Local::new(local::Settings { node: own_registration().node, ..Default::default() });
     local
         .open(&[ServiceDefinition { fields: service, checks: vec![check], ..Default::default() }], &[])
         .expect("registered");
@@ -242,13 +241,12 @@ impl TestServer {
             encrypted: false,
             version: "1.8.7",
             revision: "quorate-0".to_owned(),
-            node_meta: BTreeMap::new(),
             debug_config: serde_json::json!({ "Bootstrap": true }),
             always_pretty: false,
             unprintable_paths: false,
             kv_max_value_size: 16,
             txn_max_request_len: 1024,
-            max_conns_per_client: 2,
+            max_conns_per_client: crate::connection_limit::ConnectionLimit::new(2),
             response_headers: Vec::new(),
             block_endpoints: vec!["/v1/agent/reload".to_owned()],
             allow_write_from: Vec::new(),

@@ -63,14 +63,15 @@ pub(super) fn convert(kind: Kind, value: &Value, path: &str, format: Format) -> 
             None => wrong(go_type_of_kind(kind)),
         },
         (Kind::TextList | Kind::Hosts, Value::Array(list)) => {
-            let errors: Vec<String> = (list.iter().enumerate().filter(|(_, v)| !v.is_string()))
+            let errors: Vec<String> = (list.iter().enumerate().filter(|(_, v)| !is_text(v)))
                 .map(|(i, v)| {
                     let found = go_type(v, format);
                     format!("'{path}[{i}]' expected type 'string', got unconvertible type '{found}'")
                 })
                 .collect();
-            if errors.is_empty() { Ok(value.clone()) } else { Err(errors) }
+            if errors.is_empty() { Ok(list.iter().map(to_text).collect()) } else { Err(errors) }
         }
+        (Kind::TextList, Value::Null) => Ok(Value::Array(Vec::new())),
         (Kind::TextList | Kind::Hosts, Value::Object(_)) => {
             let found = go_type(&Value::Object(Map::new()), Format::Json);
             Err(vec![format!("'{path}[0]' expected type 'string', got unconvertible type '{found}'")])
@@ -80,18 +81,28 @@ pub(super) fn convert(kind: Kind, value: &Value, path: &str, format: Format) -> 
             Err(vec![format!("'{path}': source data must be an array or slice, got {found}")])
         }
         (Kind::TextMap, Value::Object(map)) => {
-            let errors: Vec<String> = (map.iter().filter(|(_, v)| !v.is_string()))
+            let errors: Vec<String> = (map.iter().filter(|(_, v)| !is_text(v)))
                 .map(|(name, v)| {
                     let found = go_type(v, format);
                     format!("'{path}[{name}]' expected type 'string', got unconvertible type '{found}'")
                 })
                 .collect();
-            if errors.is_empty() { Ok(Value::Object(map.clone())) } else { Err(errors) }
+            let texts = map.iter().map(|(name, value)| (name.clone(), to_text(value)));
+            if errors.is_empty() { Ok(texts.collect()) } else { Err(errors) }
         }
         (Kind::TextMap, Value::Array(_)) => Err(vec![format!("'{path}' expected a map, got 'slice'")]),
         (Kind::TextMap, other) => Err(vec![format!("'{path}' expected a map, got '{}'", go_type(other, format))]),
         (kind, _) => wrong(go_type_of_kind(kind)),
     }
+}
+
+/// Consul: `null` in a list or a map is the empty string.
+fn is_text(value: &Value) -> bool {
+    value.is_string() || value.is_null()
+}
+
+fn to_text(value: &Value) -> Value {
+    value.as_str().unwrap_or_default().into()
 }
 
 fn go_type_of_kind(kind: Kind) -> &'static str {

@@ -177,6 +177,13 @@ mod tests {
     }
 
     #[test]
+    fn null_in_a_map_or_a_list_is_the_empty_string() {
+        check(Format::Json, r#"{"node_meta":{"a":null}}"#, &[("node_meta", json!({"a": ""}))]);
+        check(Format::Json, r#"{"node_meta":{"a":null,"b":"c"}}"#, &[("node_meta", json!({"a": "", "b": "c"}))]);
+        check(Format::Json, r#"{"recursors":[null]}"#, &[("recursors", json!([""]))]);
+    }
+
+    #[test]
     fn syntax_errors_have_the_text_of_go() {
         syntax(
             "{\n\"bootstrap\": true,\n}",

@@ -108,8 +108,9 @@ fn read_text(path: &str) -> Result<String, String> {
 pub type FileStamps = Vec<(PathBuf, u64, u64, (i64, i64))>;
 
 /// Stamps the files at `paths` and in the directories at `paths`.
-pub fn file_stamps(paths: &[String]) -> FileStamps {
-    let inside = |path: &String| {
+pub fn file_stamps<P: AsRef<Path>>(paths: &[P]) -> FileStamps {
+    let inside = |path: &P| {
+        let path = path.as_ref();
         let entries = std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
         std::iter::once(PathBuf::from(path)).chain(entries).collect::<Vec<_>>()
     };

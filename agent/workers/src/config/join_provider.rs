@@ -133,6 +133,7 @@ pub(super) const PROVIDERS: &[Provider] = &[
             text("client_id", "Application, or managed identity.").or(&["ARM_CLIENT_ID", "AZURE_CLIENT_ID"]),
             text("secret_access_key", "Secret of the application. Without one, the managed identity is used.")
                 .or(&["ARM_CLIENT_SECRET", "AZURE_CLIENT_SECRET"]),
+            text("msft_telemetry_opt_in", "No effect: no telemetry is sent."),
             text("endpoint", "URL of the Resource Manager. Default: that of `AZURE_ENVIRONMENT`.")
                 .or(&["ARM_ENDPOINT"]),
             text("login_endpoint", "URL that issues tokens. Default: that of `AZURE_ENVIRONMENT`.")
@@ -161,7 +162,9 @@ pub(super) const PROVIDERS: &[Provider] = &[
         name: "gce",
         title: "Google Compute Engine (GCP)",
         arguments: &[
-            text("tag_value", "Network tag that the members have.").required(),
+            text("tag_value", "Network tag that the members have."),
+            text("label_key", "Key of a label that the members have, instead of the tag or beside it."),
+            text("label_value", "Value of that label."),
             text("project_name", "Project. Default: that of this instance.").or(&["GOOGLE_CLOUD_PROJECT"]),
             text("zone_pattern", "Regular expression for whole names of zones, such as `us-west1-.*`. Default: all.")
                 .kind(Kind::Pattern),
@@ -224,6 +227,8 @@ pub(super) const PROVIDERS: &[Provider] = &[
             text("domain_name", "Domain of the user. Default: the one with the ID `default`.")
                 .or(&["OS_DOMAIN_NAME", "OS_USER_DOMAIN_NAME"]),
             text("project_id", "Project. Default: that of this instance.").or(&["OS_PROJECT_ID", "OS_TENANT_ID"]),
+            text("project_name", "Name of a project in the domain of the user, instead of its ID.")
+                .or(&["OS_PROJECT_NAME", "OS_TENANT_NAME"]),
             text("region", "Region.").default("RegionOne").or(&["OS_REGION_NAME"]),
             text("insecure", "Any value but `false` accepts all TLS certificates.").or(&["OS_INSECURE"]),
             text("metadata_endpoint", METADATA).default("http://169.254.169.254"),
@@ -265,6 +270,16 @@ pub(super) const PROVIDERS: &[Provider] = &[
             text("endpoint", ENDPOINT)
                 .default("https://api.softlayer.com/rest/v3.1")
                 .or(&["SL_ENDPOINT_URL", "SOFTLAYER_ENDPOINT_URL"]),
+        ],
+    },
+    Provider {
+        name: "srv",
+        title: "DNS SRV records",
+        arguments: &[
+            text("service", "Service in the name `_SERVICE._PROTO.DOMAIN`.").required(),
+            text("proto", "Protocol in that name.").default("tcp"),
+            text("domain", "Domain in that name.").required(),
+            text("nameserver", "IP address of the name server, also with a port. Default: those of the host."),
         ],
     },
     Provider {
@@ -383,6 +398,6 @@ pub fn parse_bool(text: &str) -> Option<bool> {
 /// Whether the values of this argument are never printed. Goes by the name, because a mistyped one may have a secret.
 pub(super) fn is_secret(name: &str) -> bool {
     let lower = name.to_lowercase();
-    let is_public = matches!(lower.as_str(), "tag_key" | "key_id" | "access_key_id");
+    let is_public = matches!(lower.as_str(), "tag_key" | "label_key" | "key_id" | "access_key_id");
     !is_public && ["key", "secret", "token", "pass"].iter().any(|word| lower.contains(word))
 }

@@ -51,6 +51,9 @@ impl ProviderEntry {
                 "provider=azure needs either tag_name and tag_value, or resource_group and vm_scale_set".to_owned()
             );
         }
+        if name == "gce" && (set("label_key") != set("label_value") || !(set("label_key") || set("tag_value"))) {
+            return Err("provider=gce needs tag_value=…, or label_key and label_value".to_owned());
+        }
         Ok(())
     }
 }
@@ -281,6 +284,7 @@ mod tests {
         refused("provider=mdns service=_a._tcp timeout=soon", "timeout=soon");
         refused("provider=mdns service=_a._tcp v4=maybe", "v4=maybe: must be true or false");
         refused("provider=mdns service=_a._tcp v4=false v6=false", "cannot both be false");
+        refused("provider=gce tag_value=a label_key=b", "needs tag_value=…, or label_key and label_value");
         refused("provider=gce tag_value=a zone_pattern=us-(", "zone_pattern=us-(");
         refused("provider=aws tag_key=a tag_value=b addr_type=private", "must be private_v4 or public_v4 or public_v6");
         refused("provider=aws tag_key=a tag_value=b service=ecs addr_type=public_v4", "service=ecs finds only");

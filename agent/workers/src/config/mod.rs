@@ -48,7 +48,7 @@ pub use load::{Loaded, Notice, load, load_services, validate};
 pub use sections::*;
 pub use settings::Settings;
 pub use telemetry::Telemetry;
-pub use validate::metadata_error;
+pub use validate::{metadata_error, metadata_filter_error};
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

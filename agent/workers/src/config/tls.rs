@@ -3,6 +3,8 @@
 //! `ca_file` and the other keys of Consul 1.8.7 apply to both. `tls.defaults` overrides them, and `tls.internal_rpc` and
 //! `tls.https` override that for their interface. `tls::Certificates` reads the files.
 
+use std::path::PathBuf;
+
 use super::errors::{Form, Problem};
 use super::values::Values;
 use super::{Config, Listen};
@@ -48,7 +50,12 @@ pub(super) fn tls(v: &mut Values<'_>) -> Tls {
 }
 
 /// Adds what follows from other settings.
-pub(super) fn complete(config: &mut Config) {
+pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
+    // Consul starts, and fails each handshake. Its test harness always sets the port.
+    if config.tls.https.cert_file.is_none() && !std::mem::take(&mut config.listen.https).is_empty() {
+        config.ports.https = None;
+        v.warn("ports.https", "the HTTPS port stays closed: set cert_file and key_file, and restart the agent");
+    }
     let Listen { https, dns_tls, dns_https, .. } = &config.listen;
     config.tls.needs_certificate = [https, dns_tls, dns_https].iter().any(|addresses| !addresses.is_empty());
     config.tls.server_name = format!("server.{}.{}", config.datacenter, config.dns.domain.trim_end_matches('.'));
@@ -74,7 +81,7 @@ fn keys(block: &str, name: &str) -> [String; 3] {
 fn interface(v: &mut Values<'_>, block: &str, verify_incoming: &str) -> TlsInterface {
     let path = |name: &str| keys(block, name).iter().find_map(|key| v.path(key));
     let (ca_file, ca_path) = (path("ca_file"), path("ca_path"));
-    let (cert_file, key_file) = (path("cert_file"), path("key_file"));
+    let (cert_file, key_file) = key_pair(v, block);
     let set = |name: &str| keys(block, name).iter().find_map(|key| v.bool_if_set(key));
     let verify_server_hostname = block == "internal_rpc" && set("verify_server_hostname").unwrap_or_default();
     let verify_outgoing = set("verify_outgoing").unwrap_or_default() || verify_server_hostname;
@@ -90,6 +97,21 @@ fn interface(v: &mut Values<'_>, block: &str, verify_incoming: &str) -> TlsInter
         verify_outgoing,
         verify_server_hostname,
     }
+}
+
+/// The certificate and its key. Consul: one without the other has no effect.
+fn key_pair(v: &mut Values<'_>, block: &str) -> (Option<PathBuf>, Option<PathBuf>) {
+    let find = |name: &str| keys(block, name).into_iter().find_map(|key| v.path(&key).map(|path| (key, path)));
+    let (key, missing) = match (find("cert_file"), find("key_file")) {
+        (Some((_, cert_file)), Some((_, key_file))) => return (Some(cert_file), Some(key_file)),
+        (None, None) => return (None, None),
+        (Some((key, _)), None) => (key, "key_file"),
+        (None, Some((key, _))) => (key, "cert_file"),
+    };
+    if block == "internal_rpc" || key.starts_with("tls.https") {
+        v.warn(&key, &format!("has no effect without {missing}"));
+    }
+    (None, None)
 }
 
 /// The strongest key with a text, and the text.
@@ -147,8 +169,6 @@ fn cipher_suites(v: &mut Values<'_>, block: &str) -> Vec<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
     use super::super::{Host, load};
     use super::*;
 
@@ -188,6 +208,19 @@ mod tests {
         // Consul: checking the name implies checking the certificate.
         let named = TlsInterface { verify_outgoing: true, verify_server_hostname: true, ..Default::default() };
         check("verify_server_hostname = true", named, none);
+    }
+
+    #[test]
+    fn https_without_a_certificate_stays_closed_with_a_warning() {
+        let load =
+            |hcl: &str| load(&["-dev", "-node=one", "-hcl", hcl].map(str::to_owned), &Host::default()).expect(hcl);
+        let loaded = load("ports { https = 8501 } cert_file = \"c\"");
+        assert_eq!((loaded.config.listen.https.len(), loaded.config.listen.http.len()), (0, 1));
+        assert_eq!((loaded.config.ports.https, &loaded.config.tls.rpc.cert_file), (None, &None));
+        for words in ["the HTTPS port stays closed", "has no effect without key_file"] {
+            assert_eq!(loaded.notices.iter().filter(|notice| notice.text.contains(words)).count(), 1, "{words}");
+        }
+        assert_eq!(load("ports { https = 8501 } cert_file = \"c\" key_file = \"k\"").config.listen.https.len(), 1);
     }
 
     #[track_caller]

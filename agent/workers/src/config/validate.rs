@@ -17,7 +17,7 @@ const META_VALUE_BYTES_MAX: usize = 512;
 pub(super) fn check(v: &mut Values<'_>, config: &mut Config) {
     data_dir(v, config);
     super::tls::auto_encrypt(v, config.server);
-    super::tls::complete(config);
+    super::tls::complete(v, config);
     bootstrap(v, config);
     names(v, config);
     address_conflicts(v, config);
@@ -133,6 +133,15 @@ fn node_meta(v: &mut Values<'_>, config: &Config) {
 
 /// Consul's error text for invalid metadata of a node or a service.
 pub fn metadata_error(meta: &BTreeMap<String, String>) -> Option<String> {
+    check_metadata(meta, false)
+}
+
+/// The same for metadata to filter by, which may have the keys that Consul reserves.
+pub fn metadata_filter_error(meta: &BTreeMap<String, String>) -> Option<String> {
+    check_metadata(meta, true)
+}
+
+fn check_metadata(meta: &BTreeMap<String, String>, allows_reserved: bool) -> Option<String> {
     let pair_error = |key: &str, value: &str| {
         let is_plain = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
         if key.is_empty() {
@@ -141,7 +150,7 @@ pub fn metadata_error(meta: &BTreeMap<String, String>) -> Option<String> {
             Some("Key contains invalid characters".to_owned())
         } else if key.len() > META_KEY_BYTES_MAX {
             Some(format!("Key is too long (limit: {META_KEY_BYTES_MAX} characters)"))
-        } else if key.starts_with("consul-") {
+        } else if key.starts_with("consul-") && !allows_reserved {
             Some("Key prefix 'consul-' is reserved for internal use".to_owned())
         } else if value.len() > META_VALUE_BYTES_MAX {
             Some(format!("Value is too long (limit: {META_VALUE_BYTES_MAX} characters)"))

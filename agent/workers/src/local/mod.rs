@@ -30,6 +30,7 @@ mod tests;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -186,6 +187,18 @@ impl Local {
         if tokio::time::timeout(SYNC_WAIT_MAX, self.0.shared.sync_changes()).await.is_err() {
             metrics::counter!("quorate.local.answered_before_sync").increment(1);
         }
+    }
+
+    /// The catalog entry of this node.
+    pub fn node(&self) -> NodeFields {
+        self.0.shared.lock().node().clone()
+    }
+
+    /// Applies the settings that a reload may change.
+    pub fn reconfigure(&self, node: NodeFields, discard_output: bool) {
+        self.0.shared.lock().set_node(node);
+        self.0.shared.discard_output.store(discard_output, Ordering::Relaxed);
+        self.0.shared.notify_changed();
     }
 
     /// Requests a comparison with the catalog. Several requests before it starts are one.

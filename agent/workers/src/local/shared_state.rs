@@ -4,6 +4,7 @@
 //! `Registry` holds a reference to it and it holds none to the registry, so the registry's lock is always taken first.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
@@ -22,6 +23,8 @@ use crate::store::command::{CheckStatus, ServiceFields};
 
 pub(super) struct SharedState {
     pub(super) settings: Settings,
+    /// That of `settings`, until a reload changes it.
+    pub(super) discard_output: AtomicBool,
     state: Mutex<LocalState>,
     /// `None` if nothing is kept on disk.
     pub(super) files: Option<Files>,
@@ -56,6 +59,7 @@ impl SharedState {
             sync_requests: watch::Sender::new(SyncRequests::default()),
             synced: watch::Sender::new(None),
             changes: watch::Sender::new(0),
+            discard_output: settings.discard_output.into(),
             settings,
         }
     }
@@ -99,8 +103,8 @@ impl SharedState {
 
     /// Records the result of a check. Checks call it while they hold their own locks.
     pub(super) fn update_check(&self, check_id: &str, status: CheckStatus, output: String) {
-        let Settings { update_interval, discard_output, .. } = &self.settings;
-        let output = if *discard_output { String::new() } else { output };
+        let Settings { update_interval, .. } = &self.settings;
+        let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
         let now = clock::now();
         // Consul: between half the interval and one and a half, so that agents do not write together.
         let defer_until = (!update_interval.is_zero()).then(|| {

@@ -174,6 +174,13 @@ impl LocalState {
         self.critical_since.get(check_id).copied()
     }
 
+    pub fn set_node(&mut self, node: NodeFields) {
+        if self.node != node {
+            self.node = node;
+            self.out_of_sync.insert(EntryId::Node);
+        }
+    }
+
     pub fn node(&self) -> &NodeFields {
         &self.node
     }

@@ -1,6 +1,6 @@
 //! PURE: validates prepared queries.
 
-use crate::config::metadata_error;
+use crate::config::metadata_filter_error;
 use crate::query_rules::render;
 use crate::store::command::{PreparedQueryFields, Secret};
 
@@ -20,7 +20,7 @@ pub fn validate(query: &PreparedQueryFields) -> Result<(), String> {
     if query.service.nearest_n < 0 {
         return invalid(format!("Bad NearestN '{}', must be >= 0", query.service.nearest_n));
     }
-    if let Some(reason) = query.service.node_meta.as_ref().and_then(metadata_error) {
+    if let Some(reason) = query.service.node_meta.as_ref().and_then(metadata_filter_error) {
         return invalid(reason);
     }
     match shared::duration::parse_signed(&query.dns_ttl) {

@@ -72,7 +72,6 @@ fn missing_files_and_settings_have_the_texts_of_consul() {
     check_refused(&with(|i, none| i.key_file = none), &pair);
     check_refused(&with(|i, none| i.ca_file = none), &format!("Error loading from /nope: open {missing}"));
     check_refused(&with(|i, none| (i.ca_file, i.ca_path) = (None, none)), &format!("lstat {missing}"));
-    check_refused(&with(|i, _| i.key_file = None), "cert_file is set without key_file");
     let verify = "VerifyOutgoing set, and no CA certificate provided!";
     check_refused(&with(|i, _| (i.ca_file, i.verify_outgoing) = (None, true)), verify);
     let verify = "VerifyIncoming set but no CA certificates were provided";
@@ -116,7 +115,10 @@ fn a_directory_of_authorities_is_read_whole() {
     std::fs::create_dir(&directory).expect("a directory");
     let good = TlsInterface { ca_file: None, ca_path: Some(directory.clone()), ..files.interface("a", 0) };
     check_refused(&good, "no file in this directory");
-    std::fs::write(directory.join("one.pem"), &files.authority.certificate).expect("written");
+    std::fs::create_dir(directory.join("below")).expect("a directory");
+    std::fs::write(directory.join("below/one.pem"), &files.authority.certificate).expect("written");
+    std::fs::write(directory.join("below/cacerts"), "a key store").expect("written");
+    std::os::unix::fs::symlink(&directory, directory.join("loop")).expect("a link");
     open(&good).expect("loaded");
     std::fs::write(directory.join("two.pem"), "SECRET").expect("written");
     check_refused(&good, "two.pem");

@@ -87,19 +87,28 @@ async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<Stri
             context.http.send(|| form(&more)).await?
         }
         _ => {
-            let resource = format!("{manager}/");
-            let mut pairs = vec![("api-version", "2018-02-01"), ("resource", &*resource)];
-            pairs.extend(client.map(|client| ("client_id", client)));
-            let url = format!(
-                "{}/metadata/identity/oauth2/token?{}",
-                context.url("metadata_endpoint", "http")?,
-                query(&pairs)
-            );
-            let advice = "give this machine a managed identity, or set tenant_id, client_id and secret_access_key";
-            context.http.send(|| Request::metadata(url.clone()).header("metadata", "true").advice(advice)).await?
+            let request = managed_identity(context, manager, client)?;
+            context.http.send(|| request.clone()).await?
         }
     };
     string(&answer.json()?, "/access_token").ok_or_else(|| "the answer to the Azure login has no token".to_owned())
+}
+
+/// The request for the token of the managed identity. App Service and Container Apps have an endpoint of their own.
+fn managed_identity(context: &Context<'_>, manager: &str, client: Option<&str>) -> Result<Request, String> {
+    let (url, version, (header, value)) =
+        match context.variable("IDENTITY_ENDPOINT").zip(context.variable("IDENTITY_HEADER")) {
+            Some((url, secret)) => (url.to_owned(), "2019-08-01", ("x-identity-header", secret)),
+            None => {
+                let url = format!("{}/metadata/identity/oauth2/token", context.url("metadata_endpoint", "http")?);
+                (url, "2018-02-01", ("metadata", "true"))
+            }
+        };
+    let resource = format!("{manager}/");
+    let mut pairs = vec![("api-version", version), ("resource", &*resource)];
+    pairs.extend(client.map(|client| ("client_id", client)));
+    let advice = "give this machine a managed identity, or set tenant_id, client_id and secret_access_key";
+    Ok(Request::metadata(format!("{url}?{}", query(&pairs))).header(header, value).advice(advice))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `provider=gce`: instances of Google Compute Engine with a network tag.
+//! `provider=gce`: instances of Google Compute Engine with a network tag or a label.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -6,6 +6,7 @@ use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
+use shared::quote::Quoted;
 
 use super::context::Context;
 use super::file;
@@ -17,6 +18,8 @@ const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
 const TOKEN_URL: &str = "https://oauth2.googleapis.com/token";
 /// At most 500.
 const PAGE: &str = "200";
+/// The parts of a page that are needed. The metadata of one instance alone may have 512 KiB.
+const FIELDS: &str = "nextPageToken,items/*/instances(tags/items,networkInterfaces/networkIP)";
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
     let token = token(context).await?;
@@ -30,9 +33,14 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
     let endpoint = context.url("endpoint", "https")?;
     let zones = context.get("zone_pattern").map(|pattern| regex_lite::Regex::new(&format!("^(?:{pattern})$")));
     let zones = zones.transpose().map_err(|error| format!("zone_pattern: {error}"))?;
-    let tag = context.need("tag_value")?;
+    let tag = context.get("tag_value");
+    // The API filters by labels, not by network tags.
+    let label = context.get("label_key").map(|key| format!("labels.{key} = {}", Quoted(context.text("label_value"))));
     let request = |page: &String| {
-        let query = query(&[("maxResults", PAGE), ("returnPartialSuccess", "true"), ("pageToken", page)]);
+        let mut pairs = vec![("maxResults", PAGE), ("returnPartialSuccess", "true"), ("fields", FIELDS)];
+        pairs.extend(label.as_deref().map(|label| ("filter", label)));
+        pairs.push(("pageToken", page));
+        let query = query(&pairs);
         // One list for all zones needs neither a request for each zone nor the right to list them.
         Request::get(
             "compute instances.aggregatedList",
@@ -45,11 +53,12 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
     context.http.pages(String::new(), request, |_, answer| Ok(read_instances(&answer.json()?, tag, is_wanted))).await
 }
 
-fn read_instances(json: &Value, tag: &str, is_wanted: impl Fn(&str) -> bool) -> (Vec<String>, Option<String>) {
+fn read_instances(json: &Value, tag: Option<&str>, is_wanted: impl Fn(&str) -> bool) -> (Vec<String>, Option<String>) {
     let zones = json["items"].as_object().into_iter().flatten();
     let zones = zones.filter(|(name, _)| is_wanted(name.trim_start_matches("zones/")));
     let instances = zones.flat_map(|(_, zone)| items(zone, "/instances"));
-    let tagged = instances.filter(|instance| items(instance, "/tags/items").iter().any(|known| known == tag));
+    let tagged = instances
+        .filter(|instance| tag.is_none_or(|tag| items(instance, "/tags/items").iter().any(|known| known == tag)));
     let addresses = tagged.filter_map(|instance| string(instance, "/networkInterfaces/0/networkIP")).collect();
     (addresses, string(json, "/nextPageToken"))
 }

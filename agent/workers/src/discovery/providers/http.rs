@@ -9,9 +9,11 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::{Client, Method, StatusCode, Url, redirect};
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::sign::SingleCertAndKey;
 use serde_json::Value;
-use shared::http::verifier::{Verifier, with_client_certificate};
+use shared::http::identity;
+use shared::http::verifier::Verifier;
 use tokio::time::{sleep, timeout};
 
 /// For a request and its answer.
@@ -147,6 +149,8 @@ pub(super) struct Tls {
     /// A client certificate and its key, in PEM.
     pub identity: Option<Vec<u8>>,
     pub is_insecure: bool,
+    /// The name that the certificate must have instead of the host.
+    pub server_name: Option<String>,
 }
 
 impl Tls {
@@ -156,11 +160,14 @@ impl Tls {
             None => Verifier::system(),
             Some(pem) => Verifier::with_roots(CertificateDer::pem_slice_iter(pem).flatten()),
         };
+        let verifier = match self.server_name.clone().map(ServerName::try_from) {
+            Some(name) => verifier.for_name(name.map_err(|_| "tls-server-name is not a host name")?),
+            None => verifier,
+        };
         let builder = Arc::new(verifier).into_config();
         let Some(pem) = &self.identity else { return Ok(builder.with_no_client_auth()) };
-        let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem).flatten().collect();
-        let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| "the client certificate has no private key in PEM")?;
-        with_client_certificate(builder, certificates, key).map_err(|error| format!("load client certificate: {error}"))
+        let identity = identity::load(pem, pem).map_err(|error| format!("load client certificate: {error}"))?;
+        Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
     }
 }
 

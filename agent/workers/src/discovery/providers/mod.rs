@@ -19,6 +19,7 @@ mod packet;
 mod scaleway;
 mod signature;
 mod softlayer;
+mod srv;
 mod tencentcloud;
 #[cfg(test)]
 mod tests;
@@ -125,6 +126,7 @@ async fn find(entry: &ProviderEntry, environment: &Environment) -> Result<Vec<St
             "packet" => packet::find(context).await,
             "scaleway" => scaleway::find(context).await,
             "softlayer" => softlayer::find(context).await,
+            "srv" => srv::find(context).await,
             "tencentcloud" => tencentcloud::find(context).await,
             "triton" => triton::find(context).await,
             "vsphere" => vsphere::find(context).await,

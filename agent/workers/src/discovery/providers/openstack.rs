@@ -10,9 +10,14 @@ const PAGE: &str = "200";
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
     let is_insecure = context.get("insecure").is_some_and(|text| crate::config::parse_bool(text) != Some(false));
     let context = &context.with_tls(Tls { is_insecure, ..Tls::default() });
-    let project = match context.get("project_id") {
-        Some(project) => project.to_owned(),
-        None => own_project(context).await?,
+    // An argument comes before a variable.
+    let id = context
+        .written("project_id")
+        .or(context.get("project_id").filter(|_| context.written("project_name").is_none()));
+    let project = match (id, context.get("project_name")) {
+        (Some(id), _) => json!({ "id": id }),
+        (None, Some(name)) => json!({ "name": name, "domain": domain(context) }),
+        (None, None) => json!({ "id": own_project(context).await? }),
     };
     let mut identity = context.url("auth_url", "https")?;
     if !identity.ends_with("/v3") {
@@ -28,7 +33,9 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
         .ok_or_else(|| format!("OpenStack has no public compute service in the region {region}: check region"))?;
     let (key, value) = (context.need("tag_key")?, context.need("tag_value")?);
     let request = |marker: &String| {
-        let mut pairs = vec![("status", "ACTIVE"), ("project_id", &*project), ("limit", PAGE)];
+        let mut pairs = vec![("status", "ACTIVE")];
+        pairs.extend(project["id"].as_str().map(|id| ("project_id", id)));
+        pairs.push(("limit", PAGE));
         if !marker.is_empty() {
             pairs.push(("marker", marker));
         }
@@ -46,19 +53,22 @@ async fn own_project(context: &Context<'_>) -> Result<String, String> {
 }
 
 /// The body of the request for a token that is valid for the project.
-fn login(context: &Context<'_>, project: &str) -> Result<Value, String> {
+fn login(context: &Context<'_>, project: &Value) -> Result<Value, String> {
     let identity = if let Some(token) = context.get("token") {
         json!({ "methods": ["token"], "token": { "id": token } })
     } else {
-        let domain = match (context.get("domain_id"), context.get("domain_name")) {
-            (Some(id), _) => json!({ "id": id }),
-            (None, Some(name)) => json!({ "name": name }),
-            (None, None) => json!({ "id": "default" }),
-        };
         let (name, password) = (context.need("user_name")?, context.need("password")?);
-        json!({ "methods": ["password"], "password": { "user": { "name": name, "password": password, "domain": domain } } })
+        json!({ "methods": ["password"], "password": { "user": { "name": name, "password": password, "domain": domain(context) } } })
     };
-    Ok(json!({ "auth": { "identity": identity, "scope": { "project": { "id": project } } } }))
+    Ok(json!({ "auth": { "identity": identity, "scope": { "project": project } } }))
+}
+
+fn domain(context: &Context<'_>) -> Value {
+    match (context.get("domain_id"), context.get("domain_name")) {
+        (Some(id), _) => json!({ "id": id }),
+        (None, Some(name)) => json!({ "name": name }),
+        (None, None) => json!({ "id": "default" }),
+    }
 }
 
 fn compute_url(json: &Value, region: &str) -> Option<String> {

@@ -29,7 +29,7 @@ fn cloud(provider: &str) -> &'static Cloud<'static> {
 
 #[tokio::test]
 async fn every_provider_finds_the_members() {
-    let mut names = vec!["file", "mdns"];
+    let mut names = vec!["file", "mdns", "srv"];
     for cloud in CLOUDS {
         let (found, requests) = ask_mock(cloud.entry, cloud, &[]).await;
         assert_eq!(found, Ok(MEMBERS.map(str::to_owned).to_vec()), "{}\n{}", cloud.entry, requests.join("\n"));
@@ -183,10 +183,14 @@ const CREDENTIALS: &[Credentials] = &[
     (AWS, &[("AWS_ACCESS_KEY_ID", "ENV1"), ("AWS_SECRET_ACCESS_KEY", "s")], &[list("POST / Credential=ENV1/")]),
     (
         AWS,
-        &[("AWS_WEB_IDENTITY_TOKEN_FILE", "$DIR/file"), ("AWS_ROLE_ARN", "arn:aws:iam::1:role/join")],
+        &[
+            ("AWS_WEB_IDENTITY_TOKEN_FILE", "$DIR/file"),
+            ("AWS_ROLE_ARN", "arn:aws:iam::1:role/join"),
+            ("AWS_ROLE_SESSION_NAME", "pod"),
+        ],
         &[
             error(
-                "POST / Action=AssumeRoleWithWebIdentity WebIdentityToken=content",
+                "POST / Action=AssumeRoleWithWebIdentity RoleSessionName=pod WebIdentityToken=content",
                 "200",
                 "<R xmlns=\"https://sts.amazonaws.com/\"><Credentials><AccessKeyId>WEB1</AccessKeyId>\
                  <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken></Credentials></R>",
@@ -204,6 +208,19 @@ const CREDENTIALS: &[Credentials] = &[
                 r#"{"AccessKeyId":"POD1","SecretAccessKey":"s","Token":"t"}"#,
             ),
             list("POST / Credential=POD1/"),
+        ],
+    ),
+    (
+        AWS,
+        &[("AWS_SHARED_CREDENTIALS_FILE", "$DIR/absent"), ("AWS_CONFIG_FILE", "$DIR/file"), ("AWS_PROFILE", "ops")],
+        &[list("POST / Credential=CONFIG1/")],
+    ),
+    (
+        "provider=azure subscription_id=s resource_group=g vm_scale_set=v msft_telemetry_opt_in=false",
+        &[("IDENTITY_ENDPOINT", "$URL/msi/token"), ("IDENTITY_HEADER", "proof")],
+        &[
+            error("GET /msi/token api-version=2019-08-01 x-identity-header: proof", "200", r#"{"access_token":"az"}"#),
+            INTERFACES,
         ],
     ),
     // The answer with the token does not reach a container. An invalid one fails as a lost one does, but at once.
@@ -314,7 +331,13 @@ async fn credentials_are_found_in_all_places() {
     let gcloud = r#"{"type":"authorized_user","client_id":"id","client_secret":"s3cret","refresh_token":"r","token_uri":"$URL/token"}"#;
     for (entry, environment, exchanges) in CREDENTIALS {
         let provider = entry.split([' ', '=']).nth(1).expect("a name");
-        let file = if provider == "gce" { gcloud } else { "content\n" };
+        let file = match provider {
+            "gce" => gcloud,
+            _ if environment.iter().any(|(name, _)| *name == "AWS_CONFIG_FILE") => {
+                "[profile ops]\naws_access_key_id = CONFIG1\naws_secret_access_key = s\n"
+            }
+            _ => "content\n",
+        };
         let cloud = Cloud { entry, environment: cloud(provider).environment, file, exchanges };
         let mock = Mock::start(&cloud, &MEMBERS.map(str::to_owned), &[]);
         // Later variables replace earlier ones.
@@ -323,6 +346,22 @@ async fn credentials_are_found_in_all_places() {
         let found = find(&parse(&mock.fill(entry)), &Environment::of(&variables)).await;
         assert_eq!(found, Ok(vec![MEMBERS[0].to_owned()]), "{entry} {environment:?}\n{}", mock.requests().join("\n"));
     }
+}
+
+#[tokio::test]
+async fn google_filters_by_label_and_sends_only_the_needed_fields() {
+    let page = r#"{"items":{"zones/a":{"instances":[{"networkInterfaces":[{"networkIP":"$A"}]}]}}}"#;
+    let answer = error("GET /compute/ fields=nextPageToken filter=labels.role", "200", page);
+    let (found, requests) = ask_mock("provider=gce label_key=role label_value=server", cloud("gce"), &[answer]).await;
+    assert_eq!(found, Ok(vec![MEMBERS[0].to_owned()]), "{}", requests.join("\n"));
+}
+
+#[tokio::test]
+async fn project_of_openstack_may_be_named() {
+    let cloud = cloud("os");
+    let (_, requests) = ask_mock(&format!("{} project_name=shop", cloud.entry), cloud, &[]).await;
+    let scope = r#""scope":{"project":{"name":"shop","domain":{"#;
+    assert!(requests.first().is_some_and(|login| login.contains(scope)), "{}", requests.join("\n"));
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! Finds AWS credentials where Amazon's own tools find them: arguments, environment, web identity (EKS), credentials file,
 //! container (ECS and EKS), and the role of the instance.
 
+use std::path::PathBuf;
+
 use reqwest::Method;
 use roxmltree::Document;
 use serde_json::Value;
@@ -61,7 +63,7 @@ async fn web_identity(context: &Context<'_>, region: &str, path: &str, role: &st
         ("Action", "AssumeRoleWithWebIdentity"),
         ("Version", "2011-06-15"),
         ("RoleArn", role),
-        ("RoleSessionName", "retry-join"),
+        ("RoleSessionName", context.variable("AWS_ROLE_SESSION_NAME").unwrap_or("retry-join")),
         ("WebIdentityToken", token.trim()),
     ];
     let request = || {
@@ -79,21 +81,29 @@ async fn web_identity(context: &Context<'_>, region: &str, path: &str, role: &st
     Ok(Credentials { key_id, secret, token: text("SessionToken") })
 }
 
+/// From the credentials file, or else from the configuration file. Amazon's tools skip a file that does not exist.
 async fn shared_file(context: &Context<'_>) -> Result<Option<Credentials>, String> {
-    let text = match context.variable("AWS_SHARED_CREDENTIALS_FILE") {
-        Some(path) => file::read(path).await?,
-        None => match context.in_home(".aws/credentials").filter(|path| path.is_file()) {
-            Some(path) => file::read(path).await?,
-            None => return Ok(None),
-        },
-    };
-    Ok(parse_file(&text, context.variable("AWS_PROFILE").unwrap_or("default")))
+    let profile = context.variable("AWS_PROFILE").unwrap_or("default");
+    for (variable, default) in [("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")]
+    {
+        let path = context.variable(variable).map(PathBuf::from).or_else(|| context.in_home(default));
+        if let Some(path) = path.filter(|path| path.is_file())
+            && let Some(found) = parse_file(&file::read(path).await?, profile)
+        {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
 }
 
 /// Reads a profile from an INI file.
 fn parse_file(text: &str, profile: &str) -> Option<Credentials> {
-    let header = format!("[{profile}]");
-    let lines = text.lines().map(str::trim).skip_while(|line| *line != header).skip(1);
+    // The configuration file has the word `profile` before the name.
+    let is_header = |line: &str| {
+        let name = line.strip_prefix('[').and_then(|rest| rest.split_once(']')).map(|(name, _)| name.trim());
+        name.is_some_and(|name| name.strip_prefix("profile ").unwrap_or(name).trim() == profile)
+    };
+    let lines = text.lines().map(str::trim).skip_while(|line| !is_header(line)).skip(1);
     let pairs: Vec<_> =
         lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('=')).collect();
     let get = |name: &str| {
@@ -157,7 +167,7 @@ mod tests {
 
     #[test]
     fn profiles_are_read_from_the_credentials_file() {
-        let text = "[default]\naws_access_key_id = a\naws_secret_access_key=b==\n\n[ops]\naws_access_key_id=c\n\
+        let text = "[default]\naws_access_key_id = a\naws_secret_access_key=b==\n\n[profile ops]\naws_access_key_id=c\n\
                     aws_secret_access_key=d\naws_session_token = e\n[sso]\nsso_session = x\n";
         let read = |profile: &str| parse_file(text, profile).map(|found| (found.key_id, found.secret, found.token));
         assert_eq!(read("default"), Some(("a".to_owned(), "b==".to_owned(), None)));

@@ -62,12 +62,12 @@ async fn from_file(path: &Path) -> Result<Access, String> {
     let within = |error: String| format!("{}: {error}", path.display());
     let config = kubeconfig::parse(&file::read(path).await?).map_err(within)?;
     let folder = path.parent().unwrap_or(Path::new(""));
-    let Kubeconfig { server, is_insecure, .. } = config;
+    let Kubeconfig { server, is_insecure, server_name, .. } = config;
     let authorities = load(config.authorities, folder).await?;
     let (mut certificate, mut key) = (load(config.certificate, folder).await?, load(config.key, folder).await?);
     let mut token = load(config.token, folder).await?.map(|token| String::from_utf8_lossy(&token).trim().to_owned());
     if let Some(plugin) = config.plugin {
-        let status = run(&plugin).await.map_err(within)?;
+        let status = run(&plugin, folder).await.map_err(within)?;
         token = string(&status, "/token");
         certificate = string(&status, "/clientCertificateData").map(String::into_bytes);
         key = string(&status, "/clientKeyData").map(String::into_bytes);
@@ -75,7 +75,7 @@ async fn from_file(path: &Path) -> Result<Access, String> {
     let identity = certificate.zip(key).map(|(certificate, key)| [certificate, key].join(&b'\n'));
     let basic = config.user.map(|(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))));
     let authorization = token.map(|token| format!("Bearer {token}")).or(basic);
-    Ok(Access { server, tls: Tls { authorities, identity, is_insecure }, authorization })
+    Ok(Access { server, tls: Tls { authorities, identity, is_insecure, server_name }, authorization })
 }
 
 /// Paths are relative to the folder of the kubeconfig file.
@@ -88,11 +88,12 @@ async fn load(content: Option<Content>, folder: &Path) -> Result<Option<Vec<u8>>
 }
 
 /// Runs the program that gets credentials for a cluster in a cloud, and returns the `status` that it prints.
-async fn run(plugin: &Plugin) -> Result<Value, String> {
+async fn run(plugin: &Plugin, folder: &Path) -> Result<Value, String> {
     let name = &plugin.command;
     let failed = |error: std::io::Error| format!("run {name}: {error}");
     let info = json!({ "apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": { "interactive": false } });
-    let mut child = Command::new(name)
+    // As in `kubectl`, a path is relative to the kubeconfig file, and a plain name is searched in `PATH`.
+    let mut child = Command::new(if name.contains('/') { folder.join(name) } else { name.into() })
         .args(&plugin.arguments)
         .envs(plugin.environment.iter().map(|(name, value)| (name, value)))
         .env("KUBERNETES_EXEC_INFO", info.to_string())
@@ -148,11 +149,28 @@ mod tests {
         let run_shell = async |script: &str| {
             let (arguments, environment) =
                 (vec!["-c".to_owned(), script.to_owned()], vec![("A".to_owned(), "x".to_owned())]);
-            run(&Plugin { command: "sh".to_owned(), arguments, environment, api_version: "v1".to_owned() }).await
+            let plugin = Plugin { command: "sh".to_owned(), arguments, environment, api_version: "v1".to_owned() };
+            run(&plugin, Path::new("/nonexistent")).await
         };
         let status = run_shell(r#"echo note >&2; echo "{\"status\":{\"token\":\"$A\"}}""#).await;
         assert_eq!(status, Ok(json!({ "token": "x" })));
         let failed = run_shell("exit 3").await.expect_err("a failure");
         assert!(failed.contains("sh failed with exit status: 3"), "{failed}");
+    }
+
+    #[tokio::test]
+    async fn path_of_the_program_is_relative_to_the_kubeconfig() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::os::unix::fs::symlink("/bin/sh", dir.path().join("sh")).expect("a link");
+        let exec = json!({"command": "./sh", "args": ["-c", r#"echo '{"status":{"token":"t"}}'"#]});
+        let config = json!({"current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "k", "user": "u"}}],
+            "clusters": [{"name": "k", "cluster": {"server": "https://127.0.0.1:1", "tls-server-name": "api"}}],
+            "users": [{"name": "u", "user": {"exec": exec}}]});
+        std::fs::write(dir.path().join("config"), config.to_string()).expect("written");
+        let access = from_file(&dir.path().join("config")).await.expect("credentials");
+        assert_eq!(
+            (access.authorization.as_deref(), access.tls.server_name.as_deref()),
+            (Some("Bearer t"), Some("api"))
+        );
     }
 }

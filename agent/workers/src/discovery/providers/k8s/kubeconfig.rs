@@ -9,6 +9,8 @@ pub(super) struct Kubeconfig {
     pub server: String,
     pub authorities: Option<Content>,
     pub is_insecure: bool,
+    /// The name in the certificate of the server, if it is not its host.
+    pub server_name: Option<String>,
     pub certificate: Option<Content>,
     pub key: Option<Content>,
     pub token: Option<Content>,
@@ -59,6 +61,7 @@ pub(super) fn parse(text: &str) -> Result<Kubeconfig, String> {
         server,
         authorities: content(cluster, "certificate-authority")?,
         is_insecure: cluster["insecure-skip-tls-verify"].as_bool().unwrap_or(false),
+        server_name: Some(text_at(cluster, "tls-server-name")).filter(|name| !name.is_empty()),
         certificate: content(user, "client-certificate")?,
         key: content(user, "client-key")?,
         token: token_file.or_else(|| Some(token).filter(|it| !it.is_empty()).map(|it| Content::Data(it.into_bytes()))),
@@ -106,7 +109,7 @@ mod tests {
 current-context: prod
 clusters:
 - name: one
-  cluster: { server: https://10.0.0.1:6443/, certificate-authority-data: YWJj }
+  cluster: { server: https://10.0.0.1:6443/, certificate-authority-data: YWJj, tls-server-name: api }
 contexts:
 - name: prod
   context: { cluster: one, user: ops }
@@ -127,6 +130,7 @@ users:
     fn current_context_names_cluster_and_user() {
         let config = parse(CONFIG).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!((config.server.as_str(), config.is_insecure), ("https://10.0.0.1:6443", false));
+        assert_eq!(config.server_name.as_deref(), Some("api"));
         assert_eq!(config.authorities, Some(Content::Data(b"abc".to_vec())));
         assert_eq!(config.certificate, Some(Content::File("ops.crt".into())));
         let plugin = config.plugin.expect("a program");
