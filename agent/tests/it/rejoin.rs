@@ -80,6 +80,21 @@ fn one_that_left_comes_back_only_when_it_is_told_to() {
 }
 
 #[test]
+fn rejoin_finds_a_pool_that_was_left_right_after_the_join() {
+    let (dir, other, address) = (scratch(), scratch(), own_address());
+    let server = Agent::server(other.path());
+    for joins in [true, false] {
+        let mut client = client_at(address.clone(), dir.path(), &["-node=n2"]);
+        client.wait_for_http();
+        if joins {
+            assert_eq!(client.put(&format!("/v1/agent/join/{}", server.address), "").status, 200);
+        }
+        client.stop(Signal::INT);
+    }
+    sees(&client_at(address, dir.path(), &["-node=n2", "-rejoin"]), 2);
+}
+
+#[test]
 fn a_file_that_cannot_be_written_is_told_and_the_agent_goes_on() {
     let dir = scratch();
     let data = dir.path().join("data");

@@ -140,6 +140,8 @@ impl SnapshotWriter {
 
     /// Records the leave and ends the task.
     async fn leave(mut self, reply: oneshot::Sender<()>) {
+        // The members since the last write are those that `rejoin_after_leave` needs.
+        self.write_changes().await;
         self.snapshot.left = true;
         let outcome = match &mut self.file {
             Some(file) => append(file, "leave\n", true).await,
