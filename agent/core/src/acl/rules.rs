@@ -40,25 +40,29 @@ pub enum RulesError {
 impl Rules {
     /// Parses the rules of a new policy.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
-        Self::parse_with(text, Err)
+        Self::parse_with(text, false)
     }
 
-    /// Parses the rules of a stored policy. Consul stores rules of unknown kinds, and ignores them.
+    /// Parses the rules of a stored policy as Consul does: it stores rules of unknown kinds and ignores them, and
+    /// tolerates mistakes in JSON.
     pub fn parse_stored(text: &str) -> Result<Self, RulesError> {
-        Self::parse_with(text, |_| Ok(()))
+        Self::parse_with(text, true)
     }
 
-    fn parse_with(text: &str, on_unknown: fn(RulesError) -> Result<(), RulesError>) -> Result<Self, RulesError> {
-        let object = match text.trim_start_matches('\u{feff}').trim_start().starts_with('{') {
-            true => parse_json(text.trim_start_matches('\u{feff}')),
+    fn parse_with(text: &str, is_stored: bool) -> Result<Self, RulesError> {
+        let json = text.trim_start_matches('\u{feff}');
+        let object = match json.trim_start().starts_with('{') {
+            true if is_stored => parse_json(json).or_else(|error| crate::hcl::parse_json(json).map_err(|_| error)),
+            true => parse_json(json),
+            false if is_stored => crate::hcl::parse(without_last_name(text)).map_err(|error| error.to_string()),
             false => crate::hcl::parse(text).map_err(|error| error.to_string()),
         };
         let object: Map<String, Value> = object.map_err(RulesError::Syntax)?;
         let mut rules = Self::default();
         for (kind, value) in &object {
             // Consul: the case of keywords does not matter.
-            match rules.add(&kind.to_ascii_lowercase(), value) {
-                Err(unknown @ RulesError::UnknownRule(_)) => on_unknown(unknown)?,
+            match rules.add(&kind.to_ascii_lowercase(), value, is_stored) {
+                Err(RulesError::UnknownRule(_)) if is_stored => {}
                 added => added?,
             }
         }
@@ -95,7 +99,7 @@ impl Rules {
         Self { named, scopes: Vec::new() }
     }
 
-    fn add(&mut self, kind: &str, value: &Value) -> Result<(), RulesError> {
+    fn add(&mut self, kind: &str, value: &Value, is_stored: bool) -> Result<(), RulesError> {
         if let Some(scope) = Scope::named(kind) {
             let text = value.as_str().unwrap_or_default();
             return match Access::of(text) {
@@ -103,37 +107,39 @@ impl Rules {
                     self.scopes.push((scope, access));
                     Ok(())
                 }
-                None if value.as_str() == Some("") => Ok(()),
+                None if value == "" || value.is_null() => Ok(()),
                 _ => Err(RulesError::InvalidScope(scope.name(), text.to_owned())),
             };
         }
         let (name, is_prefix) = kind.strip_suffix("_prefix").map_or((kind, false), |name| (name, true));
         match Resource::named(name) {
-            Some(resource) => self.add_named(resource, is_prefix, value),
+            Some(resource) => {
+                // Consul stores `key { policy = "read" }`, without a name.
+                let mut blocks = one_or_many(value).iter().filter(|block| !(is_stored && block["policy"].is_string()));
+                blocks.try_for_each(|block| self.add_named(resource, is_prefix, block))
+            }
             None if WITHOUT_EFFECT.contains(&kind) => Ok(()),
             None => Err(RulesError::UnknownRule(kind.to_owned())),
         }
     }
 
-    /// Adds blocks such as `{"web": {"policy": "read"}}`, one or a list of them.
-    fn add_named(&mut self, resource: Resource, is_prefix: bool, blocks: &Value) -> Result<(), RulesError> {
-        for block in one_or_many(blocks) {
-            let Some(block) = block.as_object() else {
-                let text = format!("{:?} needs a name and a block with its policy", resource.name());
-                return Err(RulesError::Syntax(text));
-            };
-            for (name, bodies) in block {
-                for body in one_or_many(bodies) {
-                    let mut fields = body.as_object().into_iter().flatten();
-                    let policy = fields.rfind(|(name, _)| name.eq_ignore_ascii_case("policy"));
-                    let policy = policy.and_then(|(_, policy)| policy.as_str()).unwrap_or_default();
-                    let is_known = |access: &Access| *access != Access::List || resource == Resource::Key;
-                    let Some(access) = Access::of(policy).filter(is_known) else {
-                        let (name, policy) = (name.clone(), policy.to_owned());
-                        return Err(RulesError::InvalidNamed { resource: resource.name(), name, policy });
-                    };
-                    self.named.push(NamedRule::new(resource, name, is_prefix, access));
-                }
+    /// Adds a block such as `{"web": {"policy": "read"}}`.
+    fn add_named(&mut self, resource: Resource, is_prefix: bool, block: &Value) -> Result<(), RulesError> {
+        let Some(block) = block.as_object() else {
+            let text = format!("{:?} needs a name and a block with its policy", resource.name());
+            return Err(RulesError::Syntax(text));
+        };
+        for (name, bodies) in block {
+            for body in one_or_many(bodies) {
+                let mut fields = body.as_object().into_iter().flatten();
+                let policy = fields.rfind(|(name, _)| name.eq_ignore_ascii_case("policy"));
+                let policy = policy.and_then(|(_, policy)| policy.as_str()).unwrap_or_default();
+                let is_known = |access: &Access| *access != Access::List || resource == Resource::Key;
+                let Some(access) = Access::of(policy).filter(is_known) else {
+                    let (name, policy) = (name.clone(), policy.to_owned());
+                    return Err(RulesError::InvalidNamed { resource: resource.name(), name, policy });
+                };
+                self.named.push(NamedRule::new(resource, name, is_prefix, access));
             }
         }
         Ok(())
@@ -144,6 +150,12 @@ impl NamedRule {
     fn new(resource: Resource, name: &str, is_prefix: bool, access: Access) -> Self {
         Self { resource, name: name.to_owned(), is_prefix, access }
     }
+}
+
+/// Consul ignores `name =` at the end of the text.
+fn without_last_name(text: &str) -> &str {
+    let before = text.trim_end().strip_suffix('=').map(str::trim_end);
+    before.map_or(text, |before| before.trim_end_matches(|c: char| c.is_alphanumeric() || c == '_'))
 }
 
 fn one_or_many(value: &Value) -> &[Value] {
@@ -287,6 +299,23 @@ mod tests {
     fn a_stored_policy_keeps_its_rights_beside_a_rule_of_an_unknown_kind() {
         let known = r#"key "a" { policy = "read" }"#;
         assert_eq!(Rules::parse_stored(&format!(r#"keys "b" {{ policy = "write" }} {known}"#)), Rules::parse(known));
+    }
+
+    #[test]
+    fn a_stored_policy_is_read_as_leniently_as_by_consul() {
+        let expected = Rules::parse(r#"key_prefix "" { policy = "write" }"#);
+        for text in [
+            r#"{"key_prefix":{"":{"policy":"write"},},}"#,
+            r#"{"key_prefix":{"":{"policy":"write""#,
+            r#"{"key_prefix":{"":{"policy":"write"}}, "acl":null}}"#,
+            r#"key_prefix "" { policy = "write" } key ="#,
+            r#"key_prefix { policy = "read" } key_prefix "" { policy = "write" }"#,
+            // Consul ignores the rest after a missing comma.
+            r#"{"key_prefix":{"":{"policy":"write"}} "operator":"write"}"#,
+        ] {
+            assert_eq!(Rules::parse_stored(text), expected, "{text}");
+            assert!(Rules::parse(text).is_err(), "{text}");
+        }
     }
 
     #[test]

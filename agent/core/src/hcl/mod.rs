@@ -4,7 +4,11 @@
 //! `${` as plain text. Blocks and objects are the same. A block that occurs several times becomes a list of objects;
 //! for any other repeated name the last value wins. Nesting is limited, so that no input can exhaust the stack.
 
+mod json;
+
 use serde_json::{Map, Number, Value};
+
+pub use self::json::parse_json;
 
 /// Limits the recursion. Valid configurations are far less deep.
 const DEPTH_MAX: usize = 64;
@@ -48,10 +52,14 @@ impl Parser<'_> {
     }
 
     fn fail<T>(&self, at: usize, reason: impl Into<String>) -> Result<T, SyntaxError> {
+        Err(self.error(at, reason))
+    }
+
+    fn error(&self, at: usize, reason: impl Into<String>) -> SyntaxError {
         let before = &self.text[..at];
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or("").chars().count() + 1;
-        Err(SyntaxError { line, column, reason: reason.into() })
+        SyntaxError { line, column, reason: reason.into() }
     }
 
     /// HashiCorp's parser counts the end of the text as a character.
@@ -328,7 +336,7 @@ impl Parser<'_> {
                 self.at += used - ending;
                 return Ok(Value::String(lines.iter().map(|l| l.get(indent..).unwrap_or("\n")).collect()));
             }
-            lines.push(line.to_owned());
+            lines.push(line.replace("\r\n", "\n"));
         }
         self.fail(self.text.len(), "heredoc not terminated")
     }
@@ -459,5 +467,10 @@ mod tests {
         refused("a = \"\\q\"", "At 1:7: illegal char escape");
         refused(&"a {".repeat(100), "At 1:193: nested too deeply");
         refused(&("a ".repeat(100_000) + "{}"), "At 1:200002: nested too deeply");
+    }
+
+    #[test]
+    fn heredoc_of_a_crlf_file_has_plain_line_ends() {
+        assert_eq!(parse("a = <<E\r\nx\r\n\r\ny\r\nE\r\n").expect("valid")["a"], "x\n\ny\n");
     }
 }
