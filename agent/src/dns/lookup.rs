@@ -100,6 +100,22 @@ impl Zone {
         }
     }
 
+    /// Whether other names may end in this one. It then exists even without records (RFC 8020): resolvers that
+    /// minimise their queries ask for it first, and stop at NXDOMAIN.
+    pub(super) fn has_names_below(&self, name: &Name) -> bool {
+        let name = name.to_lowercase();
+        let labels = name.labels_as_text();
+        let Some(rest) = self.strip_domain(&labels) else { return false };
+        let rest: Vec<&str> = rest.iter().map(|label| &**label).collect();
+        match *rest.strip_suffix(&[&*self.datacenter]).unwrap_or(&rest) {
+            [] | ["service" | "node" | "addr" | "query"] => true,
+            // RFC 2782. Without a keyword, only SRV queries find the whole name.
+            [tag] | [tag, "service" | "query"] if tag.starts_with('_') => true,
+            [service, tag] => service.starts_with('_') && tag.starts_with('_'),
+            _ => false,
+        }
+    }
+
     /// The labels before the domain. When both domains match, the longer one counts.
     fn strip_domain<'a, 'n>(&self, labels: &'a [Label<'n>]) -> Option<&'a [Label<'n>]> {
         let before = |domain: &[String]| {
@@ -131,7 +147,7 @@ impl Zone {
             "service" => self.service(parts, suffixes),
             "node" => Some(Lookup::Node { node: parts.join("."), datacenter: self.datacenter(suffixes)? }),
             "addr" => address(parts),
-            "query" => Some(Lookup::PreparedQuery { name: parts.join("."), datacenter: self.datacenter(suffixes)? }),
+            "query" => Some(Lookup::PreparedQuery { name: query_name(parts), datacenter: self.datacenter(suffixes)? }),
             // `connect` and `ingress`.
             _ => Some(Lookup::Unsupported { datacenter: self.datacenter(suffixes)? }),
         }
@@ -158,6 +174,16 @@ impl Zone {
             [datacenter] => Some(datacenter.to_string()),
             _ => None,
         }
+    }
+}
+
+/// The name of a prepared query, also in the form of RFC 2782: `_name._tcp`.
+fn query_name(parts: &[Label<'_>]) -> String {
+    match parts {
+        [name @ .., protocol] if protocol.starts_with('_') && name.first().is_some_and(|it| it.starts_with('_')) => {
+            name.join(".")[1..].to_owned()
+        }
+        _ => parts.join("."),
     }
 }
 

@@ -254,10 +254,14 @@ impl Responder {
     ) -> BoxFuture<'a, Option<Response>> {
         Box::pin(async move {
             let lookup = self.zone.parse(&request.name, request.record_type);
-            self.look_up(live, request, origin, depth, lookup).await.unwrap_or_else(|error| {
+            let mut response = self.look_up(live, request, origin, depth, lookup).await.unwrap_or_else(|error| {
                 tracing::error!(target: "agent.dns", %error, "rpc error");
                 Some(authoritative(ResponseCode::ServerFailure))
-            })
+            })?;
+            if response.code == ResponseCode::NameError && self.zone.has_names_below(&request.name) {
+                response.code = ResponseCode::NoError;
+            }
+            Some(response)
         })
     }
 
@@ -323,13 +327,18 @@ impl Responder {
             }
             Lookup::Address(ip) => builder.address(&self.zone.subdomain(&request.name), ip),
             Lookup::Reverse(ip) => return Ok(self.reverse(live, &builder, ip).await),
-            Lookup::Invalid => {
-                tracing::warn!(target: "agent.dns", qname = self.zone.subdomain(&request.name), "QName invalid");
-                builder.no_such_name()
-            }
+            Lookup::Invalid => self.invalid(&builder),
             Lookup::ZoneTransfer => authoritative(ResponseCode::NotImplemented),
             Lookup::OutsideZone => return Ok(None),
         }))
+    }
+
+    fn invalid(&self, builder: &AnswerBuilder<'_>) -> Response {
+        let name = &builder.request.name;
+        if !self.zone.has_names_below(name) {
+            tracing::warn!(target: "agent.dns", qname = self.zone.subdomain(name), "QName invalid");
+        }
+        builder.no_such_name()
     }
 
     async fn prepared_query(

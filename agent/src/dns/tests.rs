@@ -61,6 +61,8 @@ fn names_are_parsed_as_consul_parses_them() {
     let query = |name: &str| Lookup::PreparedQuery { name: name.into(), datacenter: "dc1".into() };
     check_name("Web.query.consul", A, query("web"));
     check_name("db.cache.query.dc1.consul", SRV, query("db.cache"));
+    check_name("_a.b._tcp.query.consul", SRV, query("a.b"));
+    check_name("_tcp.query.consul", SRV, query("_tcp"));
     check_name("web.connect.dc2.consul", A, Lookup::Unsupported { datacenter: "dc2".into() });
     check_name("web.ingress.a.dc1.consul", A, Lookup::Invalid);
     check_name("query.consul", A, Lookup::Invalid);

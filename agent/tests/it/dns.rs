@@ -371,7 +371,14 @@ async fn names_are_answered_over_udp_and_tcp() {
     check(server, "www.example.com A", &[refused]);
     let missing = "NXDomain aa=true tc=false rd=true ra=false ad=false edns=Some(1232)";
     let soa = "authority consul. 0 IN SOA ns.consul. hostmaster.consul. SERIAL 3600 600 86400 0";
-    check(server, "agent-one.node.dc2.consul A", &[missing, soa]);
+    for name in ["agent-one.node.dc2", "service.dc2", "none.service", "none", "connect"] {
+        check(server, &format!("{name}.consul A"), &[missing, soa]);
+    }
+    // Names with names below them exist.
+    let empty = missing.replace("NXDomain", "NoError");
+    for name in ["", "dc1.", "service.", "node.dc1.", "addr.", "query.", "_tcp.service.", "_tcp.", "_web._tcp.dc1."] {
+        check(server, &format!("{name}consul A"), &[&empty, soa]);
+    }
     assert!(served.tasks.end(Duration::from_secs(5)).await, "the tasks did not end");
 }
 
@@ -520,7 +527,12 @@ async fn answers_are_those_of_the_real_consul() {
     let reference = Reference::start(&program, &[]);
     let mut differences = Vec::new();
     for asked in questions(QUESTIONS) {
-        let (ours, theirs) = (lines(&asked.of(served.addr)), lines(&asked.of(reference.dns)));
+        let (ours, mut theirs) = (lines(&asked.of(served.addr)), lines(&asked.of(reference.dns)));
+        // Names with names below them exist here: see `compat.md`.
+        let parents = ["", "dc1.", "node.", "node.dc1.", "service.", "_web.service.", "_web._tcp."];
+        if asked.name.strip_suffix("consul").is_some_and(|name| parents.contains(&name)) {
+            theirs[0] = theirs[0].replace("NXDomain", "NoError");
+        }
         if ours != theirs {
             differences.push(format!("{asked:?}\n  ours   {ours:#?}\n  theirs {theirs:#?}"));
         }
