@@ -43,6 +43,9 @@ enum Choice<'a> {
     Output(Output),
 }
 
+/// Commands whose last words are another program with its arguments.
+const RUN_A_CHILD: [&str; 3] = ["exec", "lock", "watch"];
+
 /// Finds the command. As in Consul, `-h`, `-help` and `--help` print its help anywhere before `--`; so does
 /// `help COMMAND`.
 fn parse<'a>(program: &str, words: &'a [String]) -> Choice<'a> {
@@ -81,7 +84,8 @@ fn parse<'a>(program: &str, words: &'a [String]) -> Choice<'a> {
     let mut group = None;
     for (at, word) in words.iter().enumerate() {
         match known.iter().find(|one| one.name() == word) {
-            Some(Entry::Command(command)) if wants_help => {
+            // The flag parser finds `-h` before the child; after it the word is the child's.
+            Some(Entry::Command(command)) if is_help_first || (wants_help && !RUN_A_CHILD.contains(&command.path)) => {
                 return Choice::Output(Output::success(command.help(program)));
             }
             Some(Entry::Command(command)) => return Choice::Command(command, &words[at + 1..]),

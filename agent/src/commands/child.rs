@@ -1,6 +1,7 @@
 //! The child processes of `lock` and `watch`. They write to the terminal, and get the signals of the command.
 
 use std::process::Stdio;
+use std::task::Poll;
 use std::time::Duration;
 
 use rustix::process::{
@@ -20,26 +21,65 @@ const KILL_ROUNDS_MAX: u32 = 100;
 /// The state in `/proc` of a process that has ended and was not waited for.
 const ZOMBIE: &str = "Z";
 
-/// Receives SIGINT and SIGTERM, which no longer end the command.
+/// Signals that do not end a process, or that report a fault of this one.
+const NOT_HANDLED: [Signal; 12] = [
+    Signal::CHILD,
+    Signal::CONT,
+    Signal::TSTP,
+    Signal::TTIN,
+    Signal::TTOU,
+    Signal::URG,
+    Signal::WINCH,
+    Signal::PIPE,
+    Signal::BUS,
+    Signal::FPE,
+    Signal::ILL,
+    Signal::SEGV,
+];
+/// The last real-time signal of Linux.
+const SIGNAL_MAX: i32 = 64;
+
+/// Receives the signals that would end the command, so that it can end its child first.
 pub(super) struct Signals {
     interrupt: unix::Signal,
-    terminate: unix::Signal,
+    /// SIGTERM, and those that count as it.
+    others: Vec<unix::Signal>,
 }
 
 impl Signals {
     pub(super) fn listen() -> Result<Self, Output> {
         let on =
             |kind| unix::signal(kind).map_err(|error| Output::failure(format!("Error listening to signals: {error}")));
-        Ok(Self { interrupt: on(SignalKind::interrupt())?, terminate: on(SignalKind::terminate())? })
+        // An ignored signal, such as SIGHUP under `nohup`, stays ignored, also for the child.
+        let ignored = ignored_signals();
+        let mut skipped = NOT_HANDLED.to_vec();
+        skipped.extend([Signal::INT, Signal::TERM]);
+        let numbers = (1..=SIGNAL_MAX)
+            .filter(|number| ignored >> (number - 1) & 1 == 0 && !skipped.iter().any(|it| it.as_raw() == *number));
+        // Fails for those that no process can handle, and for those of the C library.
+        let mut others: Vec<_> = numbers.filter_map(|number| unix::signal(SignalKind::from_raw(number)).ok()).collect();
+        others.push(on(SignalKind::terminate())?);
+        Ok(Self { interrupt: on(SignalKind::interrupt())?, others })
     }
 
-    /// Waits for the next one. Cancel-safe.
+    /// Waits for the next one, and returns the one for the child. Cancel-safe.
     pub(super) async fn next(&mut self) -> Signal {
+        let other = std::future::poll_fn(|context| {
+            let has_arrived = self.others.iter_mut().any(|signal| signal.poll_recv(context).is_ready());
+            if has_arrived { Poll::Ready(()) } else { Poll::Pending }
+        });
         tokio::select! {
             _ = self.interrupt.recv() => Signal::INT,
-            _ = self.terminate.recv() => Signal::TERM,
+            () = other => Signal::TERM,
         }
     }
+}
+
+/// The signals that this process ignores, with signal 1 in the lowest bit.
+fn ignored_signals() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
 }
 
 pub(super) struct Child(tokio::process::Child);

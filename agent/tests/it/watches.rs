@@ -217,11 +217,28 @@ fn processes_below_the_child_of_lock_get_sigterm_and_the_grace_time() {
     std::fs::write(&script, text).expect("a script");
     let line = format!("sh -c 'sh {}; :'; :", script.display());
     let ours = Path::new(env!("CARGO_BIN_EXE_agent"));
-    let mut holder = Contender::start(ours, &agent.http(), dir.path(), "holder", &["l/one", &line]);
-    holder.says("in\n");
-    holder.signal(Signal::TERM);
-    assert_eq!(holder.code(), 0);
-    holder.says("flushed\n");
+    for signal in [Signal::TERM, Signal::HUP, Signal::USR1] {
+        let name = format!("holder-{}", signal.as_raw());
+        let mut holder = Contender::start(ours, &agent.http(), dir.path(), &name, &["l/one", &line]);
+        holder.says("in\n");
+        holder.signal(signal);
+        assert_eq!(holder.code(), 0);
+        holder.says("flushed\n");
+    }
+}
+
+#[test]
+fn words_after_the_prefix_of_lock_belong_to_the_child() {
+    let dir = scratch();
+    let agent = Agent::server(dir.path());
+    let ours = Path::new(env!("CARGO_BIN_EXE_agent"));
+    for (name, words, expected) in
+        [("job", &["l/one", "echo", "ran", "-h"][..], "ran -h\n"), ("help", &["-h"], "Usage: ")]
+    {
+        let mut holder = Contender::start(ours, &agent.http(), dir.path(), name, words);
+        assert_eq!(holder.code(), 0);
+        holder.says(expected);
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use shared::base64::decode;
 
 use super::super::{Call, Command, Output, Target};
@@ -32,16 +33,19 @@ pub(super) const IMPORT: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(import(call).await) }),
 };
 
-/// An exported key. Consul also accepts capitalised field names.
-#[derive(Serialize, Deserialize)]
+/// An exported key.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 struct Entry {
-    #[serde(default, alias = "Key")]
     key: String,
-    #[serde(default, alias = "Flags")]
     flags: Option<u64>,
     /// Responses of the HTTP API have `null` for an empty value.
-    #[serde(default, alias = "Value")]
     value: Option<String>,
+    /// Of Consul Enterprise. Keys of several would overwrite each other here.
+    #[serde(skip_serializing)]
+    namespace: Option<String>,
+    #[serde(skip_serializing)]
+    partition: Option<String>,
 }
 
 async fn export(call: &Call) -> Result<Output, Output> {
@@ -50,7 +54,7 @@ async fn export(call: &Call) -> Result<Output, Output> {
     let mut entries = Vec::new();
     for pair in get_recursively(call, &client, prefix).await? {
         let value = Some(STANDARD.encode(decode_value(&pair)?));
-        entries.push(Entry { key: pair.key, flags: Some(pair.flags), value });
+        entries.push(Entry { key: pair.key, flags: Some(pair.flags), value, ..Entry::default() });
     }
     let mut text = Vec::new();
     let style = serde_json::ser::PrettyFormatter::with_indent(b"\t");
@@ -83,7 +87,7 @@ async fn import(call: &Call) -> Result<Output, Output> {
     let client = call.client()?;
     let entries = entries(data).map_err(|reason| Output::failure(format!("Cannot unmarshal data: {reason}")))?;
     let mut output = Output::default();
-    for Entry { key, flags, value } in entries {
+    for Entry { key, flags, value, .. } in entries {
         let written = async {
             let error = |e: String| format!("Error base 64 decoding value for key {key}: {e}");
             let data = decode(value.unwrap_or_default().as_bytes()).map_err(error)?;
@@ -108,7 +112,27 @@ fn entries(data: Vec<u8>) -> Result<Vec<Entry>, String> {
     };
     // Like Go, check the syntax of the whole text before the fields.
     serde_json::from_str::<serde::de::IgnoredAny>(&text).map_err(error)?;
-    serde_json::from_str(&text).map_err(error)
+    // Objects only: serde would also fill an entry from a list.
+    let objects: Vec<Map<String, Value>> = serde_json::from_str(&text).map_err(error)?;
+    (1..)
+        .zip(objects)
+        .map(|(number, object)| entry(object).map_err(|reason| format!("entry {number}: {reason}")))
+        .collect()
+}
+
+fn entry(object: Map<String, Value>) -> Result<Entry, String> {
+    // Like Go, match names in any case.
+    let object = object.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
+    let entry: Entry = serde_json::from_value(object).map_err(|error| error.to_string())?;
+    for (kind, name) in [("namespace", &entry.namespace), ("partition", &entry.partition)] {
+        if let Some(name) = name.as_deref().filter(|name| !["", "default"].contains(name)) {
+            let key = &entry.key;
+            return Err(format!(
+                "key {key} is in the {kind} {name}, a feature of Consul Enterprise: remove that field"
+            ));
+        }
+    }
+    Ok(entry)
 }
 
 /// Decodes UTF-8, and UTF-16 with a byte order mark, which PowerShell writes when it redirects output.
@@ -150,7 +174,12 @@ mod tests {
     fn an_invalid_export_is_refused_with_the_position() {
         refused(b"[", "unexpected end of JSON input");
         refused(b"[{\"key\":\"\xe9\"}]", "it is Latin-1 or another encoding (byte 0xE9 in line 1): save it as UTF-8");
-        refused(b"[{\"flags\":\"x\"}]", "invalid type: string \"x\", expected u64 at line 1 column 13");
+        refused(b"[{\"flags\":\"x\"}]", "entry 1: invalid type: string \"x\", expected u64");
+        refused(br#"[["app/env",0,"prod"]]"#, "invalid type: sequence, expected a map at line 1 column 1");
+        refused(
+            br#"[{"key":"a","namespace":"default"},{"KEY":"a","Namespace":"x"}]"#,
+            "entry 2: key a is in the namespace x, a feature of Consul Enterprise: remove that field",
+        );
     }
 
     #[test]
