@@ -227,6 +227,7 @@ pub(super) fn check_as_stored(stored: &stored::Check) -> Value {
 
 pub(super) fn entry_as_stored(stored: &stored::InstanceHealth) -> Value {
     let checks: Vec<_> = stored.checks.iter().map(|stored| check_as_stored(stored)).collect();
+    let checks = Some(checks).filter(|checks| !checks.is_empty());
     json!({"Node": node(&stored.node), "Service": service_as_stored(&stored.service), "Checks": checks})
 }
 

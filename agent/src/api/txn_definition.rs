@@ -32,7 +32,7 @@ static KV: Struct = Struct {
     fields: &[
         field("Verb", GoType::Text("api.KVOp")),
         field("Key", TEXT),
-        field("Value", GoType::Text("[]uint8")),
+        field("Value", GoType::Bytes),
         field("Flags", INDEX),
         field("Index", INDEX),
         field("Session", TEXT),

@@ -7,11 +7,19 @@ use super::error::Error;
 const LENGTH: usize = 36;
 
 /// `what` names the object with the ID.
+///
+/// Consul: up to four hyphens may stand anywhere. With fewer, the ID is valid and too long for any object to have it.
 pub(super) fn parse(text: &str, what: &str) -> Result<Uuid, Error> {
-    Uuid::try_parse(text)
-        .ok()
-        .filter(|_| text.len() == LENGTH)
-        .ok_or_else(|| Error::RejectedByServer(format!("failed {what} lookup: index error: {}", fault(text))))
+    if let Some(id) = Uuid::try_parse(text).ok().filter(|_| text.len() == LENGTH) {
+        return Ok(id);
+    }
+    let digits = text.replace('-', "");
+    match digits.len() {
+        32 | 34 | 36 if text.len() == LENGTH && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
+            Ok(Uuid::try_parse(&digits).unwrap_or(Uuid::max()))
+        }
+        _ => Err(Error::RejectedByServer(format!("failed {what} lookup: index error: {}", fault(text)))),
+    }
 }
 
 /// The reason why a text is no UUID.
@@ -20,7 +28,8 @@ pub(super) fn fault(text: &str) -> String {
     match invalid {
         _ if text.len() != LENGTH => format!("UUID must be {LENGTH} characters"),
         Some(digit) => format!("Invalid UUID: encoding/hex: invalid byte: U+{:04X} {digit:?}", u32::from(digit)),
-        None => "Invalid UUID: misplaced hyphens".to_owned(),
+        None if text.matches('-').count() > 4 => "UUID should have maximum of 4 hyphens".to_owned(),
+        None => "Input (without hyphens) must be even length".to_owned(),
     }
 }
 
@@ -40,6 +49,7 @@ mod tests {
         check("", Some("UUID must be 36 characters"));
         check("7ad0e208d312b39d37b0cb5a6d97cd16", Some("UUID must be 36 characters"));
         check("00000000-0000-0000-0000-00000000000g", Some("Invalid UUID: encoding/hex: invalid byte: U+0067 'g'"));
-        check("0000000-00000-0000-0000-000000000000", Some("Invalid UUID: misplaced hyphens"));
+        check("0000000-00000-0000-0000-000000000000", None);
+        check("1111111111111111111111111111111111-1", Some("Input (without hyphens) must be even length"));
     }
 }

@@ -4,6 +4,8 @@
 //! An endpoint describes its body as a [`Struct`] and gets [`Fields`], keyed by exactly the declared names. Knows no
 //! endpoint.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 use shared::quote::Quoted;
 
@@ -20,6 +22,8 @@ pub(in crate::api) enum GoType {
     Integer(&'static str, i128, i128),
     Float,
     Bool,
+    /// Base64, or a list of numbers; decodes to Base64.
+    Bytes,
     /// Name and element type.
     List(&'static str, &'static Self),
     /// Name and value type.
@@ -34,6 +38,7 @@ pub(in crate::api) enum GoType {
     Any,
 }
 
+const BYTE: GoType = GoType::Integer("uint8", 0, 255);
 pub(in crate::api) const TEXT: GoType = GoType::Text("string");
 pub(in crate::api) const INT: GoType = GoType::Integer("int", i64::MIN as i128, i64::MAX as i128);
 pub(in crate::api) const INDEX: GoType = GoType::Integer("uint64", 0, u64::MAX as i128);
@@ -142,7 +147,12 @@ impl Decoder {
     fn decode_value(&mut self, json: Json, of: &'static GoType, path: &FieldPath<'_>) -> Decoded {
         Ok(match (of, json) {
             (_, Json::Null) => None,
-            (GoType::Text(_), Json::Text(text)) => Some(text.into()),
+            (GoType::Text(_) | GoType::Bytes, Json::Text(text)) => Some(text.into()),
+            (GoType::Bytes, Json::List(list)) => {
+                let byte = |value: Option<Value>| value.and_then(|value| u8::try_from(value.as_u64()?).ok());
+                let bytes = list.into_iter().map(|one| Ok(byte(self.decode_value(one, &BYTE, path)?).unwrap_or(0)));
+                Some(STANDARD.encode(bytes.collect::<Result<Vec<u8>, String>>()?).into())
+            }
             (GoType::Bool, Json::Bool(value)) => Some(value.into()),
             (GoType::Integer(name, min, max), Json::Number(literal)) => {
                 let number = literal.parse().ok().filter(|number| (min..=max).contains(&number));
@@ -237,6 +247,7 @@ impl GoType {
             Self::Text(name) | Self::Integer(name, ..) | Self::List(name, _) | Self::Map(name, _) => name,
             Self::Float => "float64",
             Self::Bool => "bool",
+            Self::Bytes => "[]uint8",
             Self::Struct(target) => target.go_type,
             Self::Duration | Self::StrictDuration | Self::Any => "interface {}",
         }

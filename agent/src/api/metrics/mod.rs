@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{ACCEPT, HeaderMap};
 use axum::response::Response;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -44,7 +45,7 @@ pub async fn push_gauges(context: Arc<Context>, end: CancellationToken) {
 }
 
 pub(super) async fn metrics(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let is_prometheus = request.params.get("format") == Some("prometheus");
+    let is_prometheus = request.params.get("format") == Some("prometheus") || accepts_prometheus(&request.headers);
     gauges::sample_queues(&request.context);
     let mut snapshot = request.context.telemetry.snapshot();
     snapshot.gauges.extend(gauges::read_gauges(&request.context).await);
@@ -65,6 +66,16 @@ pub(super) async fn metrics(request: ApiRequest) -> Result<Response, ErrorRespon
         return Ok(response);
     }
     response::json(&request, &Report::of(&snapshot))
+}
+
+/// Whether `Accept` names one of Prometheus' formats. Plain text without a version is what other clients accept too.
+fn accepts_prometheus(headers: &HeaderMap) -> bool {
+    let mut kinds =
+        headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|all| all.split(','));
+    kinds.any(|kind| {
+        let kind = kind.replace([' ', '\t'], "").to_ascii_lowercase();
+        kind.starts_with("application/openmetrics-text") || kind.starts_with("text/plain;version=")
+    })
 }
 
 #[derive(Serialize)]

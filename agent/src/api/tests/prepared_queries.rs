@@ -119,3 +119,17 @@ async fn invalid_requests_get_consuls_error() {
     }
     server.shut_down().await;
 }
+
+#[tokio::test]
+async fn query_filters_by_reserved_metadata_and_absent_checks_are_null() {
+    let server = TestServer::new().await;
+    let meta = json!({"consul-network-segment": ""});
+    let node = json!({"Node": "x", "Address": "10.0.0.1", "NodeMeta": meta, "Service": {"Service": "w"}});
+    assert_eq!(server.ask("PUT /v1/catalog/register", &node).await.0, 200);
+    let service = json!({"Service": "w", "NodeMeta": {"consul-network-segment": "${agent.segment}"}});
+    let query = json!({"Name": "q", "Template": {"Type": "name_prefix_match"}, "Service": service});
+    assert_eq!(server.ask("POST /v1/query", &query).await.0, 200);
+    let result = server.ask("GET /v1/query/q/execute", &Value::Null).await.1;
+    assert_eq!(result["Nodes"][0].get("Checks"), Some(&Value::Null), "{result}");
+    server.shut_down().await;
+}

@@ -370,3 +370,27 @@ async fn writes_from_other_networks_are_refused_at_every_endpoint() {
     assert_eq!(server.request("GET /v1/catalog/nodes").await.status, 200);
     server.shut_down().await;
 }
+
+#[tokio::test]
+async fn accept_header_of_prometheus_selects_its_format() {
+    let server = TestServer::new().await;
+    for (accept, is_json) in [
+        ("application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5,*/*;q=0.1", false),
+        ("text/plain; version=0.0.4", false),
+        ("application/json, text/plain, */*", true),
+    ] {
+        let body = server.send("GET /v1/agent/metrics", "", &[("accept", accept)]).await.body;
+        assert_eq!((body.starts_with('{'), body.contains("# TYPE ")), (is_json, !is_json), "{accept}");
+    }
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn id_of_36_digits_names_no_session() {
+    let server = TestServer::new().await;
+    let id = "1".repeat(36);
+    server.check(&format!("GET /v1/session/info/{id}"), 200, "[]").await;
+    server.check(&format!("PUT /v1/session/destroy/{id}"), 200, "true").await;
+    server.check(&format!("PUT /v1/session/renew/{id}"), 404, &format!("Session id '{id}' not found")).await;
+    server.shut_down().await;
+}

@@ -128,3 +128,14 @@ async fn invalid_transactions_get_consuls_error() {
     server.check("GET /v1/txn", 405, "method GET not allowed").await;
     server.shut_down().await;
 }
+
+#[tokio::test]
+async fn value_may_be_a_list_of_bytes() {
+    let server = TestServer::new().await;
+    let set = |value: Value| json!([{"KV": {"Verb": "set", "Key": "a", "Value": value}}]);
+    assert_eq!(txn(&server, &set(json!([104, 105]))).await.0, 200);
+    server.check("GET /v1/kv/a?raw", 200, "hi").await;
+    let (status, body) = txn(&server, &set(json!([300]))).await;
+    assert!(status == 400 && body.contains("cannot unmarshal number 300") && body.ends_with("type uint8"), "{body}");
+    server.shut_down().await;
+}

@@ -32,14 +32,11 @@ pub enum Decision {
 }
 
 impl Thresholds {
-    /// Values below 1 mean 1.
+    /// Values below 1 mean 1. Consul: the first result counts at once.
     pub fn new(success_before_passing: i64, failures_before_critical: i64) -> Self {
-        let threshold = |given: i64| u32::try_from(given).unwrap_or(0);
-        Self {
-            success_before_passing: threshold(success_before_passing),
-            failures_before_critical: threshold(failures_before_critical),
-            ..Self::default()
-        }
+        let [successes, failures] =
+            [success_before_passing, failures_before_critical].map(|given| u32::try_from(given).unwrap_or(0));
+        Self { success_before_passing: successes, failures_before_critical: failures, successes, failures }
     }
 
     /// Consul: a warning counts as a success.
@@ -122,11 +119,11 @@ mod tests {
         check((0, 0), &[Critical, Passing, Warning], &[Report, Report, Report]);
         check((-1, -1), &[Critical, Passing], &[Report, Report]);
         let one_of_two = NotYetPassing { count: 1, threshold: 2 };
-        check((2, 0), &[Passing, Warning, Passing], &[one_of_two, Report, Report]);
-        check((2, 0), &[Passing, Critical, Passing, Passing], &[one_of_two, Report, one_of_two, Report]);
+        check((2, 0), &[Critical, Passing, Warning, Passing], &[Report, one_of_two, Report, Report]);
+        check((2, 0), &[Passing, Critical, Passing, Passing], &[Report, Report, one_of_two, Report]);
         let failed = |count| NotYetCritical { count, threshold: 3 };
-        check((0, 3), &[Critical, Critical, Critical, Critical], &[failed(1), failed(2), Report, Report]);
-        check((0, 3), &[Critical, Critical, Passing, Critical], &[failed(1), failed(2), Report, failed(1)]);
+        check((0, 3), &[Passing, Critical, Critical, Critical], &[Report, failed(1), failed(2), Report]);
+        check((0, 3), &[Critical, Critical, Passing, Critical], &[Report, Report, Report, failed(1)]);
     }
 
     #[test]

@@ -38,7 +38,10 @@ impl LogFile {
     pub(super) fn open(settings: FileSettings) -> io::Result<Self> {
         let (directory, name) = split(&settings.path);
         let file = create(&directory, &name)?;
-        Ok(Self { settings, directory, name, file, bytes: 0, opened_at: clock::now() })
+        let log = Self { settings, directory, name, file, bytes: 0, opened_at: clock::now() };
+        // An agent that restarts more often than it rotates would never remove any.
+        log.remove_oldest();
+        Ok(log)
     }
 
     pub(super) fn write(&mut self, line: &str) -> io::Result<()> {
@@ -143,6 +146,16 @@ mod tests {
             let newest = fs::read_to_string(folder.path().join(&names[expected - 1])).expect("text");
             assert_eq!(newest, "line 8\nline 9\n", "{archives_max}");
         }
+    }
+
+    #[test]
+    fn the_oldest_files_are_removed_at_the_start() {
+        let folder = tempfile::tempdir().expect("a folder");
+        (1..=3).for_each(|time| fs::write(folder.path().join(format!("x-{time}.log")), "").expect("an old file"));
+        let path = folder.path().join("x.log");
+        LogFile::open(FileSettings { path, bytes_max: 0, age_max: Duration::ZERO, archives_max: 1 }).expect("opened");
+        let names = names(folder.path());
+        assert!(names.len() == 2 && names.contains(&"x-3.log".to_owned()), "{names:?}");
     }
 
     #[test]

@@ -52,6 +52,13 @@ impl Progress {
         Ok(Some(line))
     }
 
+    /// Starts over after a reload: the current value is handed over again. An event is not, since it happened once.
+    pub fn restart(&mut self, plan: &Plan) {
+        if !plan.is_of_events() {
+            *self = Self::default();
+        }
+    }
+
     /// Removes the events up to the last one that was handed over, if it is still in the list.
     fn remove_known_events(&mut self, events: &mut Value) {
         let Some(events) = events.as_array_mut() else { return };
@@ -134,5 +141,20 @@ mod tests {
         assert_eq!(accept(6, &["d"]), None);
         assert_eq!(accept(2, &["x", "y"]).as_deref(), Some("xy"));
         assert_eq!(progress.index(), Some(2));
+    }
+
+    #[test]
+    fn a_restart_repeats_a_value_and_no_event() {
+        for (kind, value, is_repeated) in [("services", json!({"a": []}), true), ("event", json!([{"ID": "a"}]), false)]
+        {
+            let (plan, mut progress) = (plan(json!({"type": kind})), Progress::default());
+            assert!(progress.accept(&plan, &response(5, &value)).expect("a good response").is_some());
+            progress.restart(&plan);
+            assert_eq!(
+                progress.accept(&plan, &response(5, &value)).map(|new| new.is_some()),
+                Ok(is_repeated),
+                "{kind}"
+            );
+        }
     }
 }

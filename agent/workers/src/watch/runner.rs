@@ -104,7 +104,7 @@ impl Watch {
             };
             let pause = match result {
                 None => {
-                    progress = Progress::default();
+                    progress.restart(plan);
                     continue;
                 }
                 Some((index, Ok(value))) => {
@@ -122,7 +122,7 @@ impl Watch {
             };
             tokio::select! {
                 () = self.stop.cancelled() => return,
-                () = self.restart.notified() => progress = Progress::default(),
+                () = self.restart.notified() => progress.restart(plan),
                 () = sleep(pause) => {}
             }
         }
