@@ -57,6 +57,8 @@ pub(crate) struct Observer {
     own: ObservedServer,
     state: RaftState,
     leaderless_since: Moment,
+    /// The last term with a known leader, and when that leader was first seen.
+    term_start: Option<(u64, WallTime)>,
     /// The leader's own progress, as last reported.
     progress: Option<(Moment, Progress)>,
 }
@@ -68,7 +70,7 @@ impl Observer {
             Effect::Log(Line::InitialConfiguration { index, servers: describe_servers(&state.peers) }),
             Effect::Log(Line::Follower { leader: String::new() }),
         ];
-        (Self { own, state, leaderless_since: now, progress: None }, effects)
+        (Self { own, state, leaderless_since: now, term_start: None, progress: None }, effects)
     }
 
     pub(crate) fn state(&self) -> &RaftState {
@@ -80,11 +82,11 @@ impl Observer {
         let mut out = Vec::new();
         let old = self.state.clone();
         let is_leader_changed = (old.term, &old.leader_id) != (new.term, &new.leader_id);
-        new.leader_since = match (&new.leader_id, is_leader_changed) {
-            (None, _) => None,
-            (Some(_), true) => Some(wall),
-            (Some(_), false) => old.leader_since,
-        };
+        if new.leader_id.is_some() {
+            // A server that was cut off finds the same leader again.
+            self.term_start = self.term_start.filter(|(term, _)| *term == new.term).or(Some((new.term, wall)));
+        }
+        new.leader_since = self.term_start.filter(|_| new.leader_id.is_some()).map(|(_, at)| at);
         if new.term > old.term + 1 {
             notify(&mut out, RaftEvent::Gap { from_term: old.term + 1, to_term: new.term - 1 });
         }

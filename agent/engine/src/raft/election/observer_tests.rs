@@ -136,3 +136,14 @@ fn progress_is_reported_once_a_second_while_it_changes() {
     assert_eq!(step(1_000, 3), (1, None));
     assert_eq!(step(1_001, 3), (0, None));
 }
+
+#[test]
+fn term_keeps_its_start_when_its_leader_is_lost_and_found() {
+    let mut observer = observer(state(Role::Follower, 2, 0, 3));
+    let mut since = |second: i64, term, leader| {
+        let wall = WallTime::from_micros(second);
+        observer.update(Moment::from_micros(0), wall, state(Role::Follower, term, leader, 3));
+        observer.state().leader_since.map(WallTime::micros)
+    };
+    assert_eq!([since(1, 2, 2), since(2, 2, 0), since(3, 2, 2), since(4, 3, 2)], [Some(1), None, Some(1), Some(4)]);
+}
