@@ -38,6 +38,9 @@ impl Reader {
         let secret = cookie(headers).unwrap_or_default();
         let backend = web.agent.backend.with_token(&secret);
         let token = backend.authorizer().await.ok();
+        if token.is_some() {
+            backend.follow_events();
+        }
         Self { web: Arc::clone(web), backend, secret, token }
     }
 
