@@ -4,10 +4,11 @@
 use std::sync::Arc;
 
 use shared::cluster::election::{ElectionLog, OutageDuration, Outcome};
+use shared::cluster::leadership::Leadership;
 use shared::cluster::member::is_up;
 use shared::cluster::quorum::{LostVoters, Verdict};
-use shared::cluster::raft::{Leader, ObservedRaft, Peer};
-use shared::cluster::server::{self, ActiveAgent, LanMember, ServerRow};
+use shared::cluster::raft::{Leader, ObservedRaft, Peer, Report};
+use shared::cluster::server::{self, LanMember, ServerRow};
 use shared::event::{
     AgentEvent, Body, CertificateEnd, ElectionEvent, Event, Level, MemberState, MemberStatus, Protection, RaftEvent,
     RaftState, ReplicationEvent,
@@ -26,8 +27,6 @@ const FIRST_TERM: u64 = 1;
 pub(super) struct Cluster {
     pub(super) now: WallTime,
     pub(super) node_name: String,
-    /// The Raft ID of this agent. Empty on a client.
-    server_id: String,
     pub(super) raft: ObservedRaft,
     pub(super) elections: ElectionLog,
     pub(super) members: Arc<Vec<MemberState>>,
@@ -55,16 +54,14 @@ impl Cluster {
         let events = agent.events.state(is_wanted);
         observer.configuration(&events);
         events.iter().for_each(|event| observer.event(event));
+        observer.leadership(&events, id, now);
         let Observer { raft, elections, .. } = observer;
         let lan = members.iter().map(|state| LanMember { state, since: None });
-        let active = ActiveAgent { id: &id, live: true, leader_contact: None };
-        let servers = server::rows(&raft, &elections, lan, active);
-        let server_id = if agent.server { id } else { String::new() };
+        let servers = server::rows(&raft, &elections, lan);
         let (protection, certificates) = protection(reader);
         Self {
             now,
             node_name: agent.node_name.clone(),
-            server_id,
             raft,
             elections,
             members,
@@ -76,11 +73,7 @@ impl Cluster {
     }
 
     pub(super) fn verdict(&self) -> Verdict {
-        let is_out = || self.raft.is_excluded || self.raft.lacks(&self.server_id, &self.node_name);
-        match !self.server_id.is_empty() && !self.raft.has_leader() && is_out() {
-            true => Verdict::NotInRaft,
-            false => Verdict::of(&self.servers, &self.raft.leader),
-        }
+        Verdict::of(&self.servers, &self.raft)
     }
 
     pub(super) fn member(&self, name: &str) -> Option<&MemberState> {
@@ -151,35 +144,44 @@ struct Observer<'a> {
 }
 
 impl Observer<'_> {
-    /// Takes configuration and leader from this server's own state. A client has none, so the most advanced server that
-    /// it hears of counts.
-    fn configuration(&mut self, events: &[Event]) {
-        let states = events.iter().filter_map(|event| match &event.body {
-            Body::Raft(RaftEvent::State(state)) => Some((event, state)),
+    /// The state that this agent reports: its own or, for a client, that of the server that it heard last.
+    fn state<'e>(&self, events: &'e [Event]) -> Option<&'e RaftState> {
+        let is_sign = |event: &&Event| matches!(event.body, Body::Raft(_) | Body::Replication(_));
+        let heard = events.iter().rfind(is_sign).map(|event| &event.origin.node);
+        let node = if self.agent.server { &self.agent.node_name } else { heard? };
+        events.iter().find_map(|event| match &event.body {
+            Body::Raft(RaftEvent::State(state)) if event.origin.node == *node => Some(state),
             _ => None,
-        });
-        let own = |event: &Event| event.origin.node == self.agent.node_name;
-        let states = states.filter(|(event, _)| !self.agent.server || own(event));
-        let Some((event, state)) = states.max_by_key(|(_, state)| (state.term, state.leader_id.is_some())) else {
-            return;
-        };
+        })
+    }
+
+    fn configuration(&mut self, events: &[Event]) {
+        let Some(state) = self.state(events) else { return };
         self.raft.configure(state.peers.iter().cloned().map(Peer::from).collect());
         self.raft.observe_term(state.term);
-        if own(event) {
+        if self.agent.server {
             self.local(state);
         }
-        match &state.leader_id {
-            Some(id) => {
-                self.raft.set_leader(id, state.leader_since);
-                if let Leader::Known(info) = &mut self.raft.leader {
-                    (info.confirmed, info.term) = (Some(state.confirmed), Some(state.term));
-                }
-            }
-            None => {
-                self.raft.leader = Leader::None { since: self.leader_lost_at().or(Some(event.time)) };
-                self.raft.is_excluded = state.is_excluded;
-            }
-        }
+    }
+
+    /// Decides from this agent's report alone: the states that it relays stay the same when it is cut off.
+    fn leadership(&mut self, events: &[Event], id: String, now: WallTime) {
+        let Some(state) = self.state(events) else { return };
+        let Context { node_name, server, lan, .. } = self.agent;
+        let members = lan.members().borrow().clone();
+        let id = if *server { id } else { String::new() };
+        let mut report = Report { node: node_name.clone(), id, is_active: true, at: now, ..Report::default() };
+        report.set_state(state, WallTime::default());
+        let heard = events.iter().map(|event| event.time).max().unwrap_or_default();
+        report.doubt_relayed_leader(members.iter(), now.micros_since(heard));
+        self.raft.reports = vec![report];
+        let since = || self.leader_lost_at();
+        self.raft.leader = match Leadership::of(&self.raft, &server::electorate(&self.raft, members.iter())) {
+            Leadership::Leader(leader) => Leader::Known(leader.since_election(&self.elections)),
+            Leadership::None { claimant: Some(claimant) } => Leader::Known(claimant),
+            Leadership::None { claimant: None } => Leader::None { since: since() },
+            Leadership::Unseen => Leader::Unseen { since: since() },
+        };
     }
 
     fn local(&mut self, state: &RaftState) {
@@ -194,7 +196,12 @@ impl Observer<'_> {
         let kinds = ["raft"].into();
         let filter = Filter { kinds, level: Level::Error, node: None, own_only: self.agent.server };
         let mut events = self.agent.events.newest(&filter);
-        events.find(|event| matches!(event.body, Body::Raft(RaftEvent::LeaderLost { .. }))).map(|event| event.time)
+        // A leader that lost its quorum has lost no leader since its election.
+        let is_change = |event: &Event| {
+            matches!(event.body, Body::Raft(RaftEvent::LeaderLost { .. } | RaftEvent::LeaderElected { .. }))
+        };
+        let last = events.find(is_change)?;
+        matches!(last.body, Body::Raft(RaftEvent::LeaderLost { .. })).then_some(last.time)
     }
 
     fn event(&mut self, event: &Event) {

@@ -169,7 +169,9 @@ fn problems(head: &Head<'_>) -> Markup {
     let (links, cluster) = (head.links, head.cluster);
     let checks = head.problems.unwrap_or_default();
     let worst = if checks.critical > 0 { Mark::Failed } else { Mark::Warning };
-    let nodes = |status: MemberStatus| (status.into(), cluster.count(status));
+    // The members that an agent behind a partition calls failed may be running.
+    let is_partial = cluster.raft.is_view_partial();
+    let nodes = |status: MemberStatus| (status.into(), if is_partial { 0 } else { cluster.count(status) });
     let (failed, suspect) = (nodes(MemberStatus::Failed), nodes(MemberStatus::Suspect));
     let failing = (checks.critical + checks.warning) as usize;
     let rows = [

@@ -99,9 +99,7 @@ fn outage_is_unknown_while_one_of_several_voters_restarts() {
     scenario.frame(90_003, StreamFrame::SnapshotEnd);
     let record = ElectionRecord { no_writes_ms: None, ..won(42, 91_000, "srv-1", &["srv-1", "srv-3"], 3) };
     scenario.event(91_003, "srv-1", Body::Election(ElectionEvent::Ended(record.clone())));
-    let (leader_id, leader) = (IDS[0].to_owned(), "srv-1".to_owned());
-    let elected = RaftEvent::LeaderElected { term: 42, leader_id, leader, leaderless_ms: 3 };
-    scenario.event(91_004, "srv-1", Body::Raft(elected));
+    scenario.follow(91_004, "srv-1", 42, 0);
     scenario.event(91_005, "srv-1", Body::Election(ElectionEvent::FirstCommit(record)));
     scenario.tick(92_000);
     scenario.press("3");

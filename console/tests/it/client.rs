@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use console::client::QUEUE_CAPACITY;
 use console::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
-use console::msg::{Msg, PollError, Source, StreamFrame};
+use console::msg::{Effect, Msg, PollError, Source, StreamFrame};
 use console::polled::Polled;
 use shared::event::Level;
 use tokio::sync::Notify;
@@ -72,7 +72,7 @@ async fn incomplete_snapshot_is_requested_again() {
         let begins = |msg: &Msg| matches!(msg, Msg::Frame { frame: StreamFrame::SnapshotBegin, .. }).then_some(());
         client.wait_for("the start of a snapshot", begins).await;
         assert_eq!(client.wait_for_lost().await.1, ConnectionError::Ended);
-        client.client.refresh(AGENT);
+        client.client.perform(Effect::PollNow(AGENT));
     }
     assert!(fake.stream_requests().iter().all(|request| request.last_event_id.is_none()));
 }
@@ -138,7 +138,7 @@ async fn new_log_level_reopens_the_stream() {
     let mut client = TestClient::new(&[&fake.address]);
     let is_end = |msg: &Msg| matches!(msg, Msg::Frame { frame: StreamFrame::SnapshotEnd, .. }).then_some(());
     client.wait_for("the end of the snapshot", is_end).await;
-    client.client.set_log_level(Level::Debug);
+    client.client.perform(Effect::LogLevel(Level::Debug));
     client.wait_for("the reopened stream", is_end).await;
     let streams = fake.stream_requests();
     assert!(streams[0].target.contains("level=info") && streams[1].target.contains("level=debug"), "{streams:?}");
@@ -215,7 +215,7 @@ async fn hashicorp_agent_is_polled() {
         _ => None,
     });
     let identity = identity.await;
-    assert_eq!((identity.node.as_str(), identity.address.as_str(), identity.server), ("srv-1", "10.0.0.1", true));
+    assert_eq!((identity.node.as_str(), identity.address.as_str(), identity.server), ("srv-1", "127.0.9.1", true));
     let mut missing = vec!["term 2", "leader", "no members", "unhealthy", "no checks", "one peer", "a line", "denied"];
     client
         .wait_for("data of every endpoint", |msg| {
@@ -247,7 +247,7 @@ async fn raft_configuration_is_read_when_a_server_leaves() {
     let fake = FakeAgent::new(move |request| match request.path() {
         "/v1/operator/raft/configuration" => json(r#"{"Servers":[],"Index":1}"#),
         "/v1/agent/members" => json(&format!(
-            r#"[{{"Name":"a","Addr":"10.0.0.1","Port":8301,"Status":{},
+            r#"[{{"Name":"a","Addr":"127.0.9.1","Port":8301,"Status":{},
                 "Tags":{{"role":"consul","port":"8300","vsn":"2","build":"1.8.7:"}},
                 "ProtocolMin":1,"ProtocolMax":5,"ProtocolCur":2,"DelegateMin":2,"DelegateMax":5,"DelegateCur":4}}]"#,
             served.load(Ordering::Relaxed)
@@ -271,7 +271,7 @@ async fn unsupported_endpoint_is_requested_once() {
     let mut client = TestClient::new(&[&fake.address]);
     assert_eq!(client.wait_for_denied(Source::Autopilot).await, PollError::NotOffered);
     for _ in 0..3 {
-        client.client.refresh(AGENT);
+        client.client.perform(Effect::PollNow(AGENT));
         client.wait_for_polled("members", |polled| matches!(polled, Polled::Members(_)).then_some(())).await;
     }
     assert_eq!(fake.request_count("/v1/operator/autopilot/health"), 1);
@@ -300,7 +300,7 @@ async fn another_agent_is_used_until_the_operator_switches_back() {
     let is_live = |link: &ConnectionState| matches!(link, ConnectionState::Live { .. });
     assert_eq!(client.wait_for_link("the second agent", is_live).await, AgentId(1));
     assert_eq!(client.wait_for_link("the idle first agent", |link| *link == ConnectionState::Idle).await, AGENT);
-    client.client.attach(AGENT);
+    client.client.perform(Effect::Attach(AGENT));
     assert_eq!(client.wait_for_link("the idle second agent", |link| *link == ConnectionState::Idle).await, AgentId(1));
     assert_eq!(client.wait_for_lost().await, (AGENT, ConnectionError::Refused));
     assert_eq!(client.wait_for_link("the second agent again", is_live).await, AgentId(1));
@@ -341,7 +341,8 @@ async fn elections_of_a_hashicorp_server_that_is_not_in_use_are_read() {
 async fn agent_that_is_added_later_is_observed() {
     let (first, second) = (FakeAgent::new(hashicorp), FakeAgent::new(hashicorp));
     let mut client = TestClient::new(&[&first.address]);
-    client.client.connect(AgentId(1), AGENT, &second.address, false);
+    let address = second.address.clone();
+    client.client.perform(Effect::Connect { agent: AgentId(1), like: AGENT, address, with_token: false });
     let is_observed = |link: &ConnectionState| matches!(link, ConnectionState::Observed { .. });
     assert_eq!(client.wait_for_link("the added agent", is_observed).await, AgentId(1));
 }

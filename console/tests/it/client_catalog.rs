@@ -1,7 +1,7 @@
 //! The client's requests to the catalog: which services it watches, and which it only counts.
 
 use console::connection::{AgentId, Destination};
-use console::msg::{CatalogWatch, Msg, NodeAgent, PollError, Source};
+use console::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, Source};
 use console::polled::Polled;
 
 use crate::fake_agent::{FakeAgent, Reply, TestClient, event, json, status};
@@ -29,9 +29,7 @@ fn selecting(service: &str, counted: &[&str]) -> CatalogWatch {
     CatalogWatch {
         service: Some(service.to_owned()),
         counted: counted.iter().map(|name| (*name).to_owned()).collect(),
-        agent: None,
-        keys: None,
-        registrations_at: None,
+        ..CatalogWatch::default()
     }
 }
 
@@ -60,10 +58,10 @@ async fn selected_service_is_watched_and_others_are_counted() {
         _ => None,
     };
     assert_eq!(client.wait_for("the service names", names).await, ["db", "web"]);
-    client.client.watch(selecting("web", &[]));
+    client.client.perform(Effect::Watch(selecting("web", &[])));
     assert_eq!(client.wait_for("the first instances of web", |msg| ids(msg, "web")).await, ["web-1"]);
     assert_eq!(client.wait_for("the changed instances of web", |msg| ids(msg, "web")).await, ["web-1", "web-2"]);
-    client.client.watch(selecting("web", &["db"]));
+    client.client.perform(Effect::Watch(selecting("web", &["db"])));
     assert_eq!(client.wait_for("the instances of db", |msg| ids(msg, "db")).await, [""; 0]);
 }
 
@@ -77,13 +75,13 @@ async fn forbidden_service_does_not_block_the_next_one() {
         _ => status(404, ""),
     });
     let mut client = TestClient::new(&[&fake.address]);
-    client.client.watch(selecting("secret", &[]));
+    client.client.perform(Effect::Watch(selecting("secret", &[])));
     let denied = |msg: &Msg| match msg {
         Msg::PollFailed { source: Source::Instances, error, .. } => Some(*error),
         _ => None,
     };
     assert_eq!(client.wait_for("the denied request", denied).await, PollError::Forbidden);
-    client.client.watch(selecting("web", &[]));
+    client.client.perform(Effect::Watch(selecting("web", &[])));
     assert_eq!(client.wait_for("web", |msg| ids(msg, "web")).await, ["web-1"]);
 }
 
@@ -117,7 +115,7 @@ async fn check_policies_are_read_from_the_nodes_own_agent() {
         let destination = Destination { agent: AgentId(0), address: Some(own_agent.address.clone()) };
         CatalogWatch { agent: Some(NodeAgent { node: node.to_owned(), destination }), ..CatalogWatch::default() }
     };
-    client.client.watch(look("one"));
+    client.client.perform(Effect::Watch(look("one")));
     let policies = |msg: &Msg| match msg {
         Msg::Polled { polled: Polled::AgentChecks { node, checks }, .. } => {
             Some((node.clone(), checks.iter().map(|it| (it.check_id.clone(), it.interval_ms)).collect::<Vec<_>>()))

@@ -254,18 +254,18 @@ pub(crate) fn event(seq: u64, kind: &str, rest: &str) -> String {
 
 /// The response of `/v1/agent/self`.
 const AGENT_SELF: &str = r#"{"Config":{"Datacenter":"dc1","NodeName":"srv-1","NodeID":"id-1","Server":true,"Version":"1.8.7"},
-    "Member":{"Addr":"10.0.0.1"},"Stats":{"raft":{"term":"2"}}}"#;
+    "Member":{"Addr":"127.0.9.1"},"Stats":{"raft":{"term":"2"}}}"#;
 
 /// A script for a HashiCorp agent.
 pub(crate) fn hashicorp(request: &Request) -> Reply {
     match request.path() {
         "/v1/agent/self" => json(AGENT_SELF),
-        "/v1/status/leader" => json("\"10.0.0.1:8300\""),
+        "/v1/status/leader" => json("\"127.0.9.1:8300\""),
         "/v1/agent/members" => json("null"),
         "/v1/health/state/any" if request.target.contains("index=") => Reply::Silence,
         "/v1/health/state/any" => json("[]"),
         "/v1/operator/raft/configuration" => status(403, "Permission denied"),
-        "/v1/status/peers" => json("[\"10.0.0.1:8300\"]"),
+        "/v1/status/peers" => json("[\"127.0.9.1:8300\"]"),
         "/v1/operator/autopilot/health" => {
             Reply::Full(429, "", r#"{"Healthy":false,"FailureTolerance":0,"Servers":null}"#.to_owned())
         }

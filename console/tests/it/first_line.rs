@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use console::connection::{AgentKind, ConnectionState};
+use console::connection::{AgentKind, ConnectionState, Identity};
+use console::model::discovery::Discover;
 use console::model::timeline::Phase;
 use console::msg::{Action, TimeStep};
+use console::observe::Target;
 use console::polled::Polled;
 use serde_json::json;
 use shared::cluster::quorum::Verdict;
@@ -53,6 +55,8 @@ fn voter_without_raft_contact_is_not_up() {
 fn three_polled() -> Scenario {
     let mut scenario = Scenario::new(&["127.0.1.2:8500"]);
     scenario.link(0, ConnectionState::Live { kind: AgentKind::HashiCorp });
+    let (node, node_id, datacenter) = ("hc-2".into(), IDS[1].into(), "dc1".into());
+    scenario.polled(0, Polled::Identity(Identity { node, node_id, datacenter, server: true, ..Identity::default() }));
     scenario.polled(0, Polled::ElectionTimeout(5_000));
     poll_self(&mut scenario, 10, "Follower", "31.5ms");
     scenario.polled(20, Polled::Leader(Some("127.0.1.1:8300".into())));
@@ -100,7 +104,7 @@ fn polled_leader_that_is_silent_is_not_named() {
     poll_self(&mut scenario, 4_000, "Follower", "4.2s");
     check_first_line(&mut scenario, "★ hc-1 leads term 2");
     poll_self(&mut scenario, 6_000, "Follower", "6.2s");
-    check_first_line(&mut scenario, "▲ LEADER ?  2 of 3 voters up · needs 2 · the leader does not answer, writes fail");
+    check_first_line(&mut scenario, "▲ LEADER ? 6.0s  as hc-2 sees it: no leader");
     assert!(!first_line(&mut scenario).contains("hc-1"));
 }
 
@@ -137,6 +141,7 @@ fn polled_outage_lasts_from_the_last_contact_to_the_new_leader() {
     let mut scenario = three_polled();
     poll_self(&mut scenario, 8_000, "Follower", "7.5s");
     scenario.polled(9_000, Polled::Leader(None));
+    scenario.stopped(9_000, &[0]);
     scenario.tick(9_000);
     check_first_line(&mut scenario, "NO LEADER 8.5s");
     // A vote that the agent granted counts as contact.
@@ -285,12 +290,12 @@ fn member_notes_are_sentences() {
 fn two_servers(request: &Request) -> Reply {
     let member = |at: usize| {
         let tags = json!({"dc": "dc1", "id": IDS[at], "port": "8300", "role": "consul"});
-        json!({"Name": format!("srv-{}", at + 1), "Addr": format!("10.0.0.{}", at + 1), "Port": 8301, "Tags": tags,
+        json!({"Name": format!("srv-{}", at + 1), "Addr": format!("127.0.9.{}", at + 1), "Port": 8301, "Tags": tags,
             "Status": 1, "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2, "DelegateMin": 2, "DelegateMax": 5,
             "DelegateCur": 4})
     };
     let server = |at: usize| {
-        json!({"ID": IDS[at], "Node": format!("srv-{}", at + 1), "Address": format!("10.0.0.{}:8300", at + 1),
+        json!({"ID": IDS[at], "Node": format!("srv-{}", at + 1), "Address": format!("127.0.9.{}:8300", at + 1),
             "Leader": at == 0, "ProtocolVersion": "3", "Voter": true})
     };
     match request.path() {
@@ -304,7 +309,8 @@ fn two_servers(request: &Request) -> Reply {
 fn status_of_two_servers_that_may_lose_none_is_degraded() {
     let fake = FakeAgent::new(two_servers);
     let agent = Settings { address: fake.address.clone(), ..Settings::default() };
-    let report = console::status::report(&[agent], false).expect("an answer");
+    let report =
+        console::status::report(&Target { agents: vec![agent], discover: Discover::Off }, false).expect("an answer");
     assert_eq!(report.code, 2, "{}", report.text);
     assert!(report.text.starts_with("quorum  degraded: 2 of 2 voters up, needs 2, can lose 0"), "{}", report.text);
 }

@@ -283,7 +283,7 @@ fn discovery_connects_to_the_servers_that_answer() {
     let mut scenario = fixture::three();
     let effects = scenario.press("d");
     let listed = |node: &str, host: &str| ListedServer { node: node.into(), host: host.into() };
-    let servers = vec![listed("srv-2", "172.20.20.11")];
+    let servers = vec![listed("srv-2", "172.20.20.11"), listed("srv-3", "172.20.20.12")];
     assert_eq!(effects, [Effect::Discover { agent: AgentId(0), servers, with_token: false }]);
     let servers = vec![
         discovered("srv-2", "172.20.20.11:8500", None),

@@ -43,9 +43,7 @@ fn step_back_shows_an_earlier_state_while_events_continue() {
 #[test]
 fn steps_depend_on_the_screen() {
     let mut scenario = fixture::no_leader();
-    let (leader_id, leader) = (IDS[2].to_owned(), "srv-3".to_owned());
-    let elected = RaftEvent::LeaderElected { term: 43, leader_id, leader, leaderless_ms: 6_319 };
-    scenario.event(36_420, "srv-2", Body::Raft(elected));
+    scenario.follow(36_420, "srv-2", 43, 2);
     let state = member("web-9", "172.20.20.99", "", MemberStatus::Alive);
     scenario.event(40_000, "srv-2", Body::Member(MemberEvent::Joined(state.into())));
     scenario.tick(41_000);
@@ -54,7 +52,7 @@ fn steps_depend_on_the_screen() {
     scenario.press("3 [");
     assert_shows(&mut scenario, &["◀ 10:00:36.420", "srv-3 leads term 43"]);
     scenario.press("{");
-    assert_shows(&mut scenario, &["NO LEADER", "◀ 10:00:30"]);
+    assert_shows(&mut scenario, &["as srv-2 sees it: no leader", "◀ 10:00:30"]);
     scenario.press("{");
     assert_shows(&mut scenario, &["there is no earlier event in the history"]);
     scenario.press("}");
@@ -105,12 +103,9 @@ fn votes_are_read_from_servers_not_in_use() {
     scenario.tick(37_000);
     scenario.press("3");
     assert_shows(&mut scenario, &["43 10:00:36.400 srv-3", "won", "18,205"]);
-    // A later leader is shown as unseen by the agent in use. Members of other agents are ignored.
-    let state = raft_state(3, Role::Leader, 44, Some(2), Some(36_000));
-    send_from_other(&mut scenario, 36_500, "srv-3", 9, Body::Raft(RaftEvent::State(state)));
+    // Members of other agents are ignored.
     let ghost = member("ghost", "10.0.0.9", "", MemberStatus::Alive);
     send_from_other(&mut scenario, 36_501, "srv-3", 10, Body::Member(MemberEvent::Joined(ghost.into())));
-    assert_shows(&mut scenario, &["CUT OFF  srv-3 leads term 44; srv-2 (in use) does not see it"]);
     assert_hides(&mut scenario, &["ghost"]);
 }
 

@@ -20,6 +20,7 @@ mod lists;
 mod network;
 mod operations;
 mod palette;
+mod partitions;
 mod pseudo_terminal;
 mod pty;
 mod raft_operations;

@@ -371,7 +371,7 @@ fn status_and_impact_return_exit_codes() {
     let (code, text) = run_without_terminal(&[], &["impact"]);
     assert_eq!((code, text.contains("needs the name")), (Some(1), true), "{text}");
     let (code, text) = run_without_terminal(&[], &["status", "--addr=127.0.0.1:1"]);
-    assert_eq!((code, text.contains("connection refused")), (Some(1), true), "{text}");
+    assert_eq!((code, text.contains("refused the connection")), (Some(1), true), "{text}");
 }
 
 /// Toggles the node maintenance of a HashiCorp agent, which logs it.

@@ -286,37 +286,14 @@ fn leader_without_a_quorum_is_shown_as_doubtful() {
     let state = RaftState { confirmed: false, ..raft_state(3, Role::Leader, 41, Some(0), Some(-1_000)) };
     scenario.event(61_000, "srv-1", Body::Raft(RaftEvent::State(state)));
     scenario.press("3");
+    assert_shows(&mut scenario, &["as srv-1 sees it: no quorum answers", "leader?"]);
+    scenario.stopped(61_000, &[1]);
     assert_shows(&mut scenario, &["LEADER ?  srv-1 leads term 41 without a quorum", "leader?"]);
     assert_hides(&mut scenario, &["QUORUM OK"]);
     scenario.tick(62_000);
     assert_eq!(scenario.model.raft.timeline.at("srv-1", t(62_000)), Some(Phase::NoLeader));
     scenario.press("T");
     assert_shows(&mut scenario, &["the leader has no quorum: it cannot transfer the leadership", "Transfer (locked)"]);
-}
-
-#[test]
-fn leader_reported_by_another_agent_is_shown_as_unseen() {
-    let mut scenario = healthy();
-    scenario.model.agents.push(console::model::Agent { address: "172.20.20.11:8500".into(), ..Default::default() });
-    let state = raft_state(3, Role::Leader, 42, Some(1), Some(61_000));
-    let origin = Origin { node: "srv-2".into(), boot: "cdef".into(), seq: 5 };
-    let id = EventId { boot: "cdef".into(), seq: 5 };
-    let body = Body::Raft(RaftEvent::State(state));
-    let event = Event { id, origin, time: t(61_000), node: "srv-2".into(), body };
-    scenario.send(Msg::Event { agent: AgentId(1), at: t(61_000), event: Box::new(event) });
-    scenario.tick(62_000);
-    scenario.press("3");
-    assert_shows(&mut scenario, &["CUT OFF  srv-2 leads term 42; srv-1 (in use) does not see it", "leader?"]);
-    assert_hides(&mut scenario, &["QUORUM OK", "srv-1 leads"]);
-    let phases = ["srv-1", "srv-2"].map(|node| scenario.model.raft.timeline.at(node, t(62_000)));
-    assert_eq!(phases, [Some(Phase::NoLeader), Some(Phase::Leader)]);
-    // Recovery would create a second cluster.
-    assert!(!console::model::recovery::is_due(&scenario.model));
-    scenario.tick(90_000);
-    assert_shows(&mut scenario, &["srv-2 leads term 42, heard 29s ago"]);
-    send_leader(&mut scenario, 91_000, 42, 1);
-    scenario.tick(92_000);
-    assert_shows(&mut scenario, &["QUORUM OK", "srv-2 leads term 42"]);
 }
 
 #[test]
@@ -341,7 +318,7 @@ fn older_replication_progress_does_not_replace_newer_data() {
     let event = Event { id, origin, time: t(30_000), node: "srv-2".into(), body };
     scenario.send(Msg::Event { agent: AgentId(1), at: t(64_000), event: Box::new(event) });
     let known = &scenario.model.raft.progress[IDS[1]];
-    assert_eq!((known.role, known.last_log), (Some(Role::Follower), Some(18_250)));
+    assert_eq!((known.reported_leader.is_some(), known.last_log), (true, Some(18_250)));
 }
 
 #[test]

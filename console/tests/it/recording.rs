@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use console::connection::{AgentId, AgentKind, ConnectionState};
+use console::model::discovery::Discover;
 use console::model::{Model, Recording as Kind, Setup};
 use console::msg::{DiscoveredServer, Effect, Msg, Screen, Seek, SeekTo, StreamFrame};
 use console::polled::{EntryNode, EntryService, InstanceEntry, Polled};
@@ -25,7 +26,7 @@ fn agents() -> Vec<Settings> {
 
 fn recorder(directory: &Path, start_ms: i64) -> Recorder {
     let writer = Writer::open(directory, Limits::default(), &agents(), t(start_ms)).expect("the directory is free");
-    Recorder::new(writer, &agents())
+    Recorder::new(writer, &agents(), Discover::WithoutToken)
 }
 
 /// Adds the messages of a scenario, and flushes every second as the recorder does.
@@ -384,9 +385,10 @@ fn recorder_reads_the_elections_of_other_hashicorp_servers_without_a_token() {
     }
     let (effects, _) = recorder.flush(t(60_000));
     let searches: Vec<_> = effects.iter().filter(|effect| matches!(effect, Effect::Discover { .. })).collect();
-    assert!(matches!(searches[..], [Effect::Discover { with_token: false, .. }]), "{effects:?}");
+    let is_without_token = |effect: &&Effect| matches!(effect, Effect::Discover { with_token: false, .. });
+    assert!(searches.len() == 2 && searches.iter().all(is_without_token), "{effects:?}");
     let (effects, _) = recorder.flush(t(61_000));
-    assert!(!effects.iter().any(|effect| matches!(effect, Effect::Discover { .. })), "once a minute");
+    assert!(!effects.iter().any(|effect| matches!(effect, Effect::Discover { .. })), "one search at a time");
 }
 
 #[test]
@@ -394,7 +396,7 @@ fn old_segments_are_removed_by_size_and_age() {
     let directory = tempfile::tempdir().expect("a directory");
     let limits = Limits { bytes: 64 << 10, ..Limits::default() };
     let writer = Writer::open(directory.path(), limits, &agents(), t(0)).expect("the directory is free");
-    let mut recorder = Recorder::new(writer, &agents());
+    let mut recorder = Recorder::new(writer, &agents(), Discover::WithoutToken);
     let live = fixture::three();
     feed(&mut recorder, &live.sent);
     for second in 100..1_500 {

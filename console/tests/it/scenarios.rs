@@ -392,8 +392,9 @@ fn leader_without_a_quorum_is_marked_unconfirmed() {
     let mut scenario = fixture::three();
     let state = RaftState { confirmed: false, ..raft_state(3, Role::Leader, 41, Some(0), Some(0)) };
     scenario.event(61_000, "srv-1", Body::Raft(RaftEvent::State(state)));
+    scenario.stopped(61_000, &[2]);
     assert_shows(&mut scenario, &["not confirmed by a quorum"]);
-    scenario.event(61_500, "srv-1", Body::Raft(RaftEvent::LeaderConfirmed { term: 41 }));
+    scenario.follow(61_500, "srv-1", 41, 0);
     assert_hides(&mut scenario, &["not confirmed by a quorum"]);
 }
 
@@ -449,6 +450,7 @@ fn leader_known_by_address_gets_its_name_from_gossip() {
     let mut named = fixture::hashicorp().model.members;
     let vm = named.lan().next().expect("a member").state.clone();
     named.clear();
+    scenario.polled(5, Polled::Identity(fixture::hashicorp().model.identity().expect("an identity").clone()));
     scenario.polled(10, Polled::Leader(None));
     scenario.event(11, "vm", Body::Member(MemberEvent::Present(vm.into())));
     let id = "1a217743-4c23-16a7-393a-b0d83e38e6df";

@@ -26,7 +26,7 @@ fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str
 
 fn service_interest(service: &str, counted: &[&str]) -> CatalogWatch {
     let counted = counted.iter().map(|name| (*name).to_owned()).collect();
-    CatalogWatch { service: Some(service.into()), counted, agent: None, keys: None, registrations_at: None }
+    CatalogWatch { service: Some(service.into()), counted, ..CatalogWatch::default() }
 }
 
 /// The check by which Consul marks an instance in maintenance.

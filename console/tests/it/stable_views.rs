@@ -10,7 +10,7 @@ use console::msg::{DemoAction, Effect, Msg, PollError, Source};
 use console::polled::Polled;
 use shared::event::*;
 
-use crate::fixture::{self, AGENT, IDS, Scenario, checks, entry, instances, serf, t, web};
+use crate::fixture::{self, AGENT, Scenario, checks, entry, instances, serf, t, web};
 use crate::scenarios::{assert_hides, assert_shows};
 
 fn service_names(names: &[&str]) -> Polled {
@@ -206,16 +206,11 @@ fn removed_server_is_shown_as_not_in_raft() {
     assert!(!recovery::is_due(&scenario.model));
     let narrow = scenario.screen(80, 24);
     assert!(narrow.contains("NOT IN RAFT  srv-2 was removed from Raft, or not added yet"), "{narrow}");
+    scenario.stopped(36_500, &[]);
     scenario.tick(37_000);
     assert_eq!(scenario.model.raft.timeline.at("srv-3", t(37_000)), Some(Phase::Unknown));
     // The server is added again, and a leader contacts it.
-    let elected = RaftEvent::LeaderElected {
-        term: 43,
-        leader_id: fixture::IDS[0].into(),
-        leader: "srv-1".into(),
-        leaderless_ms: 7_000,
-    };
-    scenario.event(37_000, "srv-2", Body::Raft(elected));
+    scenario.follow(37_000, "srv-2", 43, 0);
     assert_hides(&mut scenario, &["NOT IN RAFT"]);
     assert_eq!(scenario.model.raft.last_outage, None, "the others had a leader");
 }
@@ -249,9 +244,7 @@ fn repeated_demo_key_acts_on_the_same_node() {
     scenario.model.setup.demo = true;
     let isolate = [Effect::Demo { node: "srv-1".into(), action: DemoAction::Isolate }];
     assert_eq!(scenario.press("3 C"), isolate);
-    let (leader_id, leader) = (IDS[1].to_owned(), "srv-2".to_owned());
-    let elected = RaftEvent::LeaderElected { term: 42, leader_id, leader, leaderless_ms: 100 };
-    scenario.event(61_000, "srv-1", Body::Raft(elected));
+    scenario.follow(61_000, "srv-1", 42, 1);
     // Another server is the first row now.
     assert_shows(&mut scenario, &[" ★ srv-2", "▸"]);
     assert_eq!(scenario.press("C"), isolate);

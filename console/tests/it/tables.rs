@@ -13,14 +13,14 @@ pub(crate) fn cluster(request: &Request) -> Reply {
     let member = |at: usize| {
         let status = if at == 2 { 4 } else { 1 };
         json!({
-            "Name": format!("srv-{}", at + 1), "Addr": format!("10.0.0.{}", at + 1), "Port": 8301, "Status": status,
+            "Name": format!("srv-{}", at + 1), "Addr": format!("127.0.9.{}", at + 1), "Port": 8301, "Status": status,
             "Tags": {"role": "consul", "dc": "dc1", "id": IDS[at], "port": "8300", "build": "1.8.7:"},
             "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2, "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 4,
         })
     };
     let server = |at: usize| {
         json!({
-            "ID": IDS[at], "Node": format!("srv-{}", at + 1), "Address": format!("10.0.0.{}:8300", at + 1),
+            "ID": IDS[at], "Node": format!("srv-{}", at + 1), "Address": format!("127.0.9.{}:8300", at + 1),
             "Leader": at == 0, "ProtocolVersion": "3", "Voter": true,
         })
     };
@@ -33,7 +33,7 @@ pub(crate) fn cluster(request: &Request) -> Reply {
     let checks = [check("srv-1", "up", "web", "passing"), check("srv-2", "up", "web", "critical")];
     let instance = |at: usize| {
         json!({
-            "Node": {"Node": format!("srv-{}", at + 1), "Address": format!("10.0.0.{}", at + 1)},
+            "Node": {"Node": format!("srv-{}", at + 1), "Address": format!("127.0.9.{}", at + 1)},
             "Service": {"ID": "web", "Service": "web", "Tags": ["v1"], "Port": 80},
             "Checks": [checks[at]],
         })
@@ -72,7 +72,7 @@ fn members_are_an_aligned_table_and_json() {
     assert_eq!(words.iter().filter(|word| **word == "failed").count(), 1, "{text}");
     let (_, rows) = rows(&["members"]);
     let failed = rows.iter().find(|row| row["status"] == "failed").expect("srv-3");
-    assert_eq!((&failed["node"], &failed["address"]), (&json!("srv-3"), &json!("10.0.0.3:8301")));
+    assert_eq!((&failed["node"], &failed["address"]), (&json!("srv-3"), &json!("127.0.9.3:8301")));
     assert_eq!(failed["rtt_ms"], Value::Null);
     assert_eq!((&failed["agent"], &failed["build"]), (&json!("Consul 1.8.7"), &json!("1.8.7")));
 }
@@ -132,7 +132,7 @@ fn events_say_that_a_hashicorp_agent_keeps_no_past() {
 #[test]
 fn events_begin_with_the_past_of_our_agent() {
     let snapshot = || {
-        let member = r#""Type":"present","Pool":"lan","Name":"one","Address":"10.0.0.1","Port":8301,"Status":"alive","Incarnation":1,"Protocol":2,"Versions":[1,5,2,2,5,4],"Tags":{}"#;
+        let member = r#""Type":"present","Pool":"lan","Name":"one","Address":"127.0.9.1","Port":8301,"Status":"alive","Incarnation":1,"Protocol":2,"Versions":[1,5,2,2,5,4],"Tags":{}"#;
         format!("{}id: ab-9\nevent: snapshot-end\ndata: {{}}\n\n", event(2, "member", member))
     };
     for is_current_version in [true, false] {

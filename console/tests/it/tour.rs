@@ -45,7 +45,7 @@ impl Demo {
         let event = if is_alive { MemberEvent::Joined(report) } else { MemberEvent::Failed(report) };
         self.scenario.event(self.ms, "srv-1", Body::Member(event));
         if is_alive {
-            self.scenario.event(self.ms, "srv-1", fixture::progress(at, self.leader, 18_204, 10));
+            self.answers(at);
         }
     }
 
@@ -54,6 +54,15 @@ impl Demo {
         let role = if leader == 0 { Role::Leader } else { Role::Follower };
         let state = raft_state(3, role, self.term, Some(leader), Some(self.ms));
         self.scenario.event(self.ms, "srv-1", Body::Raft(RaftEvent::State(state)));
+    }
+
+    fn answers(&mut self, at: usize) {
+        let Body::Replication(ReplicationEvent::Progress(progress)) = fixture::progress(at, self.leader, 18_204, 10)
+        else {
+            unreachable!()
+        };
+        let progress = ReplicationEvent::Progress(Progress { term: self.term, ..progress });
+        self.scenario.event(self.ms, "srv-1", Body::Replication(progress));
     }
 
     /// Presses a key of the demo, which must refer to this node.
@@ -110,9 +119,14 @@ fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
     demo.shows("K kills srv-3");
     demo.press("K", "srv-3");
     demo.shows("waiting for the quorum to be lost");
-    (1..3).for_each(|at| demo.report(at, MemberStatus::Failed));
+    let deposed = RaftState { confirmed: false, ..raft_state(3, Role::Leader, demo.term, Some(0), None) };
+    demo.scenario.event(demo.ms, "srv-1", Body::Raft(RaftEvent::State(deposed)));
+    demo.scenario.stopped(demo.ms, &[1, 2]);
     demo.shows("no quorum, o shows the way back without them; B starts srv-2");
     demo.press("B", "srv-2");
+    demo.scenario.stopped(demo.ms, &[]);
+    demo.elect(0);
+    demo.report(2, MemberStatus::Failed);
     demo.report(1, MemberStatus::Alive);
     demo.shows("one server is still missing; B starts srv-3");
     demo.press("B", "srv-3");

@@ -7,6 +7,7 @@ use color_eyre::eyre::{Result, bail};
 use shared::http::Settings;
 
 use crate::configuration::{self, Configuration};
+use crate::observe::Target;
 use crate::options::Options;
 use crate::runtime::{self, Closed, Launch};
 use crate::tables::{self, Table};
@@ -40,7 +41,7 @@ pub const VERBS: &[Verb] = &[
         arguments: "[flags]",
         help: "print quorum, leader and members; exit code 0 if healthy,\n\
                1 on an error, 2 if degraded, 3 without a quorum or a leader",
-        run: |options| Ok(print_report(status::report(&agents(options)?, options.json)?)),
+        run: |options| Ok(print_report(status::report(&target(options)?, options.json)?)),
     },
     Verb {
         name: "impact",
@@ -48,7 +49,7 @@ pub const VERBS: &[Verb] = &[
         help: "print how the quorum changes if all these nodes crash, or leave;\n\
                exit code after a crash: 0 if one more server may fail,\n\
                2 if none may, 3 if the quorum is lost; 1 on an error",
-        run: |options| Ok(print_report(impact::report(&agents(options)?, &options.arguments, options.json)?)),
+        run: |options| Ok(print_report(impact::report(&target(options)?, &options.arguments, options.json)?)),
     },
     Verb {
         name: "members",
@@ -81,7 +82,7 @@ pub const VERBS: &[Verb] = &[
         help: "the same for the events; --follow goes on with new ones",
         run: |options| match options.follow {
             true => {
-                tables::follow_events(&agents(options)?, &replay::directories(options), options.json)?;
+                tables::follow_events(&target(options)?, &replay::directories(options), options.json)?;
                 Ok(ExitCode::SUCCESS)
             }
             false => print_table(tables::EVENTS, options),
@@ -91,13 +92,13 @@ pub const VERBS: &[Verb] = &[
         name: "discover",
         arguments: "",
         help: "print the HTTP addresses of all servers, for --addr",
-        run: |options| Ok(print_report(discover::report(&agents(options)?, options.send_token, options.json)?)),
+        run: |options| Ok(print_report(discover::report(&target(options)?, options.json)?)),
     },
     Verb {
         name: "record",
         arguments: "[flags]",
         help: "record the cluster without a screen, until it is stopped",
-        run: |options| replay::record(&agents(options)?, options),
+        run: |options| replay::record(&target(options)?.agents, options),
     },
     Verb {
         name: "replay",
@@ -205,12 +206,13 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
 }
 
 /// The agents of a verb without a screen.
-fn agents(options: &Options) -> Result<Vec<Settings>> {
+fn target(options: &Options) -> Result<Target> {
     let configuration = Configuration::load(options.config.as_deref())?;
     if let Some(fault) = &configuration.fault {
         let _ = writeln!(std::io::stderr(), "console: {fault}");
     }
-    Ok(cluster(options, &configuration, context_name(options, &configuration))?.0)
+    let (agents, _) = cluster(options, &configuration, context_name(options, &configuration))?;
+    Ok(Target { agents, discover: options.discover() })
 }
 
 /// The context to open: the one of the flag, or the configured one if nothing else names an agent.
@@ -261,7 +263,7 @@ fn refuse_demo(_: &Options) -> Result<ExitCode> {
 }
 
 fn print_table(table: Table, options: &Options) -> Result<ExitCode> {
-    Ok(print_report(tables::report(&agents(options)?, table, &replay::directories(options), options.json)?))
+    Ok(print_report(tables::report(&target(options)?, table, &replay::directories(options), options.json)?))
 }
 
 fn print_report(report: status::Report) -> ExitCode {

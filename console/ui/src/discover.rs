@@ -4,18 +4,25 @@ use std::fmt::Write;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
 use serde_json::json;
-use shared::http::Settings;
 
 use crate::client::find_servers;
 use crate::connection::ConnectionError;
-use crate::model::discovery::unconnected;
-use crate::status::{Report, fetch_model};
+use crate::model::discovery::{Discover, unconnected};
+use crate::observe::{Observer, Target};
+use crate::status::Report;
 
 /// Asks the other servers of the member list at the port of the agent that answers.
 ///
 /// Exit codes: 0 all answered, 2 some did not.
-pub fn report(agents: &[Settings], with_token: bool, is_json: bool) -> Result<Report> {
-    let model = fetch_model(agents)?;
+pub fn report(target: &Target, is_json: bool) -> Result<Report> {
+    if target.discover == Discover::Off {
+        bail!("--no-discover cannot be used with discover");
+    }
+    let (agents, with_token) = (&target.agents, target.discover == Discover::WithToken);
+    let mut model = Observer::quorum(&Target { agents: agents.clone(), discover: Discover::Off })?.model;
+    // Servers that were given are listed like the others.
+    let active = usize::from(model.active.0);
+    model.agents.iter_mut().enumerate().filter(|(at, _)| *at != active).for_each(|(_, agent)| agent.identity = None);
     let address = model.agent().map(|agent| agent.address.clone());
     let Some(agent) = agents.iter().find(|agent| Some(&agent.address) == address.as_ref()) else {
         bail!("no agent is configured");

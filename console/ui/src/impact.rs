@@ -7,20 +7,20 @@ use color_eyre::eyre::{Result, bail};
 use serde_json::{Value, json};
 use shared::cluster::impact;
 use shared::cluster::quorum::Quorum;
-use shared::cluster::server::ServerRow;
+use shared::cluster::server::{ServerRole, ServerRow};
 use shared::event::Pool;
-use shared::http::Settings;
 
 use crate::model::Model;
+use crate::observe::{Observer, Target};
 use crate::status::{self, Report};
 
 /// Reports the quorum now, after a crash and after a leave of all given nodes. The exit code describes the state
 /// after a crash: 0 if one more voter may fail or the only one is up, 2 if none may or the state is unknown, 3 without a quorum.
-pub fn report(agents: &[Settings], nodes: &[String], is_json: bool) -> Result<Report> {
+pub fn report(target: &Target, nodes: &[String], is_json: bool) -> Result<Report> {
     if nodes.is_empty() {
         bail!("impact needs the name of at least one node; see console --help");
     }
-    let model = status::fetch_model(agents)?;
+    let model = Observer::quorum(target)?.model;
     let unknown = nodes.iter().find(|node| !is_known(&model, node));
     if unknown.is_some() && model.sees_no_members() {
         bail!("the nodes are unknown: the token needs node:read");
@@ -29,7 +29,10 @@ pub fn report(agents: &[Settings], nodes: &[String], is_json: bool) -> Result<Re
         bail!("{unknown:?} is not a node of this cluster");
     }
     let impact = Impact::of(&model.servers, nodes);
-    let text = if is_json { format!("{:#}\n", impact.to_json(nodes)) } else { impact.to_text(nodes) };
+    let text = match is_json {
+        true => format!("{:#}\n", impact.to_json(nodes)),
+        false => impact.to_text(nodes) + &status::notes(&model),
+    };
     Ok(Report { text, code: impact.code() })
 }
 
@@ -44,6 +47,8 @@ struct Impact {
     leave: Quorum,
     /// The leader is among the nodes.
     leads: bool,
+    /// A leader shows that the running voters reach each other.
+    has_leader: bool,
     /// Some votes are unknown.
     is_hidden: bool,
 }
@@ -56,7 +61,8 @@ impl Impact {
         let stays = |row: &&ServerRow| !names.contains(&row.node.as_str()) && !names.contains(&row.id.as_str());
         let left: Vec<ServerRow> = servers.iter().filter(stays).cloned().collect();
         let is_hidden = servers.iter().any(|row| row.in_raft && row.vote.is_none());
-        Self { now: Quorum::of(servers), crash, leave: Quorum::of(&left), leads, is_hidden }
+        let has_leader = servers.iter().any(|row| row.role == ServerRole::Leader);
+        Self { now: Quorum::of(servers), crash, leave: Quorum::of(&left), leads, has_leader, is_hidden }
     }
 
     fn code(&self) -> u8 {
@@ -64,7 +70,7 @@ impl Impact {
         match () {
             () if *is_hidden || (crash.voters == 0) => 2,
             () if crash.up + crash.unseen < crash.need() => 3,
-            () if crash.up < crash.need() || crash.is_at_risk() => 2,
+            () if crash.up < crash.need() || crash.is_at_risk() || !self.has_leader => 2,
             () => 0,
         }
     }
@@ -74,6 +80,7 @@ impl Impact {
             _ if self.is_hidden => "unknown: the token needs operator:read".to_owned(),
             0 => "no voters".to_owned(),
             _ if quorum.is_met() && quorum.healthy() < quorum.need() => "unknown: some voters are unhealthy".to_owned(),
+            _ if quorum.is_met() && !self.has_leader => "unknown: there is no leader now".to_owned(),
             _ if quorum.is_met() => format!("ok, can lose {}", quorum.spare()),
             _ if quorum.up + quorum.unseen >= quorum.need() => "unknown: some voters are not visible".to_owned(),
             _ => "NO QUORUM".to_owned(),
@@ -103,7 +110,7 @@ impl Impact {
                 "VotersUnhealthy": known(quorum.unhealthy),
                 "Need": known(quorum.need()),
                 "CanLose": known(quorum.spare()),
-                "Quorum": (!self.is_hidden).then(|| quorum.is_met()),
+                "Quorum": (!self.is_hidden && (quorum.is_met() || quorum.up + quorum.unseen < quorum.need())).then(|| quorum.is_met()),
             })
         };
         json!({
@@ -129,6 +136,7 @@ mod tests {
             in_raft: true,
             vote: Some(c != 'l'),
             up: Some(c != 'x'),
+            role: if c == 'L' { ServerRole::Leader } else { ServerRole::Follower },
             ..ServerRow::default()
         };
         let servers: Vec<ServerRow> = spec.chars().enumerate().map(row).collect();
@@ -145,6 +153,7 @@ mod tests {
         check("Lfx", &["srv-2"], 3);
         check("Lfl", &["srv-3"], 2);
         check("Lfffl", &["web-1"], 0);
+        check("fffff", &["srv-1"], 2);
         check("L", &["srv-1"], 3);
     }
 }

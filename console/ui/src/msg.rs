@@ -59,6 +59,8 @@ pub enum Msg {
     Probed { at: WallTime, probe: AddressProbe, result: ProbeResult },
     /// Result of [`Effect::Discover`].
     Discovered { at: WallTime, with_token: bool, servers: Vec<DiscoveredServer> },
+    /// Result of [`Effect::ProbeRaftPorts`]: the IDs of the servers that accepted, and of those that refused.
+    RaftPorts { at: WallTime, open: Vec<String>, closed: Vec<String> },
     /// Result of [`Effect::Edit`]: the new text, `None` if it is unchanged, or why nothing was edited.
     Edited { at: WallTime, result: Result<Option<String>, String> },
     /// Path of the written file, or the error.
@@ -75,6 +77,7 @@ impl Msg {
             | Self::Frame { at, .. }
             | Self::Polled { at, .. }
             | Self::PollFailed { at, .. }
+            | Self::RaftPorts { at, .. }
             | Self::Discovered { at, .. } => Some(*at),
             _ => None,
         }
@@ -422,6 +425,8 @@ pub enum Effect {
     Compare(Vec<AgentId>),
     /// Find the HTTP addresses of these servers, at the port of this agent.
     Discover { agent: AgentId, servers: Vec<ListedServer>, with_token: bool },
+    /// Find out whether these ports accept connections. The result is a [`Msg::RaftPorts`].
+    ProbeRaftPorts(Vec<RaftPort>),
     /// Connect to another agent, with the settings of the one in use.
     Connect { agent: AgentId, like: AgentId, address: String, with_token: bool },
     /// Ask for another token for the agents given at the start. It is in no message: only the client gets it.
@@ -476,6 +481,13 @@ pub struct ListedServer {
     pub host: String,
 }
 
+/// The Raft address of a server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RaftPort {
+    pub id: String,
+    pub address: String,
+}
+
 /// The HTTP address that was tried for a server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiscoveredServer {
@@ -498,6 +510,12 @@ pub struct CatalogWatch {
     /// The clients that have not registered with these servers.
     #[serde(default)]
     pub registrations_at: Option<ServerKind>,
+    /// Services and checks are not requested at all.
+    #[serde(default)]
+    pub is_without_catalog: bool,
+    /// The servers are HashiCorp's, so an event stream has nothing about Raft.
+    #[serde(default)]
+    pub has_foreign_servers: bool,
 }
 
 /// The program that the servers of a datacenter run.

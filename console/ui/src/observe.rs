@@ -4,22 +4,34 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
+use shared::cluster::raft::Leader;
+use shared::cluster::server::ServerRow;
 use shared::http::Settings;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::{Client, QUEUE_CAPACITY};
+use crate::client::{Client, QUEUE_CAPACITY, REQUEST_TIMEOUT};
 use crate::clock;
 use crate::connection::ConnectionState;
-use crate::model::{Model, Setup};
-use crate::msg::{Effect, Msg, Screen, Source, StreamFrame};
+use crate::model::discovery::Discover;
+use crate::model::{Agent, Model, Setup};
+use crate::msg::{Msg, Screen, Source, StreamFrame};
 use crate::update::{refresh_derived, update};
 
-/// After this time, data that are still missing are printed as unknown.
+/// This long after an agent has answered, data that are still missing are printed as unknown.
 const DEADLINE: Duration = Duration::from_secs(5);
+/// Servers that have not answered this long after the first agent are out of reach.
+const REACH_DEADLINE: Duration = Duration::from_secs(2);
 /// Size of the screen that the model believes in: the instances of as many services are requested.
 const SCREEN: (u16, u16) = (200, 1_000);
+
+/// The agents that a command connects to.
+#[derive(Clone, Debug)]
+pub struct Target {
+    pub agents: Vec<Settings>,
+    pub discover: Discover,
+}
 
 pub struct Observer {
     runtime: Runtime,
@@ -32,26 +44,47 @@ pub struct Observer {
 
 impl Observer {
     /// Connects, and returns when the data of this screen are complete. Fails if no agent can be reached.
-    pub fn connect(agents: &[Settings], screen: Screen) -> Result<Self> {
+    pub fn connect(target: &Target, screen: Screen) -> Result<Self> {
+        Self::start(target, screen, true)
+    }
+
+    /// The same for servers, verdict and members, without services and checks.
+    pub fn quorum(target: &Target) -> Result<Self> {
+        Self::start(target, Screen::Raft, false)
+    }
+
+    fn start(Target { agents, discover }: &Target, screen: Screen, with_catalog: bool) -> Result<Self> {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
-        let client = runtime.block_on(async { Client::start(agents, &sender) })?;
+        let start = if with_catalog { Client::start } else { Client::start_without_catalog };
+        let client = runtime.block_on(async { start(agents, &sender) })?;
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
-        let setup = Setup { addresses, utc_offset_s: clock::utc_offset_s(), ..Setup::default() };
+        let setup = Setup { addresses, discover: *discover, utc_offset_s: clock::utc_offset_s(), ..Setup::default() };
         let mut model = Model::new(setup);
         (model.width, model.height) = SCREEN;
-        model.screen = screen;
+        (model.screen, model.catalog_watch.is_without_catalog) = (screen, !with_catalog);
         let mut observer = Self { runtime, client, messages, model, seen: BTreeSet::new() };
-        let deadline = Instant::now() + DEADLINE;
-        while !observer.is_complete() && observer.next(deadline) {
-            observer.fail_if_unreachable()?;
+        // The other agents are tried when the first one has timed out.
+        let limit = REQUEST_TIMEOUT * if agents.len() > 1 { 2 } else { 1 };
+        observer.wait(Instant::now() + limit, |observer| observer.model.is_live())?;
+        let began = Instant::now();
+        if observer.model.is_live() {
+            observer.wait(began + REACH_DEADLINE, |observer| observer.is_complete() && observer.has_all_reports())?;
+            observer.wait(began + DEADLINE, Self::is_complete)?;
         }
         if !observer.model.has_data() {
-            observer.fail_if_unreachable()?;
-            bail!("{}: no answer within {} seconds", observer.addresses(), DEADLINE.as_secs());
+            bail!("{}: no answer within {} seconds", observer.addresses(), limit.as_secs());
         }
         Ok(observer)
+    }
+
+    fn wait(&mut self, deadline: Instant, is_done: impl Fn(&Self) -> bool) -> Result<()> {
+        while !is_done(self) && self.next(deadline) {
+            self.fail_if_unreachable()?;
+        }
+        self.refresh();
+        Ok(())
     }
 
     /// Applies the next messages. Returns false when the deadline has passed.
@@ -82,7 +115,7 @@ impl Observer {
             }
             // The snapshot contains what other agents answer to polls.
             Msg::Frame { frame: StreamFrame::SnapshotEnd, .. } => {
-                self.seen.extend([Source::Leader, Source::Members, Source::RaftConfiguration, Source::Stats]);
+                self.seen.extend([Source::Leader, Source::Members, Source::RaftConfiguration]);
             }
             _ => {}
         }
@@ -91,18 +124,39 @@ impl Observer {
 
     fn refresh(&mut self) {
         update(&mut self.model, Msg::Tick { now: clock::now() });
+        let _guard = self.runtime.enter();
         for effect in refresh_derived(&mut self.model) {
-            if let Effect::Watch(watch) = effect {
-                let _guard = self.runtime.enter();
-                self.client.watch(watch);
-            }
+            // The other effects need a screen.
+            self.client.perform(effect);
         }
+    }
+
+    /// Every server has reported or is known to be out of reach.
+    fn has_all_reports(&self) -> bool {
+        let Model { agents, discovery, .. } = &self.model;
+        let is_settled = |agent: &Agent| {
+            let has_failed =
+                matches!(agent.connection, ConnectionState::Lost { .. } | ConnectionState::Unobserved { .. });
+            let is_client = agent.identity.as_ref().is_some_and(|identity| !identity.server);
+            has_failed || is_client || agent.witness.is_some()
+        };
+        agents.iter().all(is_settled) && !discovery.is_probing && discovery.attempts.values().all(|it| !it.is_running)
+    }
+
+    /// The leader is known or known to be missing, and so is its view of the followers if the agent in use can ask it.
+    fn is_raft_complete(&self) -> bool {
+        let Model { raft, servers, .. } = &self.model;
+        let is_unverified = |row: &ServerRow| row.up.is_none() && row.progress.may_be_repeated;
+        let has_health = self.seen.contains(&Source::Autopilot) && !servers.iter().any(is_unverified);
+        let is_configured = raft.peers_known || self.model.poll_errors.contains_key(&Source::RaftConfiguration);
+        let is_known = raft.leader != Leader::Unknown && is_configured;
+        servers.is_empty() && !raft.has_leader()
+            || is_known && (has_health || !raft.has_leader() || raft.is_view_partial())
     }
 
     fn is_complete(&self) -> bool {
         let needed: &[Source] = match self.model.screen {
             Screen::Members => &[Source::Coordinates, Source::Registrations],
-            Screen::Raft => &[Source::Autopilot, Source::Stats],
             Screen::Services => &[Source::Services, Source::Checks],
             _ => &[],
         };
@@ -113,6 +167,7 @@ impl Observer {
         self.model.is_live()
             && always.iter().chain(needed).all(|source| self.seen.contains(source))
             && !is_counting
+            && (self.model.screen != Screen::Raft || self.is_raft_complete())
             && (self.model.screen != Screen::Services || self.model.services.services_to_count().is_empty())
     }
 

@@ -7,6 +7,7 @@ use shared::http::{ADDRESS_DEFAULT, Settings};
 use shared::text::Language;
 
 use crate::model::Colors;
+use crate::model::discovery::Discover;
 use crate::secret::Secret;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,8 +29,9 @@ pub struct Options {
     pub json: bool,
     /// Print new events as they arrive.
     pub follow: bool,
-    /// `console discover` may send the token to servers that the member list names.
+    /// The token may go to servers that the member list names.
     pub send_token: bool,
+    pub no_discover: bool,
     /// Directory of the recording to write, or to step into.
     pub recording: Option<String>,
     pub keep: Option<String>,
@@ -144,11 +146,8 @@ pub const FLAGS: &[Flag] = &[
         options.config = Some(value.into());
         Ok(())
     }),
-    switch(
-        "send-token",
-        "with discover: send the token to the addresses that the member list names",
-        sets!(send_token),
-    ),
+    switch("send-token", "also send the token to the servers that the member list names", sets!(send_token)),
+    switch("no-discover", "connect to the given addresses only, not to the other servers", sets!(no_discover)),
     flag("color", "WHEN", "auto, always, never, 16 or 256  [auto]", |options, value| {
         options.colors = parse_colors(value)?;
         Ok(())
@@ -226,7 +225,18 @@ impl Options {
             };
             (flag.set)(&mut options, value).map_err(|why| eyre!("--{name} {why}"))?;
         }
+        if options.no_discover && options.send_token {
+            bail!("--send-token is for the servers that --no-discover leaves out; remove one of the two");
+        }
         Ok(options)
+    }
+
+    pub fn discover(&self) -> Discover {
+        match (self.no_discover, self.send_token) {
+            (true, _) => Discover::Off,
+            (false, false) => Discover::WithoutToken,
+            (false, true) => Discover::WithToken,
+        }
     }
 
     /// The flags as the help prints them, one or more lines each.

@@ -25,7 +25,7 @@ pub fn record(agents: &[Settings], options: &Options) -> Result<ExitCode> {
     }
     let directory = options.recording.as_ref().map(PathBuf::from).or_else(recording::own_directory);
     let Some(directory) = directory else { bail!("no home directory: name a directory with --recording") };
-    recording::record(agents, &directory, limits)?;
+    recording::record(agents, options.discover(), &directory, limits)?;
     Ok(ExitCode::SUCCESS)
 }
 

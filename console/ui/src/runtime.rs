@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::client::{Client, Periods, QUEUE_CAPACITY};
 use crate::configuration::Configuration;
 use crate::connection::ConnectionState;
+use crate::model::discovery::Discover;
 use crate::model::history::Chapter;
 use crate::model::{Model, Preferences, Recording, Setup, TerminalCapabilities};
 use crate::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
@@ -49,6 +50,7 @@ pub struct Launch {
     pub agents: Vec<Settings>,
     pub look: TerminalCapabilities,
     pub read_only: bool,
+    pub discover: Discover,
     pub preferences: Preferences,
     pub periods: Periods,
     /// Why the configuration file was not used.
@@ -71,6 +73,7 @@ impl Launch {
             agents,
             look,
             read_only: options.read_only || configuration.read_only,
+            discover: options.discover(),
             preferences,
             periods: configuration.periods.clone(),
             fault: configuration.fault.clone(),
@@ -235,6 +238,7 @@ async fn run_screen(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Resul
         look,
         read_only: launch.read_only,
         demo: demo.is_some(),
+        discover: launch.discover,
         recording: launch.recording.kind(),
         preferences: launch.preferences,
     });
@@ -459,31 +463,20 @@ impl Console<'_> {
 
     fn perform(&mut self, effects: Vec<Effect>) -> Result<()> {
         for effect in effects {
-            match effect {
-                Effect::Quit => self.is_closed = true,
-                Effect::OpenContext(name) => {
+            match self.client.perform(effect) {
+                Some(Effect::Quit) => self.is_closed = true,
+                Some(Effect::OpenContext(name)) => {
                     self.next_context = Some(name);
                     self.is_closed = true;
                 }
-                Effect::Suspend => self.suspend()?,
-                Effect::Redraw => self.guard.clear().wrap_err("clear the screen")?,
-                Effect::PollNow(agent) => self.client.refresh(agent),
-                Effect::Attach(agent) => self.client.attach(agent),
-                Effect::Compare(agents) => self.client.compare(&agents),
-                Effect::Discover { agent, servers, with_token } => self.client.discover(agent, servers, with_token),
-                Effect::Connect { agent, like, address, with_token } => {
-                    self.client.connect(agent, like, &address, with_token);
-                }
-                Effect::AskToken => self.ask_token()?,
-                Effect::LogLevel(level) => self.client.set_log_level(level),
-                Effect::Send { id, to, request } => self.client.send(id, &to, request),
-                Effect::Demo { node, action } => self.apply_to_demo(node, action)?,
-                Effect::Probe { agent, probe } => self.client.probe(agent, probe),
-                Effect::Watch(interest) => self.client.watch(interest),
-                Effect::Copy(text) => terminal::copy(&text).wrap_err("copy a text to the clipboard")?,
-                Effect::Save { name, text } => self.client.save(name, text),
-                Effect::Edit { name, text } => self.edit(&name, &text)?,
-                Effect::Seek(seek) => self.seek(seek),
+                Some(Effect::Suspend) => self.suspend()?,
+                Some(Effect::Redraw) => self.guard.clear().wrap_err("clear the screen")?,
+                Some(Effect::AskToken) => self.ask_token()?,
+                Some(Effect::Demo { node, action }) => self.apply_to_demo(node, action)?,
+                Some(Effect::Copy(text)) => terminal::copy(&text).wrap_err("copy a text to the clipboard")?,
+                Some(Effect::Edit { name, text }) => self.edit(&name, &text)?,
+                Some(Effect::Seek(seek)) => self.seek(seek),
+                _ => {}
             }
         }
         Ok(())

@@ -1,26 +1,20 @@
 //! `console status`: quorum, leader and members, once, for scripts.
 //!
-//! Feeds the responses to the same model as the screen, so that both reach the same verdict.
+//! Connects as the screen does and feeds the same model, so that both reach the same verdict.
 
 use std::fmt::Write;
 
-use color_eyre::eyre::{Result, WrapErr, bail};
-use serde::de::DeserializeOwned;
+use color_eyre::eyre::Result;
 use serde_json::{Value, json};
 use shared::cluster::member::status_word;
 use shared::cluster::quorum::{Quorum, Verdict};
+use shared::cluster::server::ServerRole;
+use shared::cluster::{verdict_line, wording};
 use shared::format;
-use shared::http::{Client, Error, Settings};
 
-use crate::client::{REQUEST_TIMEOUT, parse_election_timeout, parse_identity, parse_raft_stats};
-use crate::clock;
-use crate::connection::{AgentId, AgentKind, ConnectionState};
-use crate::model::{Model, Setup};
-use crate::msg::{Msg, PollError, Source};
-use crate::polled::Polled;
-use crate::update::{refresh_derived, update};
-
-const AGENT: AgentId = AgentId(0);
+use crate::model::panes::Pane;
+use crate::model::{Model, discovery};
+use crate::observe::{Observer, Target};
 
 /// The output of a verb and its exit code.
 #[derive(Debug)]
@@ -29,11 +23,11 @@ pub struct Report {
     pub code: u8,
 }
 
-/// Reports the cluster as the first agent that answers sees it. Fails if none answers.
+/// Reports the cluster from all agents in reach. Fails if none answers.
 ///
 /// Exit codes: 0 healthy, 2 degraded or unclear, 3 without a quorum or a leader.
-pub fn report(agents: &[Settings], is_json: bool) -> Result<Report> {
-    let model = fetch_model(agents)?;
+pub fn report(target: &Target, is_json: bool) -> Result<Report> {
+    let model = Observer::quorum(target)?.model;
     let verdict = model.verdict();
     let text = if is_json { format!("{:#}\n", to_json(&model, verdict)) } else { to_text(&model, verdict) };
     Ok(Report { text, code: exit_code(verdict) })
@@ -42,76 +36,9 @@ pub fn report(agents: &[Settings], is_json: bool) -> Result<Report> {
 pub(crate) fn exit_code(verdict: Verdict) -> u8 {
     match verdict {
         Verdict::Ok(_) => 0,
-        Verdict::NoSpare(_) | Verdict::Unclear(_) | Verdict::Waiting | Verdict::NotInRaft => 2,
-        Verdict::NoQuorum { .. } | Verdict::NoLeader { .. } | Verdict::Unconfirmed(_) | Verdict::LeaderDown(_) => 3,
+        _ if verdict.has_writes() == Some(false) => 3,
+        _ => 2,
     }
-}
-
-/// The cluster as the first agent that answers sees it.
-pub(crate) fn fetch_model(agents: &[Settings]) -> Result<Model> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
-    let mut errors = Vec::new();
-    for agent in agents {
-        match runtime.block_on(fetch_from(agent)) {
-            Ok(model) => return Ok(model),
-            Err(error) => errors.push(format!("{}: {error}", agent.address)),
-        }
-    }
-    bail!("{}", errors.join("\n"))
-}
-
-async fn fetch_from(agent: &Settings) -> Result<Model, Error> {
-    let client = Client::new(agent)?;
-    let mut model = Model::new(Setup { addresses: vec![agent.address.clone()], ..Setup::default() });
-    let agent_self: Value = match fetch(&client, "/v1/agent/self").await {
-        // The leader can be read without a token.
-        Err(error) if error.status() == Some(403) => Value::Null,
-        response => response?,
-    };
-    let state = ConnectionState::Live { kind: AgentKind::HashiCorp };
-    update(&mut model, Msg::Connection { agent: AGENT, at: clock::now(), state });
-    if let Some(identity) = parse_identity(&agent_self) {
-        apply(&mut model, Polled::Identity(identity));
-    }
-    parse_election_timeout(&agent_self).into_iter().for_each(|ms| apply(&mut model, Polled::ElectionTimeout(ms)));
-    parse_raft_stats(&agent_self).into_iter().for_each(|stats| apply(&mut model, Polled::Stats(stats)));
-    let members: Option<Vec<_>> = fetch(&client, "/v1/agent/members").await?;
-    apply(&mut model, Polled::Members(members.unwrap_or_default()));
-    match fetch(&client, "/v1/operator/raft/configuration").await {
-        Ok(configuration) => apply(&mut model, Polled::RaftConfiguration(configuration)),
-        Err(error) => {
-            let error = if error.status() == Some(403) { PollError::Forbidden } else { PollError::Failed };
-            let source = Source::RaftConfiguration;
-            update(&mut model, Msg::PollFailed { agent: AGENT, at: clock::now(), source, error });
-            apply(&mut model, Polled::Peers(fetch(&client, "/v1/status/peers").await?));
-        }
-    }
-    let has_leader = !fetch::<String>(&client, "/v1/status/leader").await?.is_empty();
-    // Only the leader answers this one, and a dead one never. Status 429 means that a server is unhealthy, and has the
-    // same body.
-    if has_leader
-        && let Ok(health) = client.get("/v1/operator/autopilot/health").within(REQUEST_TIMEOUT).send_any().await
-        && matches!(health.status(), 200 | 429)
-        && let Ok(health) = health.json().await
-    {
-        apply(&mut model, Polled::Autopilot(health));
-    }
-    // The leader can change during the requests above, so it comes last.
-    let leader: String = fetch(&client, "/v1/status/leader").await?;
-    apply(&mut model, Polled::Leader(Some(leader).filter(|leader| !leader.is_empty())));
-    refresh_derived(&mut model);
-    Ok(model)
-}
-
-async fn fetch<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Error> {
-    let request = client.get(path).within(REQUEST_TIMEOUT);
-    // Without `stale` these endpoints fail when there is no leader.
-    let request = if path.starts_with("/v1/operator/") { request.query("stale", "") } else { request };
-    request.json().await
-}
-
-fn apply(model: &mut Model, polled: Polled) {
-    update(model, Msg::Polled { agent: AGENT, at: clock::now(), polled });
 }
 
 /// Scripts compare these words: they do not change.
@@ -120,15 +47,32 @@ fn verdict_word(verdict: Verdict) -> &'static str {
         Verdict::Ok(_) => "ok",
         Verdict::NoSpare(_) => "degraded",
         Verdict::NoQuorum { .. } => "no quorum",
-        Verdict::NoLeader { .. } | Verdict::Unconfirmed(_) | Verdict::LeaderDown(_) => "no leader",
-        Verdict::Unclear(_) | Verdict::Waiting => "unclear",
+        Verdict::NoLeader { .. } | Verdict::Unconfirmed(_) | Verdict::Forming { .. } => "no leader",
+        Verdict::Unclear(_) | Verdict::Waiting | Verdict::Unseen { .. } => "unclear",
         Verdict::NotInRaft => "no seat",
     }
 }
 
-/// The leader, or none if it does not answer.
-fn leader_name(model: &Model, verdict: Verdict) -> Option<&str> {
-    model.raft.leader_name().filter(|_| !matches!(verdict, Verdict::LeaderDown(_)))
+/// The leader that a quorum acknowledges.
+fn leader_name(model: &Model) -> Option<&str> {
+    model.raft.leader_name().filter(|_| model.raft.has_leader())
+}
+
+/// Lines about partitions, and about what the console cannot know.
+pub(crate) fn notes(model: &Model) -> String {
+    let (here, view) = (model.agent_node(), verdict_line::point_of_view(&model.raft));
+    let is_unseen = matches!(model.verdict(), Verdict::Unseen { .. });
+    let is_outside = model.raft.is_active_outside();
+    let advice = if model.raft.has_leader() { "" } else { "; ask another server" };
+    let notes = [
+        verdict_line::cut_off(&model.servers),
+        is_outside
+            .then(|| format!("{here} is not in the Raft configuration: it was removed or is not added yet{advice}")),
+        is_unseen.then(|| format!("{view}; the other servers are out of reach and may have a leader")),
+        (!is_unseen && model.has_one_witness()).then(|| format!("{view}; no other server is connected")),
+        discovery::needing_token(model).map(|names| format!("{names}: needs a token, add --send-token")),
+    ];
+    notes.into_iter().flatten().map(|note| format!("note    {note}\n")).collect()
 }
 
 /// Whether the token may read which servers have a vote.
@@ -142,27 +86,25 @@ fn to_text(model: &Model, verdict: Verdict) -> String {
     if quorum.unhealthy > 0 {
         let _ = write!(unseen, " ({} unhealthy)", quorum.unhealthy);
     }
-    let counts = match are_votes_known(model) {
-        true => format!(
+    let counts = match verdict {
+        Verdict::Forming { expected, here } => wording::forming(expected, here),
+        Verdict::Unseen { .. } => format!("no leader {}", verdict_line::point_of_view(&model.raft)),
+        _ if are_votes_known(model) => format!(
             "{} of {} up{unseen}, needs {}, can lose {}",
             quorum.up,
             format::counted(quorum.voters, "voter"),
             quorum.need(),
             quorum.spare()
         ),
-        false => "the voters are unknown: the token needs operator:read".to_owned(),
+        _ => "the voters are unknown: the token needs operator:read".to_owned(),
     };
-    let mut text = format!(
-        "quorum  {}: {counts}\nleader  {}\n",
-        verdict_word(verdict),
-        leader_name(model, verdict).unwrap_or("none")
-    );
-    if verdict == Verdict::NotInRaft {
-        let here = model.agent_node();
-        let _ = writeln!(
-            text,
-            "note    {here} is not in the Raft configuration: it was removed or is not added yet; ask another server"
-        );
+    let leader = leader_name(model).unwrap_or(if verdict.has_writes() == Some(false) { "none" } else { "?" });
+    let mut text = format!("quorum  {}: {counts}\nleader  {leader}\n{}", verdict_word(verdict), notes(model));
+    if model.raft.is_view_partial() {
+        let _ = writeln!(text, "note    the members are those that {} sees", model.agent_node());
+    }
+    if model.is_filtered_by_acls(Pane::Members) && !model.sees_no_members() {
+        text.push_str("note    the members are incomplete: ACLs hide some\n");
     }
     if model.sees_no_members() {
         text.push_str("member  ?: the token needs node:read\n");
@@ -189,15 +131,18 @@ fn to_json(model: &Model, verdict: Verdict) -> Value {
         })
     });
     let known = |count: usize| are_votes_known(model).then_some(count);
+    let cut_off = model.servers.iter().filter(|row| row.role == ServerRole::CutOff);
     json!({
         "Verdict": verdict_word(verdict),
-        "Leader": leader_name(model, verdict),
+        "Leader": leader_name(model),
+        "Sources": model.raft.reports.iter().map(|report| &report.node).collect::<Vec<_>>(),
+        "CutOff": cut_off.map(|row| row.name()).collect::<Vec<_>>(),
         "Voters": known(quorum.voters),
         "VotersUp": known(quorum.up),
         "VotersUnseen": known(quorum.unseen),
         "VotersUnhealthy": known(quorum.unhealthy),
         "Need": known(quorum.need()),
-        "CanLose": known(quorum.spare()),
+        "CanLose": known(quorum.spare()).filter(|_| !matches!(verdict, Verdict::Unseen { .. })),
         "Members": (!model.sees_no_members()).then(|| members.collect::<Vec<_>>()),
     })
 }

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use color_eyre::eyre::Result;
 use shared::cluster::health::Health;
 use shared::format;
-use shared::http::Settings;
 
 use crate::client::REQUEST_TIMEOUT;
 use crate::clock;
@@ -21,7 +20,7 @@ use crate::model::panes::Pane;
 use crate::model::services::Service;
 use crate::model::{Model, PastEvents};
 use crate::msg::Screen;
-use crate::observe::Observer;
+use crate::observe::{Observer, Target};
 use crate::recording::Recording;
 use crate::status::{Report, exit_code};
 
@@ -69,12 +68,12 @@ impl Table {
     }
 }
 
-/// Reports a list as the first agent that answers sees it. `recordings` may know elections and events that the agent
+/// Reports a list once. `recordings` may know elections and events that the agent
 /// does not report.
-pub fn report(agents: &[Settings], table: Table, recordings: &[PathBuf], is_json: bool) -> Result<Report> {
+pub fn report(target: &Target, table: Table, recordings: &[PathBuf], is_json: bool) -> Result<Report> {
     let mut model = match table.pane {
-        Pane::Events => observe_events(agents, recordings)?.model,
-        _ => Observer::connect(agents, table.screen)?.model,
+        Pane::Events => observe_events(target, recordings)?.model,
+        _ => Observer::connect(target, table.screen)?.model,
     };
     let mut code = table.exit_code(&model);
     if model.is_filtered_by_acls(table.pane) {
@@ -102,8 +101,8 @@ pub fn report(agents: &[Settings], table: Table, recordings: &[PathBuf], is_json
 }
 
 /// Prints the past events, then new ones as they arrive, each on a line. Ends when nobody reads them.
-pub fn follow_events(agents: &[Settings], recordings: &[PathBuf], is_json: bool) -> Result<()> {
-    let mut observer = observe_events(agents, recordings)?;
+pub fn follow_events(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<()> {
+    let mut observer = observe_events(target, recordings)?;
     let mut out = io::stdout().lock();
     while write_new_events(&mut out, &mut observer.model, is_json).is_ok() {
         observer.follow();
@@ -112,8 +111,8 @@ pub fn follow_events(agents: &[Settings], recordings: &[PathBuf], is_json: bool)
 }
 
 /// Connects, and fills the event log as the Events screen does, and from the recording. Says what is missing.
-fn observe_events(agents: &[Settings], recordings: &[PathBuf]) -> Result<Observer> {
-    let mut observer = Observer::connect(agents, Screen::Events)?;
+fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
+    let mut observer = Observer::connect(target, Screen::Events)?;
     let is_ours = |model: &Model| model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
     let deadline = clock::after(REQUEST_TIMEOUT);
     while is_ours(&observer.model) && observer.model.past_events == PastEvents::Awaited && clock::now() < deadline {

@@ -119,6 +119,14 @@ impl Concerns {
         }
     }
 
+    /// Adds the members that an agent cannot reach while it may be cut off itself, on one row: they may be running.
+    pub fn partial_view(&mut self, here: &str, unreachable: usize) {
+        if unreachable > 0 {
+            let text = t!("members that it cannot reach: {unreachable}; they may be running", unreachable);
+            self.push(Concern::new(Mark::Warning, "view", here, text, None).about(here));
+        }
+    }
+
     /// Adds what is open to others in the network of an agent. `address` is the agent's own: nobody else reaches an agent
     /// on a loopback address.
     pub fn protection(&mut self, protection: &Protection, address: &str) {
@@ -178,8 +186,16 @@ impl Concerns {
             let text = t!("this server is not in the Raft configuration");
             self.push(Concern::new(Mark::Warning, "raft", server.name(), text, None));
         }
+        if server.role == ServerRole::CutOff {
+            let text = t!("it runs, but has no contact with the leader");
+            let concern = Concern::new(Mark::Failed, "cut off", server.name(), text, server.down_since);
+            self.push(concern.about(&server.node));
+        }
         if server.role == ServerRole::Silent {
-            let text = t!("no Raft contact, though gossip lists it as alive");
+            let text = match server.status {
+                Some(_) => t!("no Raft contact, though gossip lists it as alive"),
+                None => t!("no Raft contact"),
+            };
             let concern = Concern::new(Mark::Failed, "silent", server.name(), text, server.down_since);
             self.push(concern.about(&server.node));
         }

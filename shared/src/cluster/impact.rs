@@ -18,7 +18,7 @@ pub enum CrashResult {
     NoQuorum,
     /// The server has no vote.
     NoVote,
-    /// The server is down already.
+    /// The server is down or cut off already.
     AlreadyDown,
     /// The state of other voters is unknown, or they are unhealthy.
     Unknown,
@@ -54,6 +54,8 @@ impl Impact {
 pub fn impacts(servers: &[ServerRow]) -> Vec<Impact> {
     let quorum = Quorum::of(servers);
     let need = quorum.need();
+    // Without a leader, nothing shows that the running servers reach each other.
+    let has_leader = servers.iter().any(|server| server.role == ServerRole::Leader);
     let mut rows = Vec::new();
     for server in servers.iter().filter(|server| server.in_raft) {
         let leader = matches!(server.role, ServerRole::Leader | ServerRole::Unconfirmed);
@@ -64,12 +66,15 @@ pub fn impacts(servers: &[ServerRow]) -> Vec<Impact> {
             (Some(true), Some(true)) => {
                 let unhealthy = quorum.unhealthy - usize::from(server.is_up_and_unhealthy());
                 let after = Quorum { up: quorum.up.saturating_sub(1), unhealthy, ..quorum };
-                (after.up, crash(after))
+                match crash(after) {
+                    CrashResult::QuorumHolds { .. } if !has_leader => (after.up, CrashResult::Unknown),
+                    result => (after.up, result),
+                }
             }
         };
         rows.push(Impact { lost: Lost::Server(server.name().to_owned()), leader, left, need, result });
     }
-    if quorum.is_met() && quorum.spare() > 0 && quorum.unseen + quorum.unhealthy == 0 {
+    if has_leader && quorum.is_met() && quorum.spare() > 0 && quorum.unseen + quorum.unhealthy == 0 {
         let lost = quorum.spare() + 1;
         let left = quorum.up - lost;
         let lost = Lost::Voters(lost);

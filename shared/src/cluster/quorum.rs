@@ -4,8 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::raft::{Leader, Peer};
-use super::server::{ServerRole, ServerRow};
+use super::raft::{Leader, ObservedRaft, Peer};
+use super::server::ServerRow;
 use crate::time::WallTime;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ impl Quorum {
         self.up.saturating_sub(self.unhealthy)
     }
 
-    /// Number of live voters that may still fail.
+    /// Number of live voters that may still fail, if those that are not seen are down.
     pub fn spare(self) -> usize {
         self.healthy().saturating_sub(self.need())
     }
@@ -102,8 +102,15 @@ pub enum Verdict {
     },
     /// A server claims to lead, but no quorum confirms it.
     Unconfirmed(Quorum),
-    /// The last known leader is not up, and no other one is known yet.
-    LeaderDown(Quorum),
+    /// No agent in reach has a leader, and the other servers are enough to have one.
+    Unseen {
+        since: Option<WallTime>,
+    },
+    /// The cluster has not formed: `bootstrap_expect` asks for more servers than are here.
+    Forming {
+        expected: usize,
+        here: usize,
+    },
     /// The active agent is a server outside the Raft configuration and cannot observe the cluster.
     NotInRaft,
     /// Writes succeed, but no voter may fail.
@@ -112,26 +119,36 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    pub fn of(servers: &[ServerRow], leader: &Leader) -> Self {
+    pub fn of(servers: &[ServerRow], raft: &ObservedRaft) -> Self {
         let quorum = Quorum::of(servers);
-        let since = match leader {
-            Leader::None { since } => Some(*since),
-            _ => None,
-        };
         let votes_hidden = servers.iter().any(|server| server.in_raft && server.vote.is_none());
-        match since {
-            _ if quorum.voters > 0 && !votes_hidden && quorum.up + quorum.unseen < quorum.need() => {
-                Self::NoQuorum { quorum, since: quorum_lost_at(servers, quorum) }
+        let is_short = quorum.voters > 0 && !votes_hidden && quorum.up + quorum.unseen < quorum.need();
+        let has_peers = servers.iter().any(|server| server.in_raft);
+        let here = servers.iter().filter(|server| server.up == Some(true)).count();
+        let expected = servers.iter().filter_map(|server| server.expects).max().unwrap_or(0);
+        match raft.leader {
+            Leader::None { .. } | Leader::Unseen { .. } if raft.peers_known && !has_peers && here < expected => {
+                Self::Forming { expected, here }
             }
-            Some(since) => Self::NoLeader { quorum, since },
-            None if servers.iter().all(|server| !server.in_raft) => Self::Waiting,
-            None if servers.iter().any(|server| server.role == ServerRole::Unconfirmed) => Self::Unconfirmed(quorum),
-            None if servers.iter().any(|server| server.is_leader && server.up == Some(false)) => {
-                Self::LeaderDown(quorum)
-            }
-            None if votes_hidden || !quorum.is_met() || *leader == Leader::Unknown => Self::Unclear(quorum),
-            None if quorum.is_at_risk() => Self::NoSpare(quorum),
-            None => Self::Ok(quorum),
+            _ if !raft.has_leader() && raft.is_active_outside() => Self::NotInRaft,
+            Leader::Unseen { since } => Self::Unseen { since },
+            Leader::Unknown if has_peers => Self::Unclear(quorum),
+            _ if is_short && !raft.has_leader() => Self::NoQuorum { quorum, since: quorum_lost_at(servers, quorum) },
+            Leader::None { since } => Self::NoLeader { quorum, since },
+            _ if !has_peers => Self::Waiting,
+            _ if !raft.has_leader() => Self::Unconfirmed(quorum),
+            _ if votes_hidden || !quorum.is_met() => Self::Unclear(quorum),
+            _ if quorum.is_at_risk() => Self::NoSpare(quorum),
+            _ => Self::Ok(quorum),
+        }
+    }
+
+    /// Whether the cluster commits writes; `None` if that is unknown.
+    pub fn has_writes(self) -> Option<bool> {
+        match self {
+            Self::Ok(_) | Self::NoSpare(_) => Some(true),
+            Self::NoQuorum { .. } | Self::NoLeader { .. } | Self::Unconfirmed(_) | Self::Forming { .. } => Some(false),
+            Self::Waiting | Self::Unclear(_) | Self::Unseen { .. } | Self::NotInRaft => None,
         }
     }
 }
@@ -148,6 +165,11 @@ fn quorum_lost_at(servers: &[ServerRow], quorum: Quorum) -> Option<WallTime> {
 mod tests {
     use super::*;
     use crate::cluster::raft::{LeaderInfo, ServerProgress};
+    use crate::cluster::server::ServerRole;
+
+    fn of(servers: &[ServerRow], leader: Leader) -> Verdict {
+        Verdict::of(servers, &ObservedRaft { leader, peers_known: true, ..ObservedRaft::default() })
+    }
 
     fn servers(spec: &str) -> Vec<ServerRow> {
         let row = |(at, c): (usize, char)| ServerRow {
@@ -156,7 +178,7 @@ mod tests {
             in_raft: true,
             vote: Some(c != 'l'),
             up: match c {
-                'x' | 'F' => Some(false),
+                'x' => Some(false),
                 '?' => None,
                 _ => Some(true),
             },
@@ -166,7 +188,6 @@ mod tests {
                 _ => ServerRole::Follower,
             },
             progress: ServerProgress { healthy: Some(c != 'b'), ..ServerProgress::default() },
-            is_leader: matches!(c, 'L' | 'D' | 'F'),
             ..ServerRow::default()
         };
         spec.chars().enumerate().map(row).collect()
@@ -175,13 +196,13 @@ mod tests {
     #[track_caller]
     fn check(spec: &str, expected: fn(Quorum) -> Verdict, numbers: (usize, usize, usize)) {
         let servers = servers(spec);
-        let leader = if spec.contains(['L', 'D', 'F']) {
-            Leader::Known(LeaderInfo::default())
+        let leader = if spec.contains(['L', 'D']) {
+            Leader::Known(LeaderInfo { confirmed: Some(spec.contains('L')), ..LeaderInfo::default() })
         } else {
             Leader::None { since: None }
         };
         let quorum = Quorum::of(&servers);
-        assert_eq!(Verdict::of(&servers, &leader), expected(quorum), "{spec}");
+        assert_eq!(of(&servers, leader), expected(quorum), "{spec}");
         assert_eq!((quorum.up, quorum.need(), quorum.spare()), numbers, "{spec}");
     }
 
@@ -192,7 +213,8 @@ mod tests {
         check("Lfx", Verdict::NoSpare, (2, 2, 0));
         check("Lf", Verdict::NoSpare, (2, 2, 0));
         check("Lffx", Verdict::NoSpare, (3, 3, 0));
-        check("Fff", Verdict::LeaderDown, (2, 2, 0));
+        // The leader is about to notice.
+        check("Lxx", Verdict::Unclear, (1, 2, 0));
         check("fxx", |quorum| Verdict::NoQuorum { quorum, since: None }, (1, 2, 0));
         check("Lffl", Verdict::Ok, (3, 2, 1));
         check("ff", |quorum| Verdict::NoLeader { quorum, since: None }, (2, 2, 0));
@@ -213,15 +235,23 @@ mod tests {
         for (at, server) in servers.iter_mut().enumerate().skip(1) {
             server.down_since = Some(WallTime::from_micros(50 - 10 * at as i64));
         }
-        let Verdict::NoQuorum { since, .. } = Verdict::of(&servers, &Leader::None { since: None }) else { panic!() };
+        let Verdict::NoQuorum { since, .. } = of(&servers, Leader::None { since: None }) else { panic!() };
         assert_eq!(since, Some(WallTime::from_micros(30)), "the third of five");
         servers[4].down_since = None;
-        let Verdict::NoQuorum { since, .. } = Verdict::of(&servers, &Leader::None { since: None }) else { panic!() };
+        let Verdict::NoQuorum { since, .. } = of(&servers, Leader::None { since: None }) else { panic!() };
         assert_eq!(since, None, "one failed before anybody watched");
     }
 
     #[test]
     fn without_data_the_verdict_is_waiting() {
-        assert_eq!(Verdict::of(&[], &Leader::Unknown), Verdict::Waiting);
+        assert_eq!(of(&[], Leader::Unknown), Verdict::Waiting);
+    }
+
+    #[test]
+    fn cluster_without_a_configuration_waits_for_the_expected_servers() {
+        let server = ServerRow { up: Some(true), expects: Some(3), ..ServerRow::default() };
+        let verdict = |count| of(&vec![server.clone(); count], Leader::None { since: None });
+        assert_eq!(verdict(2), Verdict::Forming { expected: 3, here: 2 });
+        assert!(matches!(verdict(3), Verdict::NoLeader { .. }));
     }
 }

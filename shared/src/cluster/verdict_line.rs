@@ -4,15 +4,12 @@
 
 use super::mark::Mark;
 use super::quorum::{LostVoters, Quorum, Verdict};
-use super::raft::{NewerLeader, ObservedRaft};
-use super::server::ServerRow;
+use super::raft::ObservedRaft;
+use super::server::{ServerRole, ServerRow};
 use super::wording;
 use crate::format;
 use crate::text::t;
 use crate::time::WallTime;
-
-/// Information that is older than this is shown with its age.
-const RECENT_US: u64 = 10_000_000;
 
 /// The data that the line describes.
 #[derive(Clone, Copy, Debug)]
@@ -68,14 +65,14 @@ fn phrase(join: Join, text: impl Into<String>) -> Phrase {
     Phrase { join, text: text.into(), is_warning: false }
 }
 
-/// The verdict of the active agent, unless another agent follows a later leader.
+fn warning(text: String) -> Phrase {
+    Phrase { join: Join::Dot, text, is_warning: true }
+}
+
 pub fn verdict_line(facts: Facts<'_>, form: Form) -> VerdictLine<'_> {
     let is_short = form == Form::Short;
     let either = |long: &'static str, short: &'static str| if is_short { short } else { long };
     let line = |mark, heading, phrases| VerdictLine { mark, heading, since: None, phrases, leader: None };
-    if let Some(newer) = facts.raft.newer_leader() {
-        return line(Mark::Warning, t!("CUT OFF"), other_leader(facts, form, &newer));
-    }
     match facts.verdict {
         Verdict::Waiting => {
             let words = either(t!("the Raft configuration is still unknown"), t!("still unknown"));
@@ -103,11 +100,9 @@ pub fn verdict_line(facts: Facts<'_>, form: Form) -> VerdictLine<'_> {
             phrases.push(phrase(Join::Dot, t!("writes fail")));
             line(Mark::Warning, "LEADER ?", phrases)
         }
-        Verdict::LeaderDown(quorum) => {
-            let mut phrases = arithmetic(form, quorum);
-            let words = either(t!("the leader does not answer, writes fail"), t!("writes fail"));
-            phrases.push(phrase(Join::Dot, words));
-            line(Mark::Warning, "LEADER ?", phrases)
+        Verdict::Unseen { since } => VerdictLine { since, ..line(Mark::Warning, "LEADER ?", unseen(facts, form)) },
+        Verdict::Forming { expected, here } => {
+            line(Mark::Warning, t!("NO LEADER"), vec![phrase(Join::Gap, wording::forming(expected, here))])
         }
         Verdict::NotInRaft => line(Mark::Warning, t!("NOT IN RAFT"), not_in_raft(facts, form)),
         Verdict::NoLeader { quorum, since } => {
@@ -116,14 +111,22 @@ pub fn verdict_line(facts: Facts<'_>, form: Form) -> VerdictLine<'_> {
             if quorum.voters > 0 {
                 phrases.extend(arithmetic(form, quorum));
             }
-            phrases.push(phrase(Join::Gap, either(t!("reads are stale, writes fail"), t!("writes fail"))));
+            phrases.push(phrase(Join::Gap, either(t!("only stale reads work, writes fail"), t!("writes fail"))));
             VerdictLine { since, ..line(Mark::Warning, t!("NO LEADER"), phrases) }
         }
         Verdict::NoSpare(quorum) | Verdict::Ok(quorum) => {
-            let is_worse = quorum.is_at_risk() || facts.lost_voters.is_some();
-            let mut phrases = arithmetic(form, quorum);
-            phrases.extend(spare(facts, quorum));
+            let cut_off = cut_off(facts.servers);
+            let is_worse = quorum.is_at_risk() || facts.lost_voters.is_some() || cut_off.is_some();
             let mark = if is_worse { Mark::Warning } else { Mark::Good };
+            if let Some(cut_off) = cut_off {
+                return line(mark, t!("QUORUM OK"), partition(facts, form, quorum, cut_off));
+            }
+            let mut phrases = arithmetic(form, quorum);
+            phrases.push(spare(quorum));
+            phrases.extend(lost_voters(facts, quorum));
+            if facts.raft.is_active_outside() {
+                phrases.push(warning(t!("{here} is not in Raft", here = facts.here)));
+            }
             VerdictLine { leader: leader(facts, form), ..line(mark, t!("QUORUM OK"), phrases) }
         }
     }
@@ -146,36 +149,78 @@ fn arithmetic(form: Form, quorum: Quorum) -> Vec<Phrase> {
     vec![up, phrase(Join::Dot, t!("needs {need}", need = quorum.need()))]
 }
 
-/// `can lose 0 · was 3 servers, is 2 since 02:38:34`
-fn spare(facts: Facts<'_>, quorum: Quorum) -> Vec<Phrase> {
-    let words = t!("can lose {count}", count = quorum.spare());
-    let mut phrases = vec![Phrase { is_warning: quorum.is_at_risk(), ..phrase(Join::Dot, words) }];
-    if let Some(lost) = facts.lost_voters {
-        let since = format::when(lost.since, facts.now, facts.utc_offset_s);
-        let since = since.split('.').next().unwrap_or_default();
-        let before = wording::servers(lost.before);
-        let words = t!("was {before}, is {now} since {since}", before, now = quorum.voters, since);
-        phrases.push(Phrase { is_warning: true, ..phrase(Join::Dot, words) });
+/// `can lose 0`
+fn spare(quorum: Quorum) -> Phrase {
+    let words = match quorum.unseen {
+        0 => t!("can lose {count}", count = quorum.spare()),
+        _ => t!("can lose {count} for sure", count = quorum.spare()),
+    };
+    Phrase { is_warning: quorum.is_at_risk(), ..phrase(Join::Dot, words) }
+}
+
+/// `was 3 servers, is 2 since 02:38:34`
+fn lost_voters(facts: Facts<'_>, quorum: Quorum) -> Option<Phrase> {
+    let lost = facts.lost_voters?;
+    let since = format::when(lost.since, facts.now, facts.utc_offset_s);
+    let since = since.split('.').next().unwrap_or_default();
+    let before = wording::servers(lost.before);
+    Some(warning(t!("was {before}, is {now} since {since}", before, now = quorum.voters, since)))
+}
+
+/// `srv-1 is cut off`, if any server is.
+pub fn cut_off(servers: &[ServerRow]) -> Option<String> {
+    let names: Vec<&str> = servers.iter().filter(|row| row.role == ServerRole::CutOff).map(ServerRow::name).collect();
+    match names.as_slice() {
+        [] => None,
+        [name] => Some(t!("{name} is cut off", name)),
+        names => Some(t!("{names} are cut off", names = names.join(t!(", ")))),
+    }
+}
+
+/// `srv-3 leads · can lose 0 · srv-1 is cut off`, then the details if there is room.
+fn partition(facts: Facts<'_>, form: Form, quorum: Quorum, cut_off: String) -> Vec<Phrase> {
+    let name = facts.raft.leader_name().unwrap_or("?");
+    let mut phrases = vec![phrase(Join::Gap, format!("{name}{}", t!(" leads"))), spare(quorum), warning(cut_off)];
+    if form == Form::Long {
+        phrases.extend(arithmetic(form, quorum));
+        let term = facts.raft.leader_term().map(|term| match term_age(facts) {
+            Some(age) => t!("term {term} for {age}", term, age),
+            None => t!("term {term}", term),
+        });
+        phrases.extend(term.map(|term| phrase(Join::Dot, term)));
     }
     phrases
 }
 
-/// `srv-3 leads term 3`, as other agents report and the active one does not. Includes the age of that report if it is
-/// old.
-fn other_leader(facts: Facts<'_>, form: Form, newer: &NewerLeader) -> Vec<Phrase> {
-    let (here, term) = (facts.here, newer.term);
-    let name = facts.servers.iter().find(|row| row.id == newer.id).map_or(newer.id.as_str(), ServerRow::name);
-    let age = facts.now.micros_since(newer.seen);
-    let age = if age < RECENT_US { String::new() } else { t!(", heard {age} ago", age = format::age_whole(age)) };
-    match form {
-        Form::Short => {
-            vec![phrase(Join::Gap, t!("{name} leads term {term}, unseen by {here}{age}", name, term, here, age))]
-        }
-        Form::Long => {
-            let words = t!("{name} leads term {term}{age}; {here} (in use) does not see it", name, term, age, here);
-            with_advice(facts, words)
-        }
+/// `as srv-1 sees it`, with the names of all agents in reach.
+pub fn point_of_view(raft: &ObservedRaft) -> String {
+    let mut names: Vec<&str> = raft.reports.iter().map(|it| it.node.as_str()).filter(|it| !it.is_empty()).collect();
+    names.sort_unstable();
+    names.dedup();
+    match names.as_slice() {
+        [] => t!("as this agent sees it").to_owned(),
+        [name] => t!("as {name} sees it", name),
+        names => t!("as {names} see it", names = names.join(t!(", "))),
     }
+}
+
+/// `as srv-1 sees it: no leader · the other servers may have one`
+fn unseen(facts: Facts<'_>, form: Form) -> Vec<Phrase> {
+    let view = point_of_view(facts.raft);
+    let words = match facts.servers.iter().any(|row| row.role == ServerRole::Unconfirmed) {
+        true => t!("{view}: no quorum answers", view),
+        false => t!("{view}: no leader", view),
+    };
+    let mut phrases = vec![phrase(Join::Gap, words)];
+    if form == Form::Long {
+        phrases.push(phrase(Join::Dot, t!("the others may have a leader")));
+        phrases.extend(facts.advice.map(|advice| phrase(Join::Dot, advice)));
+    }
+    phrases
+}
+
+fn term_age(facts: Facts<'_>) -> Option<String> {
+    Some(format::age_whole(facts.now.micros_since(facts.raft.leader_info()?.since?)))
 }
 
 /// `srv-3 (in use) was removed from Raft, or not added yet`
@@ -204,9 +249,7 @@ fn unconfirmed_leader(raft: &ObservedRaft, form: Form) -> String {
 /// `srv-1 leads term 41 for 3h12m`, or `srv-1 T41 3h12m`.
 fn leader(facts: Facts<'_>, form: Form) -> Option<(&str, String)> {
     let name = facts.raft.leader_name()?;
-    let since = facts.raft.leader_info().and_then(|info| info.since);
-    let age = since.map(|at| format::age_whole(facts.now.micros_since(at)));
-    let words = match (facts.raft.leader_term(), age) {
+    let words = match (facts.raft.leader_term(), term_age(facts)) {
         (term, age) if form == Form::Short => {
             let term = term.map_or(String::new(), |term| format!(" T{term}"));
             format!("{term}{}", age.map_or(String::new(), |age| format!(" {age}")))
@@ -222,7 +265,7 @@ fn leader(facts: Facts<'_>, form: Form) -> Option<(&str, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::raft::{Leader, LeaderInfo, ServerProgress};
+    use crate::cluster::raft::{Leader, LeaderInfo, Report};
 
     const SECOND: i64 = 1_000_000;
 
@@ -306,7 +349,7 @@ mod tests {
         check(
             Verdict::NoLeader { quorum, since: None },
             &raft,
-            "▲ NO LEADER  term 41  1 of 3 voters up (1 not seen) · needs 2  reads are stale, writes fail",
+            "▲ NO LEADER  term 41  1 of 3 voters up (1 not seen) · needs 2  only stale reads work, writes fail",
             "▲ NO LEADER  T41 1/3 (1 not seen) · needs 2  writes fail",
         );
     }
@@ -320,18 +363,12 @@ mod tests {
             "▲ NOT IN RAFT  srv-2 (in use) was removed from Raft, or not added yet · ask srv-3",
             "▲ NOT IN RAFT  srv-2 was removed from Raft, or not added yet",
         );
-        let progress = ServerProgress {
-            reported_leader: Some("id-3".into()),
-            reported_term: Some(42),
-            reported_at: WallTime::from_micros(60 * SECOND),
-            ..ServerProgress::default()
-        };
-        raft.progress.insert("id-3".into(), progress);
+        raft.reports.push(Report { node: "srv-2".into(), ..Report::default() });
         check(
-            Verdict::Waiting,
+            Verdict::Unseen { since: Some(WallTime::from_micros(97 * SECOND)) },
             &raft,
-            "▲ CUT OFF  id-3 leads term 42, heard 40s ago; srv-2 (in use) does not see it · ask srv-3",
-            "▲ CUT OFF  id-3 leads term 42, unseen by srv-2, heard 40s ago",
+            "▲ LEADER ? 3.0s  as srv-2 sees it: no leader · the others may have a leader · ask srv-3",
+            "▲ LEADER ? 3.0s  as srv-2 sees it: no leader",
         );
     }
 }

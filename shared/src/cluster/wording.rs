@@ -6,11 +6,12 @@ use super::election::{OutageDuration, Outcome};
 use super::health::{self, Health};
 use super::impact::{CrashResult, Impact, Lost};
 use super::mark::Mark;
-use super::member::status_word;
-use super::server::{ServerRole, ServerRow};
+use super::member::{is_up, status_word};
+use super::server::{Evidence, ServerRole, ServerRow};
 use crate::event::VoteAnswer;
 use crate::format;
 use crate::text::t;
+use crate::time::WallTime;
 
 /// `1 voter`, `3 voters`
 pub fn voters(count: usize) -> String {
@@ -22,6 +23,28 @@ pub fn servers(count: usize) -> String {
     if count == 1 { t!("{count} server", count) } else { t!("{count} servers", count) }
 }
 
+/// `waiting for 3 servers, 2 are here`
+pub fn forming(expected: usize, here: usize) -> String {
+    let expected = servers(expected);
+    match here {
+        1 => t!("waiting for {expected}, 1 is here", expected),
+        _ => t!("waiting for {expected}, {here} are here", expected, here),
+    }
+}
+
+/// The source of a server's role, with its age. `here` is the active agent.
+pub fn evidence(row: &ServerRow, here: &str, now: WallTime) -> String {
+    let age = |at: WallTime| format::age(now.micros_since(at));
+    match row.evidence {
+        Evidence::None => t!("nothing: it is out of reach").to_owned(),
+        Evidence::Itself(at) => t!("its own agent, {age} ago", age = age(at)),
+        Evidence::Followers => t!("its followers").to_owned(),
+        Evidence::Leader(at) => t!("the leader, {age} ago", age = age(at)),
+        Evidence::Refusal(at) => t!("its host, which has refused connections for {age}", age = age(at)),
+        Evidence::Gossip => t!("the gossip of {here}", here),
+    }
+}
+
 pub fn server_mark(row: &ServerRow) -> Mark {
     match row.role {
         ServerRole::Leader => Mark::Leader,
@@ -30,10 +53,10 @@ pub fn server_mark(row: &ServerRow) -> Mark {
             None => Mark::Good,
         },
         ServerRole::Candidate => Mark::Candidate,
-        ServerRole::Unconfirmed => Mark::Warning,
+        ServerRole::Unconfirmed | ServerRole::NoLeader | ServerRole::CutOff => Mark::Warning,
         ServerRole::Learner | ServerRole::NotInRaft => Mark::Quiet,
         ServerRole::Silent => Mark::Failed,
-        ServerRole::Down => row.status.map_or(Mark::Failed, Mark::from),
+        ServerRole::Down => row.status.filter(|status| !is_up(*status)).map_or(Mark::Failed, Mark::from),
         ServerRole::Unknown => Mark::Unknown,
     }
 }
@@ -45,8 +68,10 @@ pub fn role_word(row: &ServerRow) -> &'static str {
         ServerRole::Candidate => "candidate",
         ServerRole::Unconfirmed => "leader?",
         ServerRole::Learner => "learner",
+        ServerRole::NoLeader => "no leader",
+        ServerRole::CutOff => "cut off",
         ServerRole::Silent => "silent",
-        ServerRole::Down => row.status.map_or("down", status_word),
+        ServerRole::Down => row.status.filter(|status| !is_up(*status)).map_or("down", status_word),
         ServerRole::NotInRaft => "no peer",
         ServerRole::Unknown => "?",
     }
@@ -135,7 +160,7 @@ pub fn consequence(impact: &Impact) -> (Mark, String) {
         }
         CrashResult::NoQuorum => (Mark::Failed, t!("NO QUORUM").into()),
         CrashResult::NoVote => (Mark::Quiet, t!("it has no vote").into()),
-        CrashResult::AlreadyDown => (Mark::Quiet, t!("is already down").into()),
+        CrashResult::AlreadyDown => (Mark::Quiet, t!("is out already").into()),
         CrashResult::Unknown => (Mark::Unknown, t!("unknown").into()),
     }
 }

@@ -9,6 +9,7 @@ use shared::cluster::impact::{self, QuorumImpact};
 use shared::cluster::mark::Mark;
 use shared::cluster::member::is_server;
 use shared::cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
+use shared::cluster::server::ServerRole;
 use shared::text::t;
 
 use super::node_record::{Node, applies};
@@ -48,7 +49,7 @@ pub(super) fn is_offered(cluster: &Cluster, node: &Node, kind: OperationKind) ->
     let server = cluster.servers.iter().find(|server| server.in_raft && server.node == node.name);
     match kind {
         OperationKind::Transfer => {
-            server.is_some_and(|it| it.vote == Some(true) && it.up != Some(false) && !it.is_leader)
+            server.is_some_and(|it| it.vote == Some(true) && it.up != Some(false) && it.role != ServerRole::Leader)
         }
         // A running server would be added again.
         OperationKind::RemovePeer => server.is_some_and(|server| server.up != Some(true)),

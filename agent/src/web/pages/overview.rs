@@ -10,7 +10,7 @@ use shared::cluster::health::{Health, is_flapping};
 use shared::cluster::impact::{CrashResult, impacts};
 use shared::cluster::mark::Mark;
 use shared::cluster::registration::Unregistered;
-use shared::cluster::server::ServerRow;
+use shared::cluster::server::{ServerRole, ServerRow};
 use shared::cluster::wording::{consequence, lost, role_word, server_mark, vote_word};
 use shared::event::{Body, MemberStatus, Pool};
 use shared::format;
@@ -163,7 +163,7 @@ fn servers(scene: &Scene<'_>) -> Markup {
 
 fn server_row(scene: &Scene<'_>, row: &ServerRow) -> Markup {
     let number = |value: Option<u64>| value.map_or("?".to_owned(), format::count);
-    let is_quiet = row.is_leader || row.up == Some(false);
+    let is_quiet = matches!(row.role, ServerRole::Leader | ServerRole::Unconfirmed) || row.up == Some(false);
     let contact = row.progress.contact_ms.map_or("?".to_owned(), format::millis);
     html! {
         tr data-key=(row.id) {
@@ -227,7 +227,13 @@ fn concerns(
     unregistered: &Unregistered,
 ) -> Vec<Concern> {
     let mut concerns = Concerns::default();
-    for member in scene.cluster.members.iter() {
+    let cluster = scene.cluster;
+    let is_partial = cluster.raft.is_view_partial();
+    if is_partial {
+        let unreachable = cluster.count(MemberStatus::Failed) + cluster.count(MemberStatus::Suspect);
+        concerns.partial_view(&cluster.node_name, unreachable);
+    }
+    for member in cluster.members.iter().filter(|_| !is_partial) {
         let report = members.iter().find(|(name, ..)| *name == member.name);
         let note = report.and_then(|(_, _, by)| by.as_ref().map(|by| t!("by {from}", from = by)));
         concerns.member(member, report.map(|(_, at, _)| *at), note.as_deref());

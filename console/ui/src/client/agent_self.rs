@@ -8,7 +8,7 @@ use shared::duration;
 use crate::connection::{Identity, RetryJoin};
 
 /// The agent's identity, or none if the response is not from a Consul agent.
-pub fn parse_identity(response: &Value) -> Option<Identity> {
+pub(super) fn parse_identity(response: &Value) -> Option<Identity> {
     let config = response.get("Config")?;
     let text = |value: &Value, name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
     let datacenter = text(config, "Datacenter");
@@ -23,7 +23,7 @@ pub fn parse_identity(response: &Value) -> Option<Identity> {
 }
 
 /// The Raft election timeout in milliseconds.
-pub fn parse_election_timeout(response: &Value) -> Option<u64> {
+pub(super) fn parse_election_timeout(response: &Value) -> Option<u64> {
     let timeout = response.get("DebugConfig")?.get("ConsulRaftElectionTimeout")?.as_str()?;
     u64::try_from(duration::parse(timeout).ok()?.as_millis()).ok()
 }
@@ -34,7 +34,7 @@ pub(super) fn parse_retry_join(response: &Value) -> RetryJoin {
 }
 
 /// `Stats.raft`, which only servers report, with the address of the leader that this server follows.
-pub fn parse_raft_stats(response: &Value) -> Option<BTreeMap<String, String>> {
+pub(super) fn parse_raft_stats(response: &Value) -> Option<BTreeMap<String, String>> {
     let stats = response.get("Stats")?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let raft = stats.get("raft")?.as_object()?.iter().map(|(name, value)| (name.clone(), text(value)));

@@ -244,6 +244,13 @@ impl AgentSession {
         self.refresh.clone()
     }
 
+    /// Completes at once, or never if services and checks are not wanted.
+    pub(super) async fn catalog_wanted(&self) {
+        if self.interest.borrow().is_without_catalog {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// The part of the catalog that is on screen.
     pub(super) fn interest(&self) -> watch::Receiver<CatalogWatch> {
         self.interest.clone()

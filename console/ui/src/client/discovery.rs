@@ -3,18 +3,26 @@
 //! The list has no HTTP port, so the port of the agent in use is tried. An address of the list may be anybody's: it
 //! gets the token only if the operator agreed to that.
 
+use std::io::ErrorKind;
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use serde_json::Value;
-use shared::http::{Client, Settings};
+use shared::http::{ADDRESS_DEFAULT, Client, Settings};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::agent_self::parse_identity;
 use super::agent_session::REQUEST_TIMEOUT;
 use super::request_error::classify;
+use crate::clock;
 use crate::connection::ConnectionError;
-use crate::msg::{DiscoveredServer, ListedServer};
+use crate::msg::{DiscoveredServer, ListedServer, Msg, RaftPort};
 
 /// Servers asked at once.
 const SERVERS_MAX: usize = 32;
+/// A host that is in reach accepts or refuses within this time.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks each server for its name, at the port of the agent with these settings.
 pub async fn find(agent: &Settings, servers: Vec<ListedServer>, with_token: bool) -> Vec<DiscoveredServer> {
@@ -24,6 +32,22 @@ pub async fn find(agent: &Settings, servers: Vec<ListedServer>, with_token: bool
         DiscoveredServer { node, address, error }
     });
     join_all(asked).await
+}
+
+/// Connects to each Raft port and closes the connection without a byte, which no server logs.
+pub(super) async fn probe(ports: Vec<RaftPort>) -> Msg {
+    let tries = ports.into_iter().map(|RaftPort { id, address }| async move {
+        (id, timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await.map(|result| result.map(drop)))
+    });
+    let (mut open, mut closed) = (Vec::new(), Vec::new());
+    for (id, result) in join_all(tries).await {
+        match result {
+            Ok(Ok(())) => open.push(id),
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => closed.push(id),
+            _ => {}
+        }
+    }
+    Msg::RaftPorts { at: clock::now(), open, closed }
 }
 
 /// The settings of an agent for an address from the member list.
@@ -46,8 +70,9 @@ async fn ask(settings: &Settings, node: &str) -> Result<(), ConnectionError> {
     }
 }
 
-/// Replaces the host of an agent's address, and keeps scheme and port.
+/// Replaces the host of an agent's address, and keeps scheme and port. A Unix socket has neither.
 fn at_host(address: &str, host: &str) -> String {
+    let address = if address.starts_with("unix://") { ADDRESS_DEFAULT } else { address };
     let (scheme, authority) = match address.split_once("://") {
         Some((scheme, authority)) => (format!("{scheme}://"), authority),
         None => (String::new(), address),
@@ -72,6 +97,7 @@ mod tests {
             ("https://consul.example:8501/", "10.0.0.2", "https://10.0.0.2:8501"),
             ("https://consul.example", "10.0.0.2", "https://10.0.0.2"),
             ("[::1]:8500", "fd00::2", "[fd00::2]:8500"),
+            ("unix:///run/consul.sock", "10.0.0.2", "10.0.0.2:8500"),
             (":8500", "10.0.0.2", "10.0.0.2:8500"),
         ] {
             assert_eq!(at_host(address, host), expected);

@@ -24,7 +24,7 @@ const SILENCE: Duration = Duration::from_secs(25);
 /// Pause between two measurements of the round trip.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// An agent hangs if it neither responds nor sends events for this long.
-const PING_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longer events are skipped. The largest one is a Raft configuration.
 pub(super) const EVENT_BYTES_MAX: usize = 1 << 20;
 
@@ -97,6 +97,7 @@ pub(super) async fn follow(
         reason = poll::registrations(session) => reason,
         reason = poll::autopilot(session) => reason,
         reason = poll::metrics(session) => reason,
+        reason = poll::foreign_servers(session) => reason,
         reason = ping(session) => reason,
     }
 }
@@ -109,9 +110,16 @@ pub(super) async fn open_elections(session: &AgentSession, position: &StreamPosi
 /// Reports the elections of a server that is not in use until the connection is lost, and returns the reason.
 pub(super) async fn follow_elections(
     session: &AgentSession,
-    mut answer: Answer,
+    answer: Answer,
     position: &mut StreamPosition,
 ) -> ConnectionError {
+    tokio::select! {
+        reason = read_elections(session, answer, position) => reason,
+        reason = ping(session) => reason,
+    }
+}
+
+async fn read_elections(session: &AgentSession, mut answer: Answer, position: &mut StreamPosition) -> ConnectionError {
     if position.resume_after().is_none() {
         *position = StreamPosition::default();
     }
@@ -119,7 +127,10 @@ pub(super) async fn follow_elections(
     let mut items = Vec::new();
     loop {
         match timeout(SILENCE, answer.chunk()).await {
-            Ok(Ok(Some(chunk))) => parser.feed(&chunk, &mut items),
+            Ok(Ok(Some(chunk))) => {
+                session.count_stream_chunk();
+                parser.feed(&chunk, &mut items);
+            }
             Ok(Ok(None)) => return ConnectionError::Ended,
             Ok(Err(error)) => return classify_broken_stream(&error),
             Err(_) => return ConnectionError::TimedOut,

@@ -2,7 +2,7 @@
 //! connector.
 //!
 //! One agent is in use at a time; if it fails, the first other agent that answers replaces it. From servers that are
-//! not in use, only their elections are read. Every request has a timeout and every queue a limit. Knows no
+//! not in use, only their Raft state and their elections are read. Every request has a timeout and every queue a limit. Knows no
 //! keys, screens or terminal.
 
 mod active_agent;
@@ -37,10 +37,9 @@ use shared::http::{self, Settings};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::change_request::{AddressProbe, ChangeRequest};
 use crate::clock;
-use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Destination};
-use crate::msg::{CatalogWatch, ListedServer, Msg, Source};
+use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
+use crate::msg::{CatalogWatch, Effect, Msg, Source};
 use crate::secret::Secret;
 use active_agent::ActiveAgent;
 use agent_session::AgentSession;
@@ -49,7 +48,6 @@ use detect::DetectedAgent;
 use event_stream::StreamPosition;
 use requests::RequestTasks;
 
-pub use agent_self::{parse_election_timeout, parse_identity, parse_raft_stats};
 pub use agent_session::REQUEST_TIMEOUT;
 pub use discovery::find as find_servers;
 
@@ -86,6 +84,13 @@ impl Client {
     /// Starts the connectors. Must be called in a tokio runtime.
     pub fn start(agents: &[Settings], messages: &mpsc::Sender<Msg>) -> Result<Self, http::Error> {
         Self::start_with_periods(agents, Periods::new(), messages)
+    }
+
+    /// Like [`Self::start`], for a command that needs neither services nor checks: both can be large.
+    pub fn start_without_catalog(agents: &[Settings], messages: &mpsc::Sender<Msg>) -> Result<Self, http::Error> {
+        let client = Self::start(agents, messages)?;
+        client.interest.send_modify(|interest| interest.is_without_catalog = true);
+        Ok(client)
     }
 
     /// Like [`Self::start`], with other polling periods for some endpoints.
@@ -155,18 +160,30 @@ impl Client {
         Ok(())
     }
 
-    /// Polls what these agents see of the cluster from now on, and no others.
-    pub fn compare(&mut self, agents: &[AgentId]) {
-        self.requests.compare(agents);
-    }
-
-    /// Finds the HTTP addresses of these servers. The result is a message.
-    pub fn discover(&mut self, agent: AgentId, servers: Vec<ListedServer>, with_token: bool) {
-        self.requests.discover(agent, servers, with_token);
+    /// Performs an effect that concerns the agents, and returns any other one. Results arrive as messages.
+    pub fn perform(&mut self, effect: Effect) -> Option<Effect> {
+        match effect {
+            Effect::PollNow(agent) => self.refresh(agent),
+            Effect::Attach(agent) => self.active_agent.prefer(agent),
+            Effect::Compare(agents) => self.requests.compare(&agents),
+            Effect::Discover { agent, servers, with_token } => self.requests.discover(agent, servers, with_token),
+            Effect::ProbeRaftPorts(ports) => self.requests.probe_raft_ports(ports),
+            Effect::Connect { agent, like, address, with_token } => self.connect(agent, like, &address, with_token),
+            Effect::LogLevel(level) => drop(self.log_level.send_replace(level)),
+            Effect::Send { id, to, request } => self.requests.send(id, &to, request),
+            Effect::Probe { agent, probe } => self.requests.probe(agent, probe),
+            Effect::Watch(interest) => {
+                self.requests.follow_check_policies(interest.agent.as_ref());
+                self.interest.send_replace(interest);
+            }
+            Effect::Save { name, text } => self.requests.save(name, text),
+            other => return Some(other),
+        }
+        None
     }
 
     /// Connects to one more agent, with the settings of `like`. It must have the next ID.
-    pub fn connect(&mut self, agent: AgentId, like: AgentId, address: &str, with_token: bool) {
+    fn connect(&mut self, agent: AgentId, like: AgentId, address: &str, with_token: bool) {
         if usize::from(agent.0) != self.refresh.len() {
             return;
         }
@@ -177,40 +194,10 @@ impl Client {
     }
 
     /// Polls all endpoints of this agent now, or reconnects at once.
-    pub fn refresh(&self, agent: AgentId) {
+    fn refresh(&self, agent: AgentId) {
         if let Some(refresh) = self.refresh.get(usize::from(agent.0)) {
             refresh.send_modify(|count| *count += 1);
         }
-    }
-
-    /// Disconnects the agent in use and connects to this one.
-    pub fn attach(&self, agent: AgentId) {
-        self.active_agent.prefer(agent);
-    }
-
-    pub fn set_log_level(&self, level: Level) {
-        self.log_level.send_replace(level);
-    }
-
-    /// Sets the part of the catalog to poll from now on.
-    pub fn watch(&mut self, interest: CatalogWatch) {
-        self.requests.follow_check_policies(interest.agent.as_ref());
-        self.interest.send_replace(interest);
-    }
-
-    /// Sends a request that changes the cluster. The response is a message with the same `id`.
-    pub fn send(&mut self, id: u64, to: &Destination, request: ChangeRequest) {
-        self.requests.send(id, to, request);
-    }
-
-    /// Checks what answers at an address. Cancels the previous probe.
-    pub fn probe(&mut self, agent: AgentId, probe: AddressProbe) {
-        self.requests.probe(agent, probe);
-    }
-
-    /// Writes a new file. The result is a message.
-    pub fn save(&mut self, name: String, text: String) {
-        self.requests.save(name, text);
     }
 
     /// Completes when a connector ends, which only happens by a panic.
@@ -261,7 +248,7 @@ impl Connector {
         }
     }
 
-    /// Reads this server's elections while another agent is in use.
+    /// Reads this server's Raft state and elections while another agent is in use.
     async fn observe(&mut self) {
         let mut backoff = Backoff::default();
         loop {

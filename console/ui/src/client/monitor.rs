@@ -137,7 +137,9 @@ impl LineSplitter {
 }
 
 fn is_about_cluster(line: &str) -> bool {
-    ["raft: ", "memberlist", "autopilot: ", "error getting server health"].into_iter().any(|part| line.contains(part))
+    ["raft: ", "memberlist", "autopilot: ", "error getting server health", "New leader elected"]
+        .into_iter()
+        .any(|part| line.contains(part))
 }
 
 /// Whether a line is about a request that this console makes. The same request of another client is hidden too: the

@@ -1,4 +1,5 @@
-//! Reads the elections of a server while another agent is in use, since only a server itself knows its votes.
+//! Reads the Raft state and the elections of a server while another agent is in use: only a server itself knows
+//! its leader and its votes.
 //!
 //! Quorate agents report elections in their event stream. Of HashiCorp's agents the log is read, and their own Raft
 //! state is polled.
@@ -8,15 +9,15 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::agent_self::{parse_identity, parse_raft_stats};
-use super::agent_session::{AgentSession, REQUEST_TIMEOUT};
-use super::event_stream::{self, StreamPosition, is_event_stream};
+use super::agent_session::AgentSession;
+use super::event_stream::{self, PING_TIMEOUT, StreamPosition, is_event_stream};
 use super::request_error::classify;
 use super::{detect, monitor, poll};
 use crate::connection::{AgentKind, ConnectionError, ConnectionState};
 use crate::polled::Polled;
 
 /// Pause between two requests for the state of the server's Raft node.
-const STATS_PERIOD: Duration = Duration::from_secs(2);
+const STATS_PERIOD: Duration = Duration::from_secs(1);
 
 /// Reports the elections of this server until the connection is lost, and returns the reason.
 pub(super) async fn follow(session: &AgentSession, position: &mut StreamPosition) -> ConnectionError {
@@ -57,7 +58,7 @@ pub(super) async fn follow(session: &AgentSession, position: &mut StreamPosition
 async fn raft_state(session: &AgentSession) -> ConnectionError {
     loop {
         tokio::time::sleep(STATS_PERIOD).await;
-        let response = match session.get("/v1/agent/self").within(REQUEST_TIMEOUT).json::<Value>().await {
+        let response = match session.get("/v1/agent/self").within(PING_TIMEOUT).json::<Value>().await {
             Ok(response) => response,
             Err(error) => return classify(&error),
         };

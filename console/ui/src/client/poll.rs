@@ -5,7 +5,6 @@
 //! (they show whether the agent is alive), and two shared by all other polls.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -50,13 +49,13 @@ pub(super) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
     if let Err(reason) = report_first(session, first).await {
         return reason;
     }
-    let (has_no_leader, servers_changed) = (AtomicBool::new(false), Notify::new());
+    let servers_changed = Notify::new();
     tokio::select! {
-        reason = leader(session, &has_no_leader) => reason,
+        reason = leader(session) => reason,
         reason = members(session, &servers_changed) => reason,
         reason = coordinates(session) => reason,
         reason = registrations(session) => reason,
-        reason = raft_configuration(session, &has_no_leader, &servers_changed) => reason,
+        reason = raft_configuration(session, &servers_changed) => reason,
         reason = autopilot(session) => reason,
         reason = raft_stats(session) => reason,
         reason = checks(session) => reason,
@@ -81,12 +80,24 @@ async fn report_first(session: &AgentSession, first: FirstAnswers) -> Result<(),
     }
 }
 
-async fn leader(session: &AgentSession, has_no_leader: &AtomicBool) -> ConnectionError {
+/// Polls Raft through one of Quorate's clients for as long as its servers are HashiCorp's.
+pub(super) async fn foreign_servers(session: &AgentSession) -> ConnectionError {
+    let (mut interest, never) = (session.interest(), Notify::new());
+    while interest.wait_for(|interest| interest.has_foreign_servers).await.is_ok() {
+        tokio::select! {
+            reason = leader(session) => return reason,
+            reason = raft_configuration(session, &never) => return reason,
+            _ = interest.wait_for(|interest| !interest.has_foreign_servers) => {}
+        }
+    }
+    std::future::pending().await
+}
+
+async fn leader(session: &AgentSession) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::Leader, SECOND);
     loop {
         let outcome = async {
             let address: String = session.fetch(session.get("/v1/status/leader")).await?;
-            has_no_leader.store(address.is_empty(), Ordering::Relaxed);
             let leader = Some(address).filter(|address| !address.is_empty());
             Ok(session.report_polled(Polled::Leader(leader)).await?)
         };
@@ -176,18 +187,12 @@ pub(super) async fn coordinates(session: &AgentSession) -> ConnectionError {
 }
 
 /// Also polls when a server's status changes: one that left would count as a lost voter until the next poll.
-async fn raft_configuration(
-    session: &AgentSession,
-    has_no_leader: &AtomicBool,
-    servers_changed: &Notify,
-) -> ConnectionError {
+async fn raft_configuration(session: &AgentSession, servers_changed: &Notify) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::RaftConfiguration, 5 * SECOND);
     loop {
         let outcome = async {
-            let mut request = session.get("/v1/operator/raft/configuration");
-            if has_no_leader.load(Ordering::Relaxed) {
-                request = request.query("stale", "");
-            }
+            // A server that is cut off would wait for a leader.
+            let request = session.get("/v1/operator/raft/configuration").query("stale", "");
             let configuration = session.fetch_shared(request).await?;
             Ok(session.report_polled(Polled::RaftConfiguration(configuration)).await?)
         };
@@ -354,6 +359,7 @@ pub(super) async fn registrations(session: &AgentSession) -> ConnectionError {
 
 /// Watches all health checks. Polled on both kinds of agent.
 pub(super) async fn checks(session: &AgentSession) -> ConnectionError {
+    session.catalog_wanted().await;
     let mut query = BlockingQuery::new(session, Source::Checks);
     loop {
         if let Err(reason) = query.poll(session, session.get("/v1/health/state/any"), Polled::Checks).await {

@@ -21,7 +21,7 @@ use super::{check_policies, compare, discovery};
 use crate::change_request::{AddressProbe, ChangeRequest, Method, OpenPort, ProbeResult, Response};
 use crate::clock;
 use crate::connection::{AgentId, ConnectionError, Destination};
-use crate::msg::{ListedServer, Msg, NodeAgent};
+use crate::msg::{ListedServer, Msg, NodeAgent, RaftPort};
 use crate::secret::Secret;
 
 /// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
@@ -40,6 +40,8 @@ pub(super) struct RequestTasks {
     agents: Vec<Settings>,
     messages: mpsc::Sender<Msg>,
     tasks: JoinSet<()>,
+    /// Searches for servers and probes of their ports. The model starts one at a time for each server.
+    searches: JoinSet<()>,
     probe: Option<AbortHandle>,
     /// Tasks that poll the compared agents.
     compared: Vec<AbortHandle>,
@@ -53,6 +55,7 @@ impl RequestTasks {
             agents: agents.to_vec(),
             messages: messages.clone(),
             tasks: JoinSet::new(),
+            searches: JoinSet::new(),
             probe: None,
             compared: Vec::new(),
             check_policies: None,
@@ -96,13 +99,21 @@ impl RequestTasks {
     }
 
     pub(super) fn discover(&mut self, agent: AgentId, servers: Vec<ListedServer>, with_token: bool) {
-        self.reap();
         let Some(settings) = self.settings(agent, None) else { return };
-        let messages = self.messages.clone();
-        self.tasks.spawn(async move {
+        self.search(async move {
             let servers = discovery::find(&settings, servers, with_token).await;
-            let _ = messages.send(Msg::Discovered { at: clock::now(), with_token, servers }).await;
+            Msg::Discovered { at: clock::now(), with_token, servers }
         });
+    }
+
+    pub(super) fn probe_raft_ports(&mut self, ports: Vec<RaftPort>) {
+        self.search(discovery::probe(ports));
+    }
+
+    fn search(&mut self, result: impl Future<Output = Msg> + Send + 'static) {
+        while self.searches.try_join_next().is_some() {}
+        let messages = self.messages.clone();
+        self.searches.spawn(async move { drop(messages.send(result.await).await) });
     }
 
     pub(super) fn send(&mut self, id: u64, to: &Destination, request: ChangeRequest) {

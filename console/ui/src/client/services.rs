@@ -23,6 +23,7 @@ const RETRY: Duration = Duration::from_secs(5);
 
 /// Watches all service names and their tags.
 pub(super) async fn names(session: &AgentSession) -> ConnectionError {
+    session.catalog_wanted().await;
     let mut query = BlockingQuery::new(session, Source::Services);
     loop {
         let to_polled = |services: BTreeMap<String, Option<Vec<String>>>| {

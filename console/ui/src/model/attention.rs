@@ -29,8 +29,12 @@ impl Attention {
 /// All problems, the same ones at every size of the terminal.
 pub fn gather(model: &Model) -> Vec<Concern> {
     let mut concerns = Concerns::default();
-    for member in model.members.lan() {
-        concerns.member(&member.state, member.since, member.note.as_deref());
+    if model.raft.is_view_partial() {
+        concerns.partial_view(model.agent_node(), model.members.counts.failed + model.members.counts.suspect);
+    } else {
+        for member in model.members.lan() {
+            concerns.member(&member.state, member.since, member.note.as_deref());
+        }
     }
     if let Some(lost) = &model.raft.lost_voters {
         let (before, now) = (wording::servers(lost.before), Quorum::of(&model.servers).voters);

@@ -1,11 +1,24 @@
-//! Servers that the member list names: which of them have no connection, and how the found ones are connected.
+//! Servers that the member list names: which of them have no connection, why, and how the found ones are connected.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use shared::event::MemberStatus;
+use shared::time::WallTime;
 
-use super::Model;
-use crate::connection::{AgentId, ConnectionState};
+use super::{Agent, Model};
+use crate::connection::{AgentId, ConnectionError, ConnectionState};
 use crate::msg::ListedServer;
+
+/// Whether the console connects to the other servers by itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Discover {
+    #[default]
+    Off,
+    WithoutToken,
+    /// The operator agreed to send the token to addresses that the member list names.
+    WithToken,
+}
 
 /// How an agent of the member list is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,20 +31,64 @@ pub struct Discovered {
     pub is_requested: bool,
 }
 
-/// Running servers whose own agent is not connected, by name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Discovery {
+    /// The last attempt to reach each server that is not connected, by node name.
+    pub attempts: BTreeMap<String, Attempt>,
+    /// Servers that a key asked for: their results are shown in the status line.
+    pub asked: BTreeSet<String>,
+    /// Results of the last probe by server ID: since when its Raft port is closed, or `None` if it is open.
+    pub raft_ports: BTreeMap<String, Option<WallTime>>,
+    pub probed_at: Option<WallTime>,
+    pub is_probing: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Attempt {
+    pub at: WallTime,
+    pub is_running: bool,
+    pub error: Option<ConnectionError>,
+}
+
+/// Servers whose own agent is not connected, by name. Those that gossip calls failed are among them: it may be the
+/// active agent that is cut off.
 pub fn unconnected(model: &Model) -> Vec<ListedServer> {
-    let is_connected = |node: &str| {
-        model.agents.iter().any(|agent| {
-            let works = !matches!(agent.connection, ConnectionState::Unobserved { .. });
-            works && agent.identity.as_ref().is_some_and(|identity| identity.node == node)
-        })
+    listed(model, |agent| !matches!(agent.connection, ConnectionState::Unobserved { .. }))
+}
+
+/// Servers that are none of this console's agents, be they connected or not.
+pub fn undiscovered(model: &Model) -> Vec<ListedServer> {
+    // An agent that was given by its IP address need not have named itself.
+    let is_at = |agent: &Agent, host: &str| {
+        let address = agent.address.rsplit("://").next().unwrap_or_default();
+        address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']) == host
     };
-    let members = model.members.lan().filter(|member| {
-        let is_up = matches!(member.state.status, MemberStatus::Alive | MemberStatus::Suspect);
-        member.is_server() && is_up && !is_connected(&member.state.name)
-    });
-    let mut servers: Vec<ListedServer> =
-        members.map(|m| ListedServer { node: m.state.name.clone(), host: m.state.address.clone() }).collect();
-    servers.sort_by(|a, b| a.node.cmp(&b.node));
+    let mut servers = listed(model, |_| true);
+    servers.retain(|server| !model.agents.iter().any(|agent| is_at(agent, &server.host)));
     servers
+}
+
+fn listed(model: &Model, counts: impl Fn(&Agent) -> bool) -> Vec<ListedServer> {
+    let is_known = |node: &str| {
+        model.agents.iter().any(|agent| counts(agent) && agent.identity.as_ref().is_some_and(|it| it.node == node))
+    };
+    let members = model.members.lan().filter(|it| it.is_server() && it.state.status != MemberStatus::Left);
+    let mut hosts: BTreeMap<&String, &str> = members.map(|it| (&it.state.name, it.state.address.as_str())).collect();
+    // The token may hide members.
+    for peer in
+        model.raft.peers.iter().filter(|peer| model.members.find(shared::event::Pool::Lan, &peer.node).is_none())
+    {
+        if let Some((host, _)) = peer.address.rsplit_once(':').filter(|_| !peer.node.is_empty()) {
+            hosts.insert(&peer.node, host.trim_matches(['[', ']']));
+        }
+    }
+    let hosts = hosts.into_iter().filter(|(node, _)| !is_known(node));
+    hosts.map(|(node, host)| ListedServer { node: node.clone(), host: host.to_owned() }).collect()
+}
+
+/// Names of the servers that refused the console without a token, joined.
+pub fn needing_token(model: &Model) -> Option<String> {
+    let refusing = model.discovery.attempts.iter().filter(|(_, it)| it.error == Some(ConnectionError::Forbidden));
+    let names: Vec<&str> = refusing.map(|(node, _)| node.as_str()).collect();
+    (!names.is_empty() && model.setup.discover != Discover::WithToken).then(|| names.join(", "))
 }

@@ -4,12 +4,12 @@
 //! since their last contact, so the start of an outage is known afterwards. All times are the console's, because the
 //! clocks of the servers may differ.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 use shared::time::WallTime;
 
-/// Contacts kept. Three servers report one each every 2 seconds.
+/// Contacts kept. Three servers report one each every second.
 const CONTACTS_MAX: usize = 256;
 /// Repeated reports of one contact differ by the latency of the request.
 const SAME_CONTACT_US: u64 = 50_000;
@@ -17,8 +17,6 @@ const SAME_CONTACT_US: u64 = 50_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderContact {
     contacts: VecDeque<WallTime>,
-    /// Servers without a leader, by node name, and when they logged its loss.
-    pub lost: BTreeMap<String, WallTime>,
 }
 
 impl LeaderContact {
@@ -42,11 +40,6 @@ impl LeaderContact {
     pub fn last_before(&self, lost: WallTime) -> Option<WallTime> {
         self.contacts.iter().copied().filter(|at| *at <= lost).max()
     }
-
-    /// Duration of the outage that a server noticed at `noticed` and that ended at `ended`.
-    pub fn outage_ms(&self, noticed: WallTime, ended: WallTime) -> u64 {
-        ended.micros_since(self.last_before(noticed).unwrap_or(noticed)) / 1_000
-    }
 }
 
 #[cfg(test)]
@@ -63,7 +56,7 @@ mod tests {
         for ms in [1_000, 3_000, 3_010, 20_000] {
             contact.record(t(ms));
         }
-        assert_eq!(contact.outage_ms(t(9_000), t(19_000)), 16_000);
-        assert_eq!(contact.outage_ms(t(500), t(700)), 200);
+        assert_eq!(contact.last_before(t(9_000)), Some(t(3_000)));
+        assert_eq!(contact.last_before(t(500)), None);
     }
 }

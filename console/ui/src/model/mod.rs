@@ -38,6 +38,7 @@ pub mod table_state;
 pub mod timeline;
 pub mod tour;
 pub mod value_text;
+pub mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -68,6 +69,8 @@ pub struct Setup {
     /// The cluster is the bundled demo, so its nodes may be killed.
     #[serde(default)]
     pub demo: bool,
+    #[serde(default)]
+    pub discover: discovery::Discover,
     #[serde(default)]
     pub recording: Recording,
     #[serde(default)]
@@ -121,7 +124,7 @@ pub enum Colors {
     Indexed,
 }
 
-/// One of the agents given at the start.
+/// An agent that was given at the start, or discovered.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Agent {
     pub address: String,
@@ -130,6 +133,9 @@ pub struct Agent {
     pub last_contact: Option<WallTime>,
     /// Time when the connection was lost, while it is.
     pub lost_at: Option<WallTime>,
+    /// Its address has refused connections since this time.
+    pub refused_since: Option<WallTime>,
+    pub witness: Option<witness::Witness>,
     pub rtt_us: Option<u64>,
     pub kind: Option<AgentKind>,
     /// Version of a Quorate agent, such as `0.1.0`.
@@ -204,6 +210,7 @@ pub struct Model {
     /// Datacenter of the displayed data. An agent of another datacenter replaces that data.
     pub datacenter: Option<String>,
 
+    pub discovery: discovery::Discovery,
     pub members: members::Members,
     pub network: network::Network,
     pub compare: compare::Compare,
@@ -420,16 +427,18 @@ impl Model {
     }
 
     pub fn verdict(&self) -> Verdict {
-        if self.is_outside_raft() { Verdict::NotInRaft } else { Verdict::of(&self.servers, &self.raft.leader) }
+        Verdict::of(&self.servers, &self.raft)
     }
 
-    /// The active agent is a server outside the Raft configuration, so it receives no heartbeats and knows no leader.
-    /// Derived from its own configuration, or from servers that refuse its vote requests.
+    /// The active agent is a server outside the Raft configuration, and no other agent shows the cluster.
     pub fn is_outside_raft(&self) -> bool {
-        let Some(it) = self.identity().filter(|it| it.server && !it.node_id.is_empty()) else { return false };
-        let is_hidden = self.poll_errors.contains_key(&Source::RaftConfiguration);
-        let is_out = !is_hidden && self.raft.lacks(&it.node_id, &it.node);
-        !self.raft.has_leader() && (is_out || self.raft.is_excluded)
+        self.verdict() == Verdict::NotInRaft
+    }
+
+    /// The verdict rests on one agent, in a cluster that has more servers.
+    pub fn has_one_witness(&self) -> bool {
+        let is_alone = |peer| self.raft.report_of(peer).is_some();
+        self.raft.reports.len() == 1 && !self.raft.peers.iter().all(is_alone)
     }
 
     pub fn layout(&self) -> Layout {

@@ -16,6 +16,8 @@ use super::members::Members;
 const PAIRS_MAX: usize = 5_000;
 /// A suspected member that is alive after this time has refuted the suspicion, even if nobody reported it.
 const REFUTED_US: u64 = 30_000_000;
+/// Gossip may suspect members this long before Raft notices that their accuser is cut off.
+const NOTICED_US: u64 = 2_000_000;
 /// Refuted suspicions from which on a node is named.
 const WRONG_MIN: u32 = 3;
 
@@ -26,6 +28,8 @@ pub struct Suspicions {
     pub confirmed: u32,
     /// Start of the suspicion without a result so far.
     pub open: Option<WallTime>,
+    /// Start of the last confirmed suspicion, unless it was overturned.
+    pub last_confirmed: Option<WallTime>,
 }
 
 impl Suspicions {
@@ -34,8 +38,10 @@ impl Suspicions {
     }
 
     fn end(&mut self, is_refuted: bool) {
-        if self.open.take().is_some() {
-            *(if is_refuted { &mut self.refuted } else { &mut self.confirmed }) += 1;
+        match self.open.take() {
+            Some(_) if is_refuted => self.refuted += 1,
+            Some(at) => (self.confirmed, self.last_confirmed) = (self.confirmed + 1, Some(at)),
+            None => {}
         }
     }
 
@@ -44,6 +50,7 @@ impl Suspicions {
             refuted: self.refuted + other.refuted,
             confirmed: self.confirmed + other.confirmed,
             open: self.open.or(other.open),
+            last_confirmed: self.last_confirmed.max(other.last_confirmed),
         }
     }
 }
@@ -87,6 +94,15 @@ impl Network {
     pub fn settle(&mut self, target: &str, is_refuted: bool) {
         for pair in self.suspicions.values_mut().filter_map(|targets| targets.get_mut(target)) {
             pair.end(is_refuted);
+        }
+    }
+
+    /// Counts as wrong what a node has declared failed since it was cut off: nobody could refute it.
+    pub fn overturn(&mut self, accuser: &str, since: WallTime) {
+        for pair in self.suspicions.get_mut(accuser).into_iter().flat_map(BTreeMap::values_mut) {
+            if pair.last_confirmed.take_if(|at| since.micros_since(*at) < NOTICED_US).is_some() {
+                (pair.confirmed, pair.refuted) = (pair.confirmed - 1, pair.refuted + 1);
+            }
         }
     }
 
@@ -219,6 +235,7 @@ mod tests {
 
     #[test]
     fn repeated_reports_of_a_suspicion_count_once() {
-        assert_eq!(network("ab- ab+").between("a", "b"), Suspicions { refuted: 1, confirmed: 1, open: None });
+        let Suspicions { refuted, confirmed, open, .. } = network("ab- ab+").between("a", "b");
+        assert_eq!((refuted, confirmed, open), (1, 1, None));
     }
 }

@@ -16,6 +16,32 @@ use super::raft_metrics::{AutopilotLimits, ContactSamples, LogSyncTimes};
 use super::table_state::TableState;
 use super::timeline::Timeline;
 
+/// A period in which no agent in reach had an acknowledged leader.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Gap {
+    /// The leader before it.
+    pub leader: Option<LeaderInfo>,
+    /// The last contact with that leader, if observed.
+    pub since: Option<WallTime>,
+    pub noticed: WallTime,
+    pub ended: Option<WallTime>,
+    /// The cluster is known to have no leader now, and at some time of this period.
+    pub is_certain: bool,
+    pub was_certain: bool,
+    /// For some of the time, the console could not have seen a leader.
+    pub was_isolated: bool,
+}
+
+impl Gap {
+    pub fn start(&self) -> WallTime {
+        self.since.unwrap_or(self.noticed)
+    }
+
+    pub fn was_led_by(&self, leader: &LeaderInfo) -> bool {
+        self.leader.as_ref().is_some_and(|before| before.is_same_server(leader))
+    }
+}
+
 /// The new leader may report its election slightly later than its voters do.
 const REPORT_DELAY_US: i64 = 1_000_000;
 const SAMPLES_MAX: usize = 120;
@@ -27,6 +53,10 @@ pub struct Raft {
     /// Number of voters that the cluster lost because dead servers were removed, until it has as many again or the
     /// notice is dismissed.
     pub lost_voters: Option<LostVoters>,
+    /// The configuration is that of the leader's side, because the active agent is not on it.
+    pub is_configured_remotely: bool,
+    /// Stays open after a leader is known, until its term shows whether it is the old one.
+    pub gap: Option<Gap>,
     pub elections: Elections,
     pub timeline: Timeline,
     /// Last period in which no write succeeded, from the last contact with the old leader to the first commit of the
@@ -34,7 +64,7 @@ pub struct Raft {
     pub last_outage: Option<OutageDuration>,
     /// The last term whose leader was written to the event log.
     pub last_logged_leader_term: Option<u64>,
-    /// Start of the period in which the active agent was disconnected and its leader unknown. Cleared by the next
+    /// Start of the period in which no agent was connected. Cleared by the next
     /// report on the leader.
     pub unobserved_since: Option<WallTime>,
     /// The period in which the active agent was stopped, and its end: the time when a leader was known again.
@@ -96,36 +126,6 @@ impl Raft {
         self.observed.configure(peers);
     }
 
-    /// Sets the leader. Keeps its details if it is the current one.
-    pub fn set_leader(&mut self, id: &str, at: Option<WallTime>) {
-        self.leader_seen(at.unwrap_or_default());
-        self.observed.set_leader(id, at);
-    }
-
-    /// Sets the leader by node name and looks up its ID in the configuration.
-    pub fn set_leader_by_name(&mut self, node: &str, at: WallTime) {
-        let id = self.peers.iter().find(|peer| peer.node == node).map(|peer| peer.id.clone());
-        match id {
-            Some(id) => self.set_leader(&id, Some(at)),
-            None => {
-                self.leader_seen(at);
-                let node = Some(node.to_owned());
-                self.leader = Leader::Known(LeaderInfo { node, since: Some(at), ..LeaderInfo::default() });
-            }
-        }
-    }
-
-    /// How long no write succeeded before a new leader was seen at `at`. `None` if no other leader was known before.
-    pub fn no_writes_until(&self, at: WallTime) -> Option<OutageDuration> {
-        let since = match self.leader {
-            Leader::Unknown => return None,
-            Leader::None { since } => since,
-            // The agent did not report the time between two leaders.
-            Leader::Known(_) => None,
-        };
-        Some(since.map_or(OutageDuration::Unknown, |since| OutageDuration::Millis(at.micros_since(since) / 1_000)))
-    }
-
     /// Records the time without writes that ended at `at`.
     pub fn record_outage(&mut self, at: WallTime, outage: Option<OutageDuration>) {
         if let Some(OutageDuration::Millis(ms)) = outage {
@@ -134,24 +134,17 @@ impl Raft {
         self.last_outage = outage.or(self.last_outage);
     }
 
-    /// Records that there is no leader. Only the first report sets the time: the last contact with the leader, if the
-    /// agent reports it.
-    pub fn set_leaderless(&mut self, at: WallTime) {
-        let last_contact = self.leader_contact.last_before(at);
-        match self.leader {
-            Leader::None { .. } => {}
-            _ if last_contact.is_some() => self.leader = Leader::None { since: last_contact },
+    /// The start of a period without a leader that is noticed now: the last contact with the leader, if the agents
+    /// report it.
+    pub fn lost_at(&self, now: WallTime) -> Option<WallTime> {
+        match (self.leader_contact.last_before(now), self.unobserved_since) {
+            // The loss happened while disconnected, so its time is unknown. Except with a single voter: the agent
+            // itself was the leader.
+            (_, Some(from)) => self.has_one_voter().then_some(from),
+            (Some(last_contact), None) => Some(last_contact),
             // The loss happened before the console connected.
-            Leader::Unknown => self.leader = Leader::None { since: None },
-            Leader::Known(_) => {
-                // The loss happened while disconnected, so its time is unknown. Except with a single voter: the
-                // agent itself was the leader.
-                let since = match self.unobserved_since.take() {
-                    Some(from) => self.has_one_voter().then_some(from),
-                    None => Some(at),
-                };
-                self.leader = Leader::None { since };
-            }
+            (None, None) if self.leader == Leader::Unknown => None,
+            (None, None) => Some(now),
         }
     }
 
@@ -159,10 +152,10 @@ impl Raft {
         self.peers.iter().filter(|peer| peer.voter != Some(false)).count() == 1
     }
 
-    /// Records that the active agent was disconnected.
+    /// Records that the last agent was disconnected.
     pub fn connection_lost(&mut self, at: WallTime) {
         self.unobserved_since = self.unobserved_since.or(Some(at));
-        self.local.contact_ms = None;
+        self.timeline.record_unknown(at);
     }
 
     /// Records that the active agent's process was restarted.
@@ -172,9 +165,11 @@ impl Raft {
 
     /// Time without writes before the new leader's first commit at `at`. `reported_ms` is that leader's measurement;
     /// it has none if it was restarted. A restarted sole voter was down as long as its agent.
-    pub fn outage(&self, at: WallTime, reported_ms: Option<u64>) -> OutageDuration {
+    pub fn outage(&self, at: WallTime, leader: &str, reported_ms: Option<u64>) -> OutageDuration {
         let ends_before = |to: WallTime| at.micros() <= to.micros() + REPORT_DELAY_US;
         match (reported_ms, self.restart_window) {
+            // It counts from its own last contact with the old leader.
+            (Some(ms), _) if self.timeline.was_cut_off(leader, at, ms) => OutageDuration::Unknown,
             (Some(ms), _) => OutageDuration::Millis(ms),
             (None, Some((from, to))) if self.has_one_voter() && at >= from && to.is_none_or(ends_before) => {
                 OutageDuration::Millis(at.micros_since(from) / 1_000)
@@ -183,9 +178,8 @@ impl Raft {
         }
     }
 
-    fn leader_seen(&mut self, at: WallTime) {
-        self.unobserved_since = None;
-        self.is_excluded = false;
+    /// Ends the period of a restart.
+    pub fn leader_seen(&mut self, at: WallTime) {
         if let Some((_, to @ None)) = &mut self.restart_window {
             *to = Some(at);
         }
@@ -222,12 +216,12 @@ mod tests {
     #[test]
     fn the_time_without_leader_starts_at_an_observed_loss() {
         let mut raft = Raft::default();
-        raft.set_leaderless(WallTime::from_micros(1));
-        assert_eq!(raft.leader, Leader::None { since: None });
-        raft.set_leader("a1", None);
-        raft.set_leaderless(WallTime::from_micros(7));
-        raft.set_leaderless(WallTime::from_micros(9));
-        assert_eq!(raft.leader, Leader::None { since: Some(WallTime::from_micros(7)) });
+        let at = WallTime::from_micros;
+        assert_eq!(raft.lost_at(at(1)), None);
+        raft.leader = Leader::Known(LeaderInfo::default());
+        assert_eq!(raft.lost_at(at(7)), Some(at(7)));
+        raft.connection_lost(at(8));
+        assert_eq!(raft.lost_at(at(9)), None);
     }
 
     #[test]

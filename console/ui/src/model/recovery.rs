@@ -2,6 +2,7 @@
 //! `raft/peers.json` for a new cluster. Pure; `view` draws it and `client` writes the file.
 
 use shared::cluster::quorum::{Quorum, Verdict};
+use shared::cluster::raft::ObservedRaft;
 use shared::cluster::server::ServerRow;
 use shared::time::WallTime;
 
@@ -17,11 +18,13 @@ pub fn is_due(model: &Model) -> bool {
     let has_peers = model.servers.iter().any(|row| row.in_raft);
     let is_stuck = match model.verdict() {
         Verdict::NoQuorum { .. } => true,
-        Verdict::NoLeader { .. } => model.raft.leaderless_ms(model.now).is_none_or(|ms| ms > LEADERLESS_MS),
+        Verdict::NoLeader { .. } | Verdict::Unseen { .. } => {
+            model.raft.leaderless_ms(model.now).is_none_or(|ms| ms > LEADERLESS_MS)
+        }
         _ => !model.is_live(),
     };
-    // A partitioned or removed agent does not need a new cluster.
-    has_peers && is_stuck && model.raft.newer_leader().is_none() && !model.is_outside_raft()
+    // A removed agent does not need a new cluster.
+    has_peers && is_stuck && !model.is_outside_raft()
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -52,6 +55,14 @@ impl<'m> Plan<'m> {
         let ahead =
             lost.max_by_key(|row| row.progress.last_log).filter(|row| last.is_some() && row.progress.last_log > last);
         Self { quorum: Quorum::of(&model.servers), furthest, ahead, seen, rows }
+    }
+
+    /// The missing voters that are not known to have stopped, if they are enough to go on as a cluster of their own.
+    pub fn other_side(&self, raft: &ObservedRaft) -> Option<Vec<&'m ServerRow>> {
+        let may_run =
+            |row: &&ServerRow| row.vote != Some(false) && row.up != Some(true) && !raft.stopped.contains_key(&row.id);
+        let rows: Vec<&ServerRow> = self.rows.iter().copied().filter(may_run).collect();
+        (rows.len() > raft.voters().len() / 2).then_some(rows)
     }
 
     pub fn survivors(&self) -> impl DoubleEndedIterator<Item = &'m ServerRow> + '_ {

@@ -14,8 +14,10 @@ pub enum Phase {
     Candidate,
     /// Alive without a known leader
     NoLeader,
+    /// Alive without contact with the leader that the others have
+    CutOff,
     Down,
-    /// Not observed: the active agent was disconnected.
+    /// Not observed: no agent in reach knew.
     Unknown,
 }
 
@@ -67,6 +69,8 @@ impl Span {
     }
 }
 
+/// A server notices the loss of its leader at most this long after the leader noticed its silence.
+const SILENCE_US: u64 = 1_500_000;
 const NODES_MAX: usize = 32;
 const STRETCHES_MAX: usize = 500;
 
@@ -110,6 +114,35 @@ impl Timeline {
     /// Starts a phase. Calls may be out of order, since records of the past arrive late.
     pub fn record(&mut self, node: &str, at: WallTime, phase: Phase) {
         self.enter(node, at, phase, false);
+    }
+
+    /// Replaces all that was recorded about a node from this time on.
+    pub fn correct(&mut self, node: &str, since: WallTime, phase: Phase) {
+        if let Some(row) = self.rows.get_mut(node) {
+            row.retain(|stretch| stretch.at < since);
+        }
+        self.record(node, since, phase);
+    }
+
+    /// Records that a node is cut off. Until it said so itself, its silence since `since` may have been taken for a
+    /// failure. Returns false if that is known already.
+    pub fn record_cut_off(&mut self, node: &str, since: WallTime, now: WallTime) -> bool {
+        let row = self.rows.get(node).map_or(&[][..], Vec::as_slice);
+        let is_apart = |stretch: &&Interval| !matches!(stretch.phase, Phase::Leader | Phase::Follower);
+        let apart = || row.iter().rev().take_while(is_apart);
+        let is_new = apart().all(|stretch| stretch.phase != Phase::CutOff);
+        let is_recent = |stretch: &&Interval| stretch.at >= since && now.micros_since(stretch.at) < SILENCE_US;
+        match row.last().filter(is_recent).filter(|stretch| stretch.phase == Phase::Down) {
+            Some(&Interval { at, .. }) => self.correct(node, at, Phase::CutOff),
+            None => self.record(node, now, Phase::CutOff),
+        }
+        is_new
+    }
+
+    /// Whether a node was cut off at some time of the `ms` before `end`.
+    pub fn was_cut_off(&self, node: &str, end: WallTime, ms: u64) -> bool {
+        let is_within = |stretch: &&Interval| stretch.at <= end && end.micros_since(stretch.at) / 1_000 <= ms;
+        self.rows.get(node).into_iter().flatten().filter(is_within).any(|stretch| stretch.phase == Phase::CutOff)
     }
 
     /// Moves the intervals of a server ID to its node name.
@@ -209,11 +242,11 @@ impl Timeline {
         }
     }
 
-    /// Records the loss of the leader for all live nodes.
+    /// Records that the cluster has no leader, for all nodes that are not known to be down.
     pub fn record_leaderless(&mut self, at: WallTime) {
         let nodes: Vec<String> = self.rows.keys().cloned().collect();
         for node in nodes {
-            if matches!(self.at(&node, at), Some(Phase::Leader | Phase::Follower)) {
+            if matches!(self.at(&node, at), Some(Phase::Leader | Phase::Follower | Phase::CutOff | Phase::Unknown)) {
                 self.record(&node, at, Phase::NoLeader);
             }
         }

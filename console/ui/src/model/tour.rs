@@ -176,8 +176,7 @@ fn leader_of_whole_cluster(model: &Model) -> Option<&str> {
 
 /// The server that leads instead of this one.
 fn successor<'a>(model: &'a Model, node: &str) -> Option<&'a str> {
-    let newer = model.raft.newer_leader().and_then(|leader| model.raft.peer(&leader.id));
-    newer.map(|peer| peer.node.as_str()).or(model.raft.leader_name()).filter(|leader| *leader != node)
+    model.raft.leader_name().filter(|leader| *leader != node && model.raft.has_leader())
 }
 
 fn has_lost_quorum(model: &Model) -> bool {

@@ -14,11 +14,11 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::{Limits, Writer, public_address};
 use crate::client::{Client, QUEUE_CAPACITY};
 use crate::clock;
-use crate::connection::{AgentKind, ConnectionState};
-use crate::model::discovery::unconnected;
+use crate::connection::ConnectionState;
+use crate::model::discovery::Discover;
 use crate::model::history::{History, Retention};
 use crate::model::{Model, Setup};
-use crate::msg::{Action, Effect, Msg, Screen};
+use crate::msg::{Effect, Msg, Screen};
 use crate::update::{refresh_derived, update};
 
 /// How often lines are written. A crash of the machine loses no more than this and what the system buffers.
@@ -27,25 +27,21 @@ const FLUSH_PERIOD: Duration = Duration::from_secs(1);
 /// are requested.
 const SCREEN: (u16, u16) = (120, 500);
 
-/// Pause between two searches for servers whose elections are not read yet.
-const DISCOVERY_PERIOD_US: u64 = 60_000_000;
-
 /// Feeds messages to a writer, and to a model that knows which data are still missing.
 #[derive(Debug)]
 pub struct Recorder {
     model: Model,
     writer: Writer,
-    searched_at: Option<WallTime>,
 }
 
 impl Recorder {
-    pub fn new(writer: Writer, agents: &[Settings]) -> Self {
+    pub fn new(writer: Writer, agents: &[Settings], discover: Discover) -> Self {
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
-        let mut model = Model::new(Setup { addresses, ..Setup::default() });
+        let mut model = Model::new(Setup { addresses, discover, ..Setup::default() });
         (model.width, model.height) = SCREEN;
         model.screen = Screen::Services;
         model.history = History::new(Retention::Steps);
-        Self { model, writer, searched_at: None }
+        Self { model, writer }
     }
 
     pub fn add(&mut self, msg: Msg) {
@@ -56,32 +52,19 @@ impl Recorder {
     /// Writes what was added. Returns requests for more data, and notes for the operator.
     pub fn flush(&mut self, now: WallTime) -> (Vec<Effect>, Vec<String>) {
         update(&mut self.model, Msg::Tick { now });
-        let mut effects = self.discover(now);
-        effects.extend(refresh_derived(&mut self.model));
+        let effects = refresh_derived(&mut self.model);
         (effects, self.writer.flush(now, &self.model.history.steps))
-    }
-
-    /// Only a HashiCorp server itself reports its elections, so all of them are read. No token is sent to servers that
-    /// only the member list names.
-    fn discover(&mut self, now: WallTime) -> Vec<Effect> {
-        let is_hashicorp = self.model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
-        let is_due = self.searched_at.is_none_or(|at| now.micros_since(at) >= DISCOVERY_PERIOD_US);
-        if !is_hashicorp || !is_due || unconnected(&self.model).is_empty() {
-            return Vec::new();
-        }
-        self.searched_at = Some(now);
-        update(&mut self.model, Msg::Action(Action::Discover { with_token: false }))
     }
 }
 
 /// Records until SIGTERM or SIGINT.
-pub fn record(agents: &[Settings], directory: &Path, limits: Limits) -> Result<()> {
+pub fn record(agents: &[Settings], discover: Discover, directory: &Path, limits: Limits) -> Result<()> {
     let writer = Writer::open(directory, limits, agents, clock::now())
         .map_err(|error| eyre!("record to {}: {error}", directory.display()))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
     let days = limits.age.as_secs_f64() / 86_400.0;
     say(&format!("recording to {}, at most {days:.1} days and {} MiB", directory.display(), limits.bytes >> 20));
-    let result = runtime.block_on(run(agents, Recorder::new(writer, agents)));
+    let result = runtime.block_on(run(agents, Recorder::new(writer, agents, discover)));
     runtime.shutdown_timeout(Duration::from_millis(100));
     result
 }
@@ -109,14 +92,8 @@ async fn run(agents: &[Settings], mut recorder: Recorder) -> Result<()> {
         let (effects, notes) = recorder.flush(clock::now());
         notes.iter().for_each(|note| say(note));
         for effect in effects {
-            match effect {
-                Effect::Watch(watch) => client.watch(watch),
-                Effect::Discover { agent, servers, with_token } => client.discover(agent, servers, with_token),
-                Effect::Connect { agent, like, address, with_token } => {
-                    client.connect(agent, like, &address, with_token)
-                }
-                _ => {}
-            }
+            // The other effects need a screen.
+            client.perform(effect);
         }
     }
     Ok(())

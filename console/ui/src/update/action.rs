@@ -347,6 +347,5 @@ fn next_agent(model: &mut Model) -> Vec<Effect> {
     model.active = AgentId(u8::try_from(next).unwrap_or(0));
     model.is_loading_snapshot = false;
     model.poll_errors.clear();
-    model.raft.is_excluded = false;
     vec![Effect::Attach(model.active)]
 }

@@ -162,7 +162,11 @@ fn node_agent(model: &Model) -> Option<NodeAgent> {
 pub(super) fn watch(model: &mut Model) -> Vec<Effect> {
     let servers = if model.members.has_quorate_servers { ServerKind::Quorate } else { ServerKind::HashiCorp };
     let registrations_at = matches!(model.screen, Screen::Overview | Screen::Members).then_some(servers);
-    let mut watch = CatalogWatch { registrations_at, ..CatalogWatch::default() };
+    let is_pushed = model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate));
+    let has_foreign_servers = is_pushed && servers == ServerKind::HashiCorp && !model.servers.is_empty();
+    let is_without_catalog = model.catalog_watch.is_without_catalog;
+    let mut watch =
+        CatalogWatch { registrations_at, is_without_catalog, has_foreign_servers, ..CatalogWatch::default() };
     if model.screen == Screen::Services {
         watch.service = Some(model.instances.service.clone()).filter(|name| !name.is_empty());
         // Do not repeat requests that the token forbids.

@@ -6,9 +6,9 @@ use shared::text::t;
 use shared::time::WallTime;
 
 use super::log_entries;
-use crate::connection::{AgentId, AgentKind, ConnectionState};
-use crate::model::Model;
+use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
 use crate::model::event_log::{Kind, NewEntry};
+use crate::model::{Agent, Model};
 
 /// Handles a new connection state. Returns whether the screen changed.
 pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state: ConnectionState) -> bool {
@@ -53,13 +53,16 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
         _ => None,
     };
     if was_live && !matches!(state, ConnectionState::Live { .. }) && id == model.active {
-        model.raft.timeline.record_unknown(at);
-        model.raft.connection_lost(at);
         model.checks.gaps.begin(at);
     }
     let Some(agent) = model.agent_mut(id) else { return false };
     let goes_live = matches!(state, ConnectionState::Live { .. });
+    let was_source = is_source(agent, at);
+    update_witness(agent, at, &state);
     agent.connection = state;
+    if was_source && !model.agents.iter().any(|agent| is_source(agent, at)) {
+        model.raft.connection_lost(at);
+    }
     if let Some((level, mark, text)) = message {
         model.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
     }
@@ -71,10 +74,34 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
         if id == model.active {
             model.poll_errors.clear();
             model.is_loading_snapshot = false;
-            model.raft.is_excluded = false;
         }
     }
     true
+}
+
+/// Whether the console learns from this agent what happens.
+fn is_source(agent: &Agent, at: WallTime) -> bool {
+    match agent.connection {
+        ConnectionState::Live { .. } | ConnectionState::Observed { .. } => true,
+        ConnectionState::Connecting { .. } => agent.witness.as_ref().is_some_and(|witness| witness.is_current(at)),
+        ConnectionState::Idle | ConnectionState::Lost { .. } | ConnectionState::Unobserved { .. } => false,
+    }
+}
+
+fn update_witness(agent: &mut Agent, at: WallTime, state: &ConnectionState) {
+    match state {
+        ConnectionState::Live { .. } | ConnectionState::Observed { .. } => {
+            agent.witness = agent.witness.take().and_then(|witness| witness.reconnect(at));
+            agent.refused_since = None;
+        }
+        ConnectionState::Idle | ConnectionState::Connecting { .. } => {
+            agent.witness.iter_mut().for_each(|witness| witness.hand_over(at));
+        }
+        ConnectionState::Lost { error, .. } | ConnectionState::Unobserved { error } => {
+            agent.witness.iter_mut().for_each(|witness| witness.disconnect(at));
+            agent.refused_since = agent.refused_since.or(Some(at)).filter(|_| *error == ConnectionError::Refused);
+        }
+    }
 }
 
 pub(super) fn contact(model: &mut Model, id: AgentId, at: WallTime, rtt_us: Option<u64>) -> bool {

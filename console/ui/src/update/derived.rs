@@ -2,11 +2,13 @@
 //! frame, so that a burst of messages costs one sort.
 
 use shared::cluster::impact;
-use shared::cluster::server::{self, ActiveAgent, LanMember, ServerRole, ServerRow};
+use shared::cluster::mark::Mark;
+use shared::cluster::raft::Leader;
+use shared::cluster::server::{self, LanMember, ServerRole, ServerRow};
 use shared::event::MemberStatus;
+use shared::text::t;
 
-use super::{catalog, compare, dialog, discovery, operation, panes};
-use crate::connection::AgentKind;
+use super::{catalog, compare, dialog, discovery, log_entries, operation, panes, tour};
 use crate::model::attention;
 use crate::model::list::SelectionMode;
 use crate::model::panes::{Layout, Pane};
@@ -23,11 +25,8 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     if let Some(past) = &mut model.past {
         refresh_derived(past);
     }
-    let live = model.is_live();
-    let id = model.identity().map(|identity| identity.node_id.clone()).unwrap_or_default();
-    let active = ActiveAgent { id: &id, live, leader_contact: model.raft.leader_contact.latest() };
     let members = model.members.lan().map(|member| LanMember { state: &member.state, since: member.since });
-    let rows = server::rows(&model.raft, &model.raft.elections, members, active);
+    let rows = server::rows(&model.raft, &model.raft.elections, members);
     let roles = |rows: &[ServerRow]| rows.iter().map(|row| (row.id.clone(), row.role)).collect::<Vec<_>>();
     if roles(&rows) != roles(&model.servers) {
         // Members can be sorted and filtered by role.
@@ -37,10 +36,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     model.impacts = impact::impacts(&model.servers);
     model.members.find_late(model.now);
     model.attention.rows = attention::gather(model);
-    if live && model.is_outside_raft() {
-        // An agent outside Raft cannot observe the others.
-        model.raft.timeline.record_unknown(model.now);
-    } else if live {
+    if model.raft.unobserved_since.is_none() && !model.raft.reports.is_empty() {
         timeline(model);
     }
     let on_screen = (screens::row(model.screen).panes)(model.layout());
@@ -55,9 +51,10 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         {
             model.tour = next;
         }
+        tour::select_target(model);
         operation::advance(model);
         dialog::refresh(model);
-        let mut effects = discovery::connect(model);
+        let mut effects = discovery::effects(model);
         effects.extend(compare::watch(model));
         effects.extend(catalog::watch(model));
         if model.is_refused() && !std::mem::replace(&mut model.was_token_asked, true) {
@@ -95,39 +92,45 @@ fn page(model: &Model, pane: Pane) -> usize {
 
 /// Records the current role of each server on the timeline. More precise records from events are kept.
 fn timeline(model: &mut Model) {
-    let now = model.now;
-    let (has_leader, newer) = (model.raft.has_leader(), model.raft.newer_leader());
-    // Polling reports the term after the leader's name. Events report both together.
-    let is_polled = model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::HashiCorp));
-    let (since, term) = model.raft.leader_info().map_or((None, None), |info| (info.since, info.term));
-    if let (true, Some(term), Some(since)) = (is_polled, term, since) {
+    let (now, has_leader) = (model.now, model.raft.has_leader());
+    // Polling reports the term after the leader's name.
+    if let Some((term, since)) = model.raft.leader_info().and_then(|info| info.term.zip(info.since)) {
         model.raft.timeline.terms.entry(term).or_insert(since);
     }
+    let is_unseen = matches!(model.raft.leader, Leader::Unseen { .. });
+    let mut changes = Vec::new();
     for row in &model.servers {
         if row.node != row.id && !row.node.is_empty() {
             model.raft.timeline.rename(&row.id, &row.node);
         }
-        let reported_leader = row.progress.reported_leader.as_deref();
+        let before = model.raft.timeline.at(&row.node, now);
         let phase = match row.role {
-            // If the active agent is partitioned, trust what the other servers report themselves.
-            _ if newer.as_ref().is_some_and(|newer| newer.id == row.id) => Phase::Leader,
-            _ if newer.as_ref().is_some_and(|newer| reported_leader == Some(&newer.id)) => Phase::Follower,
-            // A server may respond until the moment it leaves or fails.
-            _ if matches!(row.status, Some(MemberStatus::Left | MemberStatus::Failed)) => Phase::Down,
-            ServerRole::Follower | ServerRole::Learner if !has_leader => Phase::NoLeader,
+            // A server may respond until the moment it leaves.
+            _ if row.status == Some(MemberStatus::Left) => Phase::Down,
             ServerRole::Leader => Phase::Leader,
-            ServerRole::Unconfirmed => Phase::NoLeader,
-            // Its last report said that it leads itself.
-            ServerRole::Follower if reported_leader == Some(&row.id) => Phase::NoLeader,
-            ServerRole::Follower | ServerRole::Learner => Phase::Follower,
+            ServerRole::Follower | ServerRole::Learner if has_leader => Phase::Follower,
             ServerRole::Candidate => Phase::Candidate,
+            ServerRole::CutOff => Phase::CutOff,
             ServerRole::Silent => Phase::Down,
             ServerRole::Down if row.status != Some(MemberStatus::Leaving) => Phase::Down,
-            // It runs, but the leader does not replicate to it.
-            ServerRole::NotInRaft => Phase::NoLeader,
-            ServerRole::Unknown if row.in_raft && row.up == Some(true) && !has_leader => Phase::NoLeader,
-            _ => continue,
+            ServerRole::Unknown if is_unseen => Phase::Unknown,
+            ServerRole::Down | ServerRole::Unknown => continue,
+            _ => Phase::NoLeader,
         };
+        if phase == Phase::CutOff {
+            let since = row.down_since.unwrap_or(now);
+            model.network.overturn(&row.node, since);
+            if model.raft.timeline.record_cut_off(&row.node, since, now) {
+                changes.push((Mark::Warning, t!("{name} is cut off", name = row.node)));
+            }
+            continue;
+        }
+        if before == Some(Phase::CutOff) && matches!(phase, Phase::Follower | Phase::Leader) {
+            changes.push((Mark::Good, t!("{name} has contact with the other servers again", name = row.node)));
+        }
         model.raft.timeline.record(&row.node, now, phase);
+    }
+    for (mark, text) in changes {
+        log_entries::raft(model, now, "console", mark, text);
     }
 }

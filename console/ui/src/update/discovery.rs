@@ -1,16 +1,25 @@
-//! Adds the other servers of the member list to the agents of this console, so that their elections are read too.
+//! Adds the other servers of the member list to the agents of this console, and probes the Raft ports of those that
+//! stay out of reach.
 
 use shared::cluster::mark::Mark;
+use shared::cluster::raft::{Leader, Peer};
 use shared::text::t;
 use shared::time::WallTime;
 
 use super::log_entries;
 use crate::connection::{AgentId, ConnectionError};
-use crate::model::discovery::{self, Discovered};
+use crate::model::discovery::{self, Attempt, Discover, Discovered};
 use crate::model::{Agent, Model, StatusMessage};
-use crate::msg::{DiscoveredServer, Effect};
+use crate::msg::{DiscoveredServer, Effect, RaftPort};
 
-/// Asks the servers whose agents are not connected for their HTTP addresses.
+/// Pauses between two attempts to reach a server, with and without a leader. Many servers serve HTTP on loopback only.
+const SEARCH_PAUSE_US: (u64, u64) = (30_000_000, 3_000_000);
+/// The same between two probes of Raft ports.
+const PROBE_PAUSE_US: (u64, u64) = (5_000_000, 500_000);
+/// Servers that are searched for, and probed.
+const SERVERS_MAX: usize = 32;
+
+/// Asks the servers whose agents are not connected for their HTTP addresses, on a key.
 pub(super) fn begin(model: &mut Model, with_token: bool) -> Vec<Effect> {
     let servers = discovery::unconnected(model);
     let text = match servers.as_slice() {
@@ -22,20 +31,100 @@ pub(super) fn begin(model: &mut Model, with_token: bool) -> Vec<Effect> {
     if servers.is_empty() {
         return Vec::new();
     }
-    vec![Effect::Discover { agent: model.active, servers, with_token }]
+    model.discovery.asked = servers.iter().map(|server| server.node.clone()).collect();
+    vec![Effect::Discover { agent: given_agent(model), servers, with_token }]
+}
+
+/// The agent that was given at the start and whose port, certificates and token the others share.
+fn given_agent(model: &Model) -> AgentId {
+    model.agent().and_then(|agent| agent.discovered).map_or(model.active, |discovered| discovered.like)
+}
+
+/// The requests that are due without a key.
+pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
+    let mut effects = connect(model);
+    if model.setup.discover != Discover::Off && model.is_live() && !model.is_loading_snapshot {
+        effects.extend(search(model));
+        effects.extend(probe(model));
+    }
+    effects
+}
+
+fn is_due(model: &Model, last: WallTime, (with_leader, without): (u64, u64)) -> bool {
+    model.now.micros_since(last) >= if model.raft.has_leader() { with_leader } else { without }
+}
+
+/// One request for each server, so that one that hangs does not delay the others.
+fn search(model: &mut Model) -> Vec<Effect> {
+    let servers = discovery::undiscovered(model);
+    model.discovery.attempts.retain(|node, _| servers.iter().any(|server| server.node == *node));
+    let (agent, with_token) = (given_agent(model), model.setup.discover == Discover::WithToken);
+    let mut effects = Vec::new();
+    for server in servers.into_iter().take(SERVERS_MAX) {
+        let last = model.discovery.attempts.get(&server.node);
+        // A server that has just joined or returned opens its HTTP port a moment later.
+        let member = model.members.find(shared::event::Pool::Lan, &server.node);
+        let is_new = member.and_then(|it| it.since).is_some_and(|at| model.now.micros_since(at) < SEARCH_PAUSE_US.0);
+        let pauses = if is_new { (SEARCH_PAUSE_US.1, SEARCH_PAUSE_US.1) } else { SEARCH_PAUSE_US };
+        if last.is_none_or(|last| !last.is_running && is_due(model, last.at, pauses)) {
+            let attempt = model.discovery.attempts.entry(server.node.clone()).or_default();
+            (attempt.at, attempt.is_running) = (model.now, true);
+            effects.push(Effect::Discover { agent, servers: vec![server], with_token });
+        }
+    }
+    effects
+}
+
+/// A closed Raft port tells a stopped server from one behind a partition.
+fn probe(model: &mut Model) -> Option<Effect> {
+    let raft = &model.raft;
+    let is_wanted = |peer: &&Peer| {
+        let is_lost = !raft.has_leader() && raft.leader != Leader::Unknown;
+        let is_suspect = raft.stopped.contains_key(&peer.id) || model.discovery.raft_ports.contains_key(&peer.id);
+        raft.report_of(peer).is_none() && (is_lost || is_suspect)
+    };
+    let wanted = raft.peers.iter().filter(is_wanted).take(SERVERS_MAX);
+    let ports: Vec<RaftPort> = wanted.map(|it| RaftPort { id: it.id.clone(), address: it.address.clone() }).collect();
+    let is_due = model.discovery.probed_at.is_none_or(|at| is_due(model, at, PROBE_PAUSE_US));
+    let discovery = &mut model.discovery;
+    discovery.raft_ports.retain(|id, _| ports.iter().any(|port| port.id == *id));
+    if ports.is_empty() || discovery.is_probing || !is_due {
+        return None;
+    }
+    (discovery.probed_at, discovery.is_probing) = (Some(model.now), true);
+    Some(Effect::ProbeRaftPorts(ports))
+}
+
+/// Applies the result of a probe. Ports in neither list did not answer.
+pub(super) fn probed(model: &mut Model, at: WallTime, open: Vec<String>, closed: Vec<String>) -> bool {
+    model.now = model.now.max(at);
+    let before = std::mem::take(&mut model.discovery.raft_ports);
+    let closed = closed.into_iter().map(|id| (id.clone(), before.get(&id).copied().flatten().or(Some(at))));
+    // An open port matters only against a refusal at the HTTP port.
+    let refuses = |id: &String| {
+        let is_it = |agent: &&Agent| agent.identity.as_ref().is_some_and(|identity| identity.node_id == *id);
+        model.agents.iter().filter(is_it).any(|agent| agent.refused_since.is_some())
+    };
+    model.discovery.raft_ports = open.into_iter().filter(refuses).map(|id| (id, None)).chain(closed).collect();
+    model.discovery.is_probing = false;
+    model.discovery.raft_ports != before
 }
 
 /// Adds the servers that answered, and reports the others.
 pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: Vec<DiscoveredServer>) -> bool {
     model.now = model.now.max(at);
-    let like = model.active;
+    let like = given_agent(model);
+    let is_asked = servers.iter().filter(|server| model.discovery.asked.remove(&server.node)).count() > 0;
     let (mut connected, mut refused, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     for DiscoveredServer { node, address, error } in servers {
+        let before =
+            model.discovery.attempts.insert(node.clone(), Attempt { at, is_running: false, error: error.clone() });
+        if error.is_none() {
+            add(model, &address, Discovered { like, with_token, is_requested: false });
+        }
         match error {
-            None => {
-                add(model, &address, Discovered { like, with_token, is_requested: false });
-                connected.push(node);
-            }
+            _ if !is_asked && before.is_some_and(|before| before.error == error) => {}
+            None => connected.push(node),
             Some(ConnectionError::Forbidden) if !with_token => refused.push(node),
             Some(error) => failed.push(format!("{node}: {address} {}", error.text())),
         }
@@ -52,7 +141,9 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
     for text in &texts {
         log_entries::console(model, at, mark, text.clone());
     }
-    model.status_message = Some(StatusMessage { at, mark, text: texts.join("; ") });
+    if is_asked {
+        model.status_message = Some(StatusMessage { at, mark, text: texts.join("; ") });
+    }
     true
 }
 
@@ -64,7 +155,7 @@ fn add(model: &mut Model, address: &str, discovered: Discovered) {
 }
 
 /// The requests to connect to agents that were added since the last call.
-pub(super) fn connect(model: &mut Model) -> Vec<Effect> {
+fn connect(model: &mut Model) -> Vec<Effect> {
     let mut effects = Vec::new();
     for (id, agent) in (0..=u8::MAX).zip(&mut model.agents) {
         if let Some(Discovered { like, with_token, is_requested }) = &mut agent.discovered

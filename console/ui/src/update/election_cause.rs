@@ -18,7 +18,7 @@ pub(super) const HEARTBEAT_TIMEOUT: &str = "heartbeat timeout";
 pub(super) const ELECTION_TIMEOUT: &str = "election timeout";
 pub(super) const TRANSFER: &str = "leadership transfer";
 
-/// The console asks each server every 2 seconds. A leader that refuses it later than this died after its loss.
+/// The console asks a stopped server again within 2 seconds. A leader that refuses it later than this died after its loss.
 const REFUSED_WITHIN_US: u64 = 3_000_000;
 /// Gossip fails a silent member within this time.
 const FAILED_WITHIN_US: u64 = 15_000_000;

@@ -2,16 +2,16 @@
 
 use shared::cluster::election::{Outcome, Vote};
 use shared::cluster::mark::Mark;
-use shared::cluster::raft::{Leader, Peer};
+use shared::cluster::raft::Peer;
 use shared::cluster::{election_text, event_text};
 use shared::event::{
     AgentEvent, Body, ElectionEvent, ElectionRecord, ElectionResult, Event, LogEvent, Pool, RaftEvent, RaftPeer,
-    RaftState, ReplicationEvent, Role,
+    RaftState, ReplicationEvent,
 };
 use shared::text::t;
 use shared::time::WallTime;
 
-use super::{catalog, log_entries, member, polled, raft_configuration, server_names};
+use super::{catalog, leadership, log_entries, member, polled, raft_configuration, server_names};
 use crate::connection::{AgentId, Identity};
 use crate::model::Model;
 use crate::model::event_log::{Kind, NewEntry};
@@ -20,6 +20,9 @@ use crate::msg::StreamFrame;
 
 /// Event origins remembered to detect duplicates. When the limit is reached, all are forgotten.
 const ORIGINS_MAX: usize = 1_000;
+
+/// Servers whose relayed state is kept for a client.
+const RELAYED_MAX: usize = 32;
 
 /// Maximum number of events held back. Further ones are applied at once or dropped.
 const HELD_MAX: usize = 2_000;
@@ -31,12 +34,16 @@ pub(super) fn frame(model: &mut Model, at: WallTime, frame: StreamFrame) -> bool
             model.reset_reason = None;
         }
         StreamFrame::SnapshotEnd => {
+            let was_loading = std::mem::take(&mut model.is_loading_snapshot);
+            if was_loading {
+                model.members.end_snapshot();
+            }
+            leadership::settle(model);
+            model.is_loading_snapshot = was_loading;
             for event in std::mem::take(&mut model.deferred_events) {
                 apply(model, at, event, false);
             }
-            if std::mem::take(&mut model.is_loading_snapshot) {
-                model.members.end_snapshot();
-            }
+            model.is_loading_snapshot = false;
             apply_other_agents_events(model, at);
             if let Some(reason) = model.reset_reason.take() {
                 log_entries::console(model, at, Mark::Warning, t!("the agent sends a new snapshot: {reason}", reason));
@@ -71,8 +78,9 @@ pub(super) fn event(model: &mut Model, agent: AgentId, at: WallTime, event: Even
     // The active agent relays Raft events of other servers.
     let relays = matches!(event.body, Body::Raft(_) | Body::Election(_) | Body::Replication(_));
     if relays && event.origin.boot != event.id.boot {
-        return other_agent_event(model, at, event);
+        return other_agent_event(model, agent, at, event);
     }
+    witness(model, agent, at, &event);
     let is_duplicate = !model.is_loading_snapshot && is_duplicate(model, &event);
     let waits = matches!(event.body, Body::Election(_) | Body::Replication(_));
     if let Body::Agent(body) = event.body {
@@ -86,9 +94,45 @@ pub(super) fn event(model: &mut Model, agent: AgentId, at: WallTime, event: Even
     true
 }
 
-/// Applies an event of another agent: only elections and the state of its own log. Held back until the displayed
-/// cluster is known.
-pub(super) fn other_agent_event(model: &mut Model, at: WallTime, event: Event) -> bool {
+/// Applies an event of another agent: only its report, elections and the state of its own log.
+pub(super) fn other_agent_event(model: &mut Model, agent: AgentId, at: WallTime, event: Event) -> bool {
+    let is_report = witness(model, agent, at, &event);
+    apply_or_hold(model, at, event) || is_report
+}
+
+/// Takes an agent's report from an event of its stream. Returns whether it has one.
+///
+/// A state that a server relays may be old, since the relay fails in silence. A client has no other, so it reports the
+/// state of the server that it heard last.
+fn witness(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bool {
+    let Some(from) = model.agent_mut(agent) else { return false };
+    let is_own =
+        event.origin.boot == event.id.boot && from.identity.as_ref().is_none_or(|it| it.node == event.origin.node);
+    let is_client = from.identity.as_ref().is_some_and(|identity| !identity.server);
+    let state = match &event.body {
+        Body::Raft(RaftEvent::State(state)) if is_client => {
+            let relayed = &mut from.witness.get_or_insert_default().relayed;
+            if relayed.len() >= RELAYED_MAX {
+                relayed.pop_first();
+            }
+            relayed.insert(event.origin.node.clone(), state.clone());
+            state.clone()
+        }
+        Body::Raft(RaftEvent::State(state)) if is_own => state.clone(),
+        Body::Replication(_) if is_client => {
+            let Some(state) = from.witness.as_ref().and_then(|it| it.relayed.get(&event.origin.node)) else {
+                return false;
+            };
+            state.clone()
+        }
+        _ => return false,
+    };
+    leadership::pushed(model, agent, at, &event.id, &state);
+    true
+}
+
+/// Holds an event of another agent back until the displayed cluster is known.
+fn apply_or_hold(model: &mut Model, at: WallTime, event: Event) -> bool {
     // A client has no Raft state, so any server may provide it.
     let is_client = model.identity().is_some_and(|identity| !identity.server);
     if model.is_loading_snapshot || !(model.raft.peers_known || is_client) {
@@ -103,13 +147,13 @@ pub(super) fn other_agent_event(model: &mut Model, at: WallTime, event: Event) -
     }
     match &event.body {
         Body::Raft(_) if is_client => {}
-        // The displayed leader is the one that the active agent reports.
         Body::Raft(RaftEvent::State(state)) => {
+            model.raft.observe_term(state.term);
             model.raft.record_server(event.time, &event.node, state);
             return true;
         }
         Body::Replication(ReplicationEvent::Progress(progress)) if model.raft.peer(&progress.server_id).is_some() => {}
-        Body::Election(_) => {}
+        Body::Election(_) | Body::Raft(RaftEvent::LeaderElected { .. }) => {}
         _ => return false,
     }
     let is_past = matches!(event.body, Body::Election(ElectionEvent::Past(_)));
@@ -122,7 +166,7 @@ pub(super) fn other_agent_event(model: &mut Model, at: WallTime, event: Event) -
 pub(super) fn apply_other_agents_events(model: &mut Model, at: WallTime) {
     if !model.is_loading_snapshot {
         for event in std::mem::take(&mut model.other_agents_events) {
-            other_agent_event(model, at, event);
+            apply_or_hold(model, at, event);
         }
     }
 }
@@ -204,7 +248,7 @@ fn agent_event(model: &mut Model, agent: AgentId, at: WallTime, time: WallTime, 
     model.event_log.push(NewEntry { at: time, node: node.into(), kind: Kind::Agent, level, mark, text });
 }
 
-/// Whether the server's view of leader and configuration is displayed: it is the active agent, or the active agent
+/// Whether the server's own log and configuration are displayed: it is the active agent, or the active agent
 /// is a client.
 fn is_authoritative(model: &Model, node: &str) -> bool {
     model.identity().is_none_or(|identity| identity.node == node || !identity.server)
@@ -213,14 +257,14 @@ fn is_authoritative(model: &Model, node: &str) -> bool {
 fn raft(model: &mut Model, time: WallTime, node: &str, event: RaftEvent, is_duplicate: bool) {
     match event {
         RaftEvent::State(state) => raft_state(model, time, node, state),
-        RaftEvent::LeaderLost { term, cause, .. } => {
+        RaftEvent::LeaderLost { term, leader_id, cause } => {
             if is_authoritative(model, node) && model.raft.term.is_none_or(|known| known <= term) && !is_duplicate {
-                log_entries::leader_lost(model, time, node, &cause);
+                let leader = server_names::resolve(model, leader_id);
+                log_entries::leader_lost(model, time, node, &leader, &cause);
             }
         }
-        RaftEvent::LeaderElected { term, leader_id, leader, .. } => {
-            let id = Some(leader_id.as_str());
-            log_entries::new_leader(model, time, &log_entries::NewLeader { id, node: &leader, term, from: node });
+        RaftEvent::LeaderElected { term, leader, .. } => {
+            log_entries::new_leader(model, time, node, &leader, term);
             if model.raft.elections.find(term, &leader).is_some() {
                 let election = model.raft.elections.entry(term, &leader, time);
                 // A new leader implies a won election, even without events from the candidate.
@@ -229,23 +273,16 @@ fn raft(model: &mut Model, time: WallTime, node: &str, event: RaftEvent, is_dupl
                 }
             }
         }
-        RaftEvent::LeaderConfirmed { term } => {
-            if model.raft.term.is_none_or(|known| known <= term)
-                && let Leader::Known(info) = &mut model.raft.leader
-            {
-                info.confirmed = Some(true);
-            }
-            if !is_duplicate {
-                log_entries::raft(model, time, node, Mark::Good, event_text::confirmed(term));
-            }
-        }
         _ if is_duplicate => {}
+        RaftEvent::LeaderConfirmed { term } => {
+            log_entries::raft(model, time, node, Mark::Good, event_text::confirmed(term));
+        }
         RaftEvent::Gap { from_term, to_term } => {
             log_entries::raft(model, time, node, Mark::Warning, event_text::gap(from_term, to_term));
         }
         RaftEvent::MembershipChanged { peers } => {
             let text = event_text::membership(&peers);
-            if is_authoritative(model, node) {
+            if is_authoritative(model, node) && !model.raft.is_configured_remotely {
                 raft_configuration::configure(model, time, convert(peers));
             }
             log_entries::raft(model, time, node, Mark::Good, text);
@@ -279,27 +316,10 @@ fn raft_state(model: &mut Model, time: WallTime, node: &str, state: RaftState) {
     local.commit = Some(state.commit);
     local.applied = Some(state.applied);
     local.snapshot = Some(state.snapshot);
-    raft_configuration::configure(model, time, peers);
-    match state.leader_id {
-        Some(id) => {
-            model.raft.set_leader(&id, state.leader_since);
-            if let (Some(since), Some(peer)) = (state.leader_since, model.raft.peer(&id).cloned()) {
-                model.raft.timeline.record_leader(&peer.node, state.term, since, model.is_loading_snapshot);
-            }
-            if let Leader::Known(info) = &mut model.raft.leader {
-                info.confirmed = Some(state.confirmed);
-                info.term = Some(state.term);
-                info.since = state.leader_since.or(info.since);
-            }
-        }
-        None => {
-            model.raft.set_leaderless(time);
-            model.raft.is_excluded = state.is_excluded;
-            model.raft.timeline.record_leaderless(time);
-            if state.role == Role::Candidate {
-                model.raft.timeline.record(node, time, Phase::Candidate);
-            }
-        }
+    // A server that waits for others knows less than the one whose state a client has relayed before.
+    let is_behind = peers.is_empty() && !model.raft.peers.is_empty() && model.agent_node() != node;
+    if !model.raft.is_configured_remotely && !is_behind {
+        raft_configuration::configure(model, time, peers);
     }
 }
 
@@ -337,10 +357,6 @@ fn election(model: &mut Model, time: WallTime, node: &str, event: ElectionEvent)
             }
         }
         ElectionEvent::SteppedDown { term, leader, cause } => {
-            if model.raft.leader_name() == Some(leader.as_str()) && model.raft.term.is_none_or(|known| known <= term) {
-                model.raft.set_leaderless(time);
-                model.raft.timeline.record_leaderless(time);
-            }
             log_entries::raft(model, time, node, Mark::Failed, election_text::stepped_down(term, &leader, &cause));
         }
     }

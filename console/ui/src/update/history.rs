@@ -5,6 +5,7 @@
 //! read in chapters.
 
 use shared::cluster::mark::Mark;
+use shared::cluster::raft::Leader;
 use shared::text::t;
 use shared::time::WallTime;
 
@@ -31,9 +32,10 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
     }
     let seq = history.store(&msg);
     let (told, led) = (model.event_log.next_seq(), model.raft.leader_id().map(str::to_owned));
+    let is_opening = model.is_loading_snapshot && model.raft.leader == Leader::Unknown;
     super::apply(model, msg);
     let newest = model.event_log.newest().next().filter(|_| model.event_log.next_seq() > told);
-    let is_leader_change = model.raft.leader_id() != led.as_deref();
+    let is_leader_change = !is_opening && model.raft.leader_id() != led.as_deref();
     let kind = newest.map(|entry| entry.kind).filter(|kind| !matches!(kind, Kind::Log | Kind::Console));
     // Events of the opening snapshot happened before the console connected.
     if !model.is_loading_snapshot && (kind.is_some() || is_leader_change) {

@@ -1,15 +1,17 @@
 //! Follows elections in the logs of HashiCorp's servers. Each server logs only its own part: a candidate the votes that
 //! it gets, a voter its refusals. Together they give the whole election.
 
-use shared::cluster::election::{Election, OutageDuration, Outcome, Vote};
+use shared::cluster::election::{Election, Vote};
 use shared::cluster::election_text;
-use shared::cluster::raft::Leader;
+use shared::cluster::raft::LeaderInfo;
 use shared::event::{ElectionResult, VoteAnswer};
 use shared::text::t;
 use shared::time::WallTime;
 
 use super::election_cause::{self, ELECTION_TIMEOUT, HEARTBEAT_TIMEOUT, TRANSFER};
+use super::leadership;
 use super::log_parser::Fact;
+use crate::connection::AgentId;
 use crate::model::Model;
 use crate::model::elections::{Candidacy, Elections, Refusal, Timeout};
 use crate::model::raft::Raft;
@@ -19,14 +21,11 @@ use crate::model::timeline::Phase;
 /// order.
 const REFUSAL_DELAY_US: u64 = 2_000_000;
 const REFUSALS_MAX: usize = 64;
-/// The servers learn of a new leader within this time after it won.
-const VICTORY_KNOWN_US: u64 = 5_000_000;
 
 /// The server whose log has the line.
 pub(super) struct Reporter<'a> {
+    pub(super) agent: AgentId,
     pub(super) node: &'a str,
-    /// It is the agent in use.
-    pub(super) is_active: bool,
     /// By the server's clock.
     pub(super) at: WallTime,
     /// By the console's clock.
@@ -36,6 +35,7 @@ pub(super) struct Reporter<'a> {
 /// Applies a line about an election. Returns false if it is about something else.
 pub(super) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> bool {
     let (node, at) = (from.node, from.at);
+    report(model, from, fact);
     match fact {
         Fact::HeartbeatLost { last_leader } => heartbeat_lost(model, from, last_leader),
         Fact::BecameCandidate { term } => {
@@ -77,34 +77,32 @@ pub(super) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> b
             }
         }
         Fact::Won { term, tally } => won(model, from, term, tally),
-        Fact::BecameFollower { leader } => follower(&mut model.raft, from, leader),
-        Fact::SteppedDown if !from.is_active => model.raft.timeline.record(node, at, Phase::NoLeader),
-        Fact::SteppedDown => {
-            if model.raft.leader_name() == Some(node) {
-                model.raft.set_leaderless(at);
-                model.raft.timeline.record_leaderless(at);
-            }
-        }
-        Fact::NewLeader { node: leader } if from.is_active => new_leader(&mut model.raft, from, leader),
-        Fact::NewLeader { .. } | Fact::PreVoteReceived | Fact::TransfersLeadership => {}
+        Fact::BecameFollower { .. } => follower(&mut model.raft, from),
+        Fact::SteppedDown | Fact::NewLeader { .. } | Fact::PreVoteReceived | Fact::TransfersLeadership => {}
         _ => return false,
     }
     apply_refusals(&mut model.raft.elections, from.received);
     true
 }
 
+/// Takes the server's report about its leader from the line, up to a second before a poll has it.
+fn report(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) {
+    let named = |node: &str, term| Some(LeaderInfo { node: Some(node.to_owned()), term, ..LeaderInfo::default() });
+    let leader = match fact {
+        Fact::HeartbeatLost { .. } | Fact::SteppedDown | Fact::BecameFollower { leader: "" } => None,
+        Fact::Won { term, .. } => {
+            named(from.node, term.or(model.raft.elections.running(from.node).map(|election| election.term)))
+        }
+        Fact::NewLeader { node } => named(node, None),
+        _ => return,
+    };
+    leadership::named(model, from.agent, from.received, leader);
+}
+
 fn heartbeat_lost(model: &mut Model, from: &Reporter<'_>, last_leader: &str) {
-    let Reporter { node, is_active, at, received } = *from;
+    let Reporter { node, at, received, .. } = *from;
     let leader = node_at(model, last_leader);
     let raft = &mut model.raft;
-    if is_active {
-        // The line does not contain the term of the lost leader.
-        raft.set_leaderless(at);
-        raft.timeline.record_leaderless(at);
-    } else {
-        raft.timeline.record(node, at, Phase::NoLeader);
-    }
-    raft.leader_contact.lost.insert(node.to_owned(), received);
     if !leader.is_empty() {
         election_cause::leader_lost(&mut raft.elections, &leader, at, received);
     }
@@ -237,15 +235,8 @@ fn end(election: &mut Election, from: &Reporter<'_>, result: ElectionResult) {
 }
 
 /// A candidate that becomes a follower has lost.
-fn follower(raft: &mut Raft, from: &Reporter<'_>, leader: &str) {
-    let Reporter { node, is_active, at, .. } = *from;
-    match leader {
-        "" if is_active => raft.set_leaderless(at),
-        "" => {}
-        _ => {
-            raft.leader_contact.lost.remove(node);
-        }
-    }
+fn follower(raft: &mut Raft, from: &Reporter<'_>) {
+    let node = from.node;
     if let Some(election) = raft.elections.running(node) {
         end(election, from, ElectionResult::Lost);
     }
@@ -253,9 +244,10 @@ fn follower(raft: &mut Raft, from: &Reporter<'_>, leader: &str) {
 }
 
 fn won(model: &mut Model, from: &Reporter<'_>, term: Option<u64>, tally: u32) {
-    let Reporter { node, is_active, at, received } = *from;
+    let Reporter { node, at, .. } = *from;
     let raft = &mut model.raft;
-    let outage = outage_before(raft, from);
+    // The line of a follower may have named the winner first.
+    let outage = raft.last_outage.filter(|_| raft.gap.is_none() && raft.leader_name() == Some(node));
     let election = match term {
         Some(term) => raft.elections.entry(term, node, at),
         None => match raft.elections.running(node) {
@@ -267,41 +259,7 @@ fn won(model: &mut Model, from: &Reporter<'_>, term: Option<u64>, tally: u32) {
     election.outage = outage;
     end(election, from, ElectionResult::Won);
     let term = election.term;
-    raft.record_outage(at, outage);
-    raft.timeline.record_leader(node, term, at, false);
     raft.observe_term(term);
-    if is_active {
-        raft.set_leader_by_name(node, at);
-    }
-    if raft.leader_name() == Some(node)
-        && let Leader::Known(info) = &mut raft.leader
-    {
-        info.term = Some(term).max(info.term);
-    }
-    // The other servers follow this leader now.
-    raft.leader_contact.lost.retain(|_, lost| *lost > received);
-}
-
-/// Applies a "New leader elected" line of the agent in use. The term is known if the winner's log was read.
-fn new_leader(raft: &mut Raft, from: &Reporter<'_>, leader: &str) {
-    if raft.leader_name() == Some(leader) {
-        return;
-    }
-    let is_recent = |election: &&mut Election| from.at.micros_since(election.until) < VICTORY_KNOWN_US;
-    let election = raft.elections.newest_of(leader).filter(|election| election.outcome == Outcome::Won);
-    let (term, outage) = election.filter(is_recent).map_or((0, None), |election| (election.term, election.outage));
-    let outage = outage.or_else(|| outage_before(raft, from));
-    raft.record_outage(from.at, outage);
-    raft.set_leader_by_name(leader, from.at);
-    raft.timeline.record_leader(leader, term, from.at, false);
-    raft.leader_contact.lost.remove(from.node);
-}
-
-/// Time without writes that ends now: since the old leader's last contact with any server.
-fn outage_before(raft: &Raft, from: &Reporter<'_>) -> Option<OutageDuration> {
-    let contact = &raft.leader_contact;
-    let noticed = contact.lost.get(from.node).map(|noticed| contact.outage_ms(*noticed, from.received));
-    noticed.map(OutageDuration::Millis).or_else(|| raft.no_writes_until(from.at))
 }
 
 /// Adds refused votes to the elections that they belong to.

@@ -2,7 +2,7 @@
 
 use shared::cluster::election::{Election, Outcome, Vote};
 use shared::cluster::mark::Mark;
-use shared::cluster::raft::{Leader, Peer};
+use shared::cluster::raft::Peer;
 use shared::cluster::{election_text, event_text};
 use shared::event::{Body, ElectionRecord, ElectionResult, Level, ServiceEvent, UserEvent};
 use shared::text::t;
@@ -39,47 +39,18 @@ pub(super) fn other_cluster(model: &mut Model, at: WallTime, peers: &[Peer]) {
     raft(model, at, &reporter, Mark::Warning, text);
 }
 
-/// A new leader. Only the first report in each term is logged. Term 0 is unknown.
-pub(super) struct NewLeader<'a> {
-    pub(super) id: Option<&'a str>,
-    pub(super) node: &'a str,
-    pub(super) term: u64,
-    /// The reporting node.
-    pub(super) from: &'a str,
-}
-
-pub(super) fn new_leader(model: &mut Model, at: WallTime, news: &NewLeader<'_>) {
-    let term = news.term;
-    if term > 0 && model.raft.term.is_some_and(|known| known > term) {
-        return;
-    }
-    let is_logged = model.raft.last_logged_leader_term == Some(term);
-    model.raft.last_logged_leader_term = Some(term);
+/// Logs that `from` has a new leader. Only the first report in each term is logged.
+pub(super) fn new_leader(model: &mut Model, at: WallTime, from: &str, leader: &str, term: u64) {
     model.raft.observe_term(term);
-    match news.id {
-        Some(id) => model.raft.set_leader(id, Some(at)),
-        None => model.raft.set_leader_by_name(news.node, at),
-    }
-    if let Leader::Known(info) = &mut model.raft.leader {
-        info.node.get_or_insert_with(|| news.node.to_owned());
-        info.term = Some(term).filter(|term| *term > 0).max(info.term);
-    }
-    model.raft.timeline.record_leader(news.node, term, at, model.is_loading_snapshot);
-    if !is_logged {
-        raft(model, at, news.from, Mark::Leader, event_text::new_leader(news.node, term));
+    if model.raft.last_logged_leader_term < Some(term) {
+        model.raft.last_logged_leader_term = Some(term);
+        raft(model, at, from, Mark::Leader, event_text::new_leader(leader, term));
     }
 }
 
-/// Records that `from` lost its leader.
-pub(super) fn leader_lost(model: &mut Model, at: WallTime, from: &str, cause: &str) {
-    let who = model.raft.leader_name().map(str::to_owned);
-    let was_known = who.is_some();
-    model.raft.set_leaderless(at);
-    model.raft.timeline.record_leaderless(at);
-    if was_known || !cause.is_empty() {
-        let who = who.map(|who| format!("leader {who}")).unwrap_or_else(|| "leader".into());
-        raft(model, at, from, Mark::Failed, event_text::leader_lost(&who, cause));
-    }
+/// Logs that `from` lost its leader. The others may still have it.
+pub(super) fn leader_lost(model: &mut Model, at: WallTime, from: &str, leader: &str, cause: &str) {
+    raft(model, at, from, Mark::Failed, event_text::leader_lost(&format!("leader {leader}"), cause));
 }
 
 /// Records the result of an election.
@@ -119,7 +90,7 @@ pub(super) fn election_ended(model: &mut Model, at: WallTime, from: &str, record
 /// Records that the winner of this election committed its first entry at `at`.
 pub(super) fn first_commit(model: &mut Model, at: WallTime, record: &ElectionRecord) {
     // A cluster's first leader ends no outage.
-    let outage = (record.term > FIRST_TERM).then(|| model.raft.outage(at, record.no_writes_ms));
+    let outage = (record.term > FIRST_TERM).then(|| model.raft.outage(at, &record.candidate, record.no_writes_ms));
     model.raft.elections.record(record, outage);
     let won = |election: &&Election| election.outcome == Outcome::Won;
     let newest = model.raft.elections.newest().find(won).map(|election| election.term);

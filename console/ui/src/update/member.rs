@@ -8,10 +8,9 @@ use shared::event::{MemberEvent, MemberReport, MemberState, MemberStatus, Pool, 
 use shared::text::t;
 use shared::time::WallTime;
 
-use super::log_entries;
+use super::{leadership, log_entries};
 use crate::model::Model;
 use crate::model::members::{Member, MemberChange, Suspicion};
-use crate::model::timeline::Phase;
 use crate::msg::Source;
 
 /// Applies a member event of the stream. `is_logged`: another agent reported it before.
@@ -36,7 +35,7 @@ pub(super) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
     }
     let is_server = pool == Pool::Lan && member::is_server(&state);
     if is_server && matches!(state.status, MemberStatus::Failed | MemberStatus::Left) {
-        model.raft.timeline.record(&name, time, Phase::Down);
+        leadership::gone_by_gossip(model, time, &name, state.status);
     }
     if pool == Pool::Lan {
         let is_refuted = matches!(event, MemberEvent::Refuted(_));

@@ -1,7 +1,7 @@
 //! Update: applies messages to the model and returns the effects that the runtime must perform.
 //!
 //! `event` handles the stream of Quorate agents, `polled` the responses of Consul's API and `monitor_log` the log
-//! lines of HashiCorp's agents. All three fill the same model. `action` handles keys; `derived` rebuilds derived
+//! lines of HashiCorp's agents. All three fill the same model, and `leadership` decides from them who leads. `action` handles keys; `derived` rebuilds derived
 //! state before a frame is drawn.
 
 mod action;
@@ -15,6 +15,7 @@ mod discovery;
 mod election_cause;
 mod event;
 mod history;
+mod leadership;
 mod log_elections;
 mod log_entries;
 mod log_parser;
@@ -141,7 +142,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::Contact { agent, at, rtt_us } => connection::contact(model, agent, at, rtt_us),
         Msg::Event { agent, at, event } => match is_from_active_agent(model, agent, at) {
             true => event::event(model, agent, at, *event),
-            false => event::other_agent_event(model, at, *event),
+            false => event::other_agent_event(model, agent, at, *event),
         },
         Msg::Frame { agent, at, frame } => is_from_active_agent(model, agent, at) && event::frame(model, at, frame),
         Msg::Polled { agent, at, polled } => match is_from_active_agent(model, agent, at) {
@@ -149,11 +150,12 @@ fn apply(model: &mut Model, msg: Msg) {
             false => polled::other_agent_polled(model, agent, at, polled),
         },
         Msg::PollFailed { agent, at, source, error } => {
-            is_from_active_agent(model, agent, at) && polled::poll_failed(model, source, error)
+            is_from_active_agent(model, agent, at) && polled::poll_failed(model, at, source, error)
         }
         Msg::Answered { id, at, took_us, response } => operation::answered(model, id, at, took_us, &response),
         Msg::DemoDone { at, node, result, faults } => dialog::demo_done(model, at, &node, result, faults),
         Msg::Discovered { at, with_token, servers } => discovery::found(model, at, with_token, servers),
+        Msg::RaftPorts { at, open, closed } => discovery::probed(model, at, open, closed),
         Msg::Saved { at, result } => recovery::saved(model, at, result),
         Msg::Edited { at, result } => dialog::key_values::edited(model, at, result),
         Msg::NotSuspended { at } => {
@@ -166,6 +168,9 @@ fn apply(model: &mut Model, msg: Msg) {
             dialog::probed(model, &probe, result)
         }
     };
+    let leader = model.raft.leader.clone();
+    leadership::settle(model);
+    model.dirty |= model.raft.leader != leader;
     election_cause::update(model);
 }
 

@@ -10,11 +10,10 @@ use shared::time::WallTime;
 
 use super::log_elections::Reporter;
 use super::log_parser::{self, Fact, Line};
-use super::{log_elections, log_entries, member};
+use super::{leadership, log_elections, log_entries, member};
 use crate::connection::AgentId;
 use crate::model::Model;
 use crate::model::event_log::{Kind, NewEntry};
-use crate::model::timeline::Phase;
 
 /// Handles one line from the monitor endpoint. Returns whether it is displayed.
 pub(super) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: &str) -> bool {
@@ -33,7 +32,10 @@ pub(super) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: 
     let fact = log_parser::fact(&line);
     if let Some(fact) = fact {
         suspicion(model, received, &node, fact);
-        let reporter = Reporter { node: &node, is_active, at, received };
+        if let Fact::HealthUnknown { server } = fact {
+            doubt_health(model, server);
+        }
+        let reporter = Reporter { agent, node: &node, at, received };
         if !log_elections::apply(model, &reporter, fact) && is_active {
             apply(model, at, &node, fact);
         }
@@ -51,6 +53,15 @@ pub(super) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: 
     let level = line.level;
     model.event_log.push(NewEntry { at, node, kind, level, mark, text });
     true
+}
+
+/// Autopilot could not ask this server, so it will repeat the last figures.
+fn doubt_health(model: &mut Model, node: &str) {
+    let raft = &mut model.raft.observed;
+    let peer = raft.peers.iter().find(|peer| peer.node == node);
+    if let Some(progress) = peer.and_then(|peer| raft.progress.get_mut(&peer.id)) {
+        progress.may_be_repeated = true;
+    }
 }
 
 /// Records who suspects whom, as any agent reports it.
@@ -163,6 +174,6 @@ fn gone(model: &mut Model, at: WallTime, node: &str, status: MemberStatus) {
     member::log_line(model, node, at, status.into(), status_word(status), why);
     model.members.note(node, at, Some(status), note.filter(|_| status == MemberStatus::Failed));
     if is_server {
-        model.raft.timeline.record(node, at, Phase::Down);
+        leadership::gone_by_gossip(model, at, node, status);
     }
 }

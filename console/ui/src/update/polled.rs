@@ -4,18 +4,20 @@ use shared::api::agent::AgentMember;
 use shared::api::coordinate::CoordinateEntry;
 use shared::api::operator::{OperatorHealth, ServerHealth};
 use shared::cluster::mark::Mark;
-use shared::cluster::raft::{Leader, LeaderInfo, Peer};
+use shared::cluster::raft::{LeaderInfo, Peer, ServerProgress};
 use shared::event::{MemberState, MemberStatus, Pool};
 use shared::text::t;
 use shared::time::WallTime;
 
+use super::server_names::{leader_at, member_at};
 use super::server_stats::go_millis;
-use super::{catalog, compare, log_entries, member, monitor_log, past_events, raft_configuration, server_stats};
+use super::{
+    catalog, compare, leadership, log_entries, member, monitor_log, past_events, raft_configuration, server_stats,
+};
 use crate::connection::{AgentId, AgentKind, Identity};
 use crate::model::Model;
 use crate::model::key_values::Holder;
 use crate::model::member::serf_status;
-use crate::model::members::Member;
 use crate::model::raft_metrics::{AutopilotLimits, LogSyncTimes};
 use crate::msg::{PollError, Source};
 use crate::polled::{Polled, SessionEntry};
@@ -24,13 +26,17 @@ use crate::polled::{Polled, SessionEntry};
 /// the member as alive.
 const SUSPICION_US: u64 = 6_000_000;
 
+/// Autopilot asks the servers every two seconds. Figures that stay the same for longer than this are old ones.
+const AUTOPILOT_REPEATS_US: u64 = 3_500_000;
+
 pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Polled) -> bool {
     if let Some(source) = Source::of(&polled) {
         model.poll_errors.remove(&source);
     }
     match polled {
         Polled::Identity(it) => identity(model, agent, it),
-        Polled::Leader(address) => leader(model, at, address),
+        Polled::Leader(address) => leader(model, agent, at, address),
+        Polled::Peers(_) | Polled::RaftConfiguration(_) if model.raft.is_configured_remotely => {}
         Polled::Peers(addresses) => peers(model, addresses),
         Polled::RaftConfiguration(configuration) => {
             let leader_id = configuration.servers.iter().find(|server| server.leader).map(|server| server.id.clone());
@@ -42,19 +48,12 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
             };
             configure(model, at, configuration.servers.into_iter().map(peer).collect());
             // The configuration names the leader by ID, while `/v1/status/leader` gives only an address.
-            let is_known = |id: &str| model.raft.peer(id).is_some();
-            let is_unknown = match &model.raft.leader {
-                Leader::Unknown => true,
-                // Keep a known leader: `/v1/status/leader` is more current. Replace one that is no peer any more.
-                Leader::Known(LeaderInfo { id, .. }) => id.as_deref().is_none_or(|id| !is_known(id)),
-                Leader::None { .. } => false,
-            };
-            if let Some(id) = leader_id
-                && is_unknown
+            let peer = leader_id.and_then(|id| model.raft.peer(&id)).cloned();
+            let witness = model.agent_mut(agent).and_then(|agent| agent.witness.as_mut());
+            if let Some((peer, leader)) = peer.zip(witness.and_then(|witness| witness.report.leader.as_mut()))
+                && leader.address.as_ref() == Some(&peer.address)
             {
-                let same = model.raft.leader_info().filter(|info| info.id.is_none());
-                let since = same.and_then(|info| info.since);
-                model.raft.set_leader(&id, since);
+                leader.id = Some(peer.id);
             }
         }
         Polled::Autopilot(health) => autopilot(model, at, health),
@@ -64,7 +63,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         Polled::Checks(checks) => catalog::checks(model, at, checks),
         Polled::Services(services) => catalog::services(model, services),
         Polled::Instances { service, entries } => catalog::instances(model, &service, entries),
-        Polled::Stats(stats) => server_stats::active(model, at, &stats),
+        Polled::Stats(stats) => server_stats::active(model, agent, at, &stats),
         Polled::MonitorLine(text) => return monitor_log::line(model, agent, at, &text),
         Polled::AutopilotConfiguration(it) => {
             let removes_dead = it.cleanup_dead_servers;
@@ -125,6 +124,7 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
         model.instances.select_service("");
         model.raft = Default::default();
         model.last_seqs.clear();
+        model.discovery = Default::default();
     }
     model.datacenter = datacenter.or(model.datacenter.take());
     if let Some(agent) = model.agent_mut(agent) {
@@ -132,77 +132,19 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
     }
 }
 
-fn leader(model: &mut Model, at: WallTime, address: Option<String>) {
-    let Some(address) = address else {
-        if model.raft.leader_info().is_some() {
-            let reporter = model.agent_node().to_owned();
-            log_entries::leader_lost(model, at, &reporter, "");
-        }
-        return model.raft.set_leaderless(at);
-    };
-    let is_first = model.raft.leader == Leader::Unknown;
-    let outage = model.raft.no_writes_until(at);
-    if model.raft.leader_info().is_some_and(|info| info.address.as_deref() == Some(&address)) {
-        // As far as known, the leader did not change during the disconnection.
-        model.raft.unobserved_since = None;
+fn leader(model: &mut Model, agent: AgentId, at: WallTime, address: Option<String>) {
+    let known = model.agents.get(usize::from(agent.0)).and_then(|agent| agent.witness.as_ref()?.report.leader.clone());
+    let leader = address.map(|address| leader_at(model, address));
+    if !leadership::named(model, agent, at, leader.clone()) {
         return;
     }
-    // The start is known only if the change of leader was observed.
-    let since = (!is_first).then_some(at);
-    let found = server_at(model, &address);
-    let (id, node) = found.clone().unzip();
-    // The name is hidden from the token.
-    let node = node.filter(|node| !node.is_empty());
-    if let Leader::Known(info) = &mut model.raft.leader
-        && info.node.is_some()
-        && info.node == node
-    {
-        // The log named the leader before its address was known.
-        info.id = info.id.take().or(id);
-        info.address = Some(address);
-        return;
+    let reporter = model.agent_node().to_owned();
+    let name = |leader: LeaderInfo| model.raft.completed(leader).name().map(str::to_owned);
+    match (leader.and_then(name), known.and_then(name)) {
+        (Some(name), _) => log_entries::raft(model, at, &reporter, Mark::Leader, t!("{name} leads now", name)),
+        (None, Some(name)) => log_entries::leader_lost(model, at, &reporter, &name, ""),
+        (None, None) => {}
     }
-    if let Some(id) = &id {
-        model.raft.set_leader(id, since);
-    }
-    if model.raft.leader_id().is_none() || model.raft.leader_id() != id.as_deref() {
-        model.raft.leader = Leader::Known(LeaderInfo { since, ..LeaderInfo::default() });
-    }
-    if let Leader::Known(info) = &mut model.raft.leader {
-        info.address = Some(address);
-        info.node = info.node.take().or(node.clone());
-    }
-    if since.is_some()
-        && let Some(name) = model.raft.leader_name().map(str::to_owned)
-    {
-        model.raft.record_outage(at, outage);
-        if let Some(node) = node {
-            // This endpoint does not report the term.
-            model.raft.timeline.record_leader(&node, 0, at, false);
-        }
-        let reporter = model.agent_node().to_owned();
-        log_entries::raft(model, at, &reporter, Mark::Leader, t!("{name} leads now", name));
-    }
-}
-
-/// ID and node name of the only server with this Raft address, from configuration or gossip.
-fn server_at(model: &Model, address: &str) -> Option<(String, String)> {
-    if let Some(peer) = model.raft.peer_at(address) {
-        return Some((peer.id.clone(), peer.node.clone()));
-    }
-    let member = member_at(model, address)?;
-    Some((member.id()?.to_owned(), member.state.name.clone()))
-}
-
-/// The only server member with this Raft address, or none if several share it (hashicorp/consul #9539).
-fn member_at<'a>(model: &'a Model, address: &str) -> Option<&'a Member> {
-    let (host, port) = address.rsplit_once(':')?;
-    let mut found = model.members.lan().filter(|member| {
-        member.is_server()
-            && member.state.address == host
-            && member.state.tags.get("port").is_some_and(|tag| tag == port)
-    });
-    found.next().filter(|_| found.next().is_none())
 }
 
 /// Uses the plain address list while the configuration is inaccessible.
@@ -258,6 +200,8 @@ fn autopilot(model: &mut Model, at: WallTime, health: OperatorHealth) {
     // The event stream of Quorate agents has newer and more complete log positions.
     let is_pushed = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
     clear_health(model);
+    // Consul: from 1.9 on, autopilot repeats the last figures of a server that it cannot ask.
+    let repeats = health.servers.iter().any(|server| server.leader && !server.version.starts_with("1.8."));
     for server in health.servers {
         let ServerHealth {
             id, serf_status, leader, last_contact, last_term, last_index, healthy, stable_since, ..
@@ -267,12 +211,10 @@ fn autopilot(model: &mut Model, at: WallTime, health: OperatorHealth) {
         if !is_pushed {
             progress.term = Some(last_term).filter(|term| *term > 0);
             progress.last_log = Some(last_index).filter(|index| *index > 0);
-            // Consul: a negative time means that the server did not answer the leader.
-            let silent_ms = progress.answered_at.map(|answered_at| at.micros_since(answered_at) / 1_000);
-            let contact_ms = go_millis(&last_contact).or(silent_ms).filter(|_| !leader);
-            let contact_us = i64::try_from(contact_ms.unwrap_or(0)).unwrap_or(0).saturating_mul(1_000);
-            progress.contact_ms = contact_ms;
-            progress.answered_at = (!leader).then(|| WallTime::from_micros(at.micros().saturating_sub(contact_us)));
+            match leader {
+                true => (progress.contact_ms, progress.answered_at, progress.polled_contact) = (None, None, None),
+                false => autopilot_contact(progress, at, last_contact, repeats),
+            }
             progress.serf_alive = Some(serf_status == "alive");
         }
         progress.healthy = Some(healthy);
@@ -280,6 +222,27 @@ fn autopilot(model: &mut Model, at: WallTime, health: OperatorHealth) {
         // Go's zero time means unknown.
         progress.stable_since = since.filter(|micros| *micros > 0).map(WallTime::from_micros);
     }
+}
+
+/// Applies autopilot's last contact with a follower. Two real measurements never have the same nanoseconds.
+fn autopilot_contact(progress: &mut ServerProgress, at: WallTime, text: String, repeats: bool) {
+    let measured = go_millis(&text);
+    let first_polled = progress.polled_contact.as_ref().filter(|(known, _)| *known == text).map(|(_, at)| *at);
+    let silent_ms = progress.answered_at.map(|answered_at| at.micros_since(answered_at) / 1_000);
+    let is_repeated = first_polled.is_some_and(|first| at.micros_since(first) > AUTOPILOT_REPEATS_US);
+    if first_polled.is_none() || !repeats {
+        progress.may_be_repeated = repeats && progress.polled_contact.is_none();
+        progress.polled_contact = Some((text, at));
+    } else if is_repeated {
+        (progress.contact_ms, progress.may_be_repeated) = (silent_ms, true);
+        return;
+    } else {
+        return;
+    }
+    // Consul: up to 1.8, a negative time means that the server did not answer the leader.
+    progress.contact_ms = measured.or(silent_ms);
+    let contact_us = i64::try_from(progress.contact_ms.unwrap_or(0)).unwrap_or(0).saturating_mul(1_000);
+    progress.answered_at = Some(WallTime::from_micros(at.micros().saturating_sub(contact_us)));
 }
 
 /// Clears health values of an earlier response.
@@ -351,8 +314,12 @@ fn take_members(model: &mut Model, at: WallTime, pool: Pool, members: Vec<AgentM
 }
 
 /// Records the failure of one endpoint.
-pub(super) fn poll_failed(model: &mut Model, source: Source, denial: PollError) -> bool {
-    if source == Source::RaftConfiguration && denial == PollError::Forbidden {
+pub(super) fn poll_failed(model: &mut Model, at: WallTime, source: Source, denial: PollError) -> bool {
+    if source == Source::Leader {
+        // A client fails when it reaches no server.
+        leadership::named(model, model.active, at, None);
+    }
+    if source == Source::RaftConfiguration && denial == PollError::Forbidden && !model.raft.is_configured_remotely {
         // Votes may have changed since the configuration was last readable.
         model.raft.peers.iter_mut().for_each(|peer| peer.voter = None);
         model.raft.peers_known = true;

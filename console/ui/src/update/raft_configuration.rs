@@ -5,6 +5,7 @@
 use shared::cluster::operation::OperationKind;
 use shared::cluster::quorum::LostVoters;
 use shared::cluster::raft::Peer;
+use shared::cluster::server::ServerRole;
 use shared::time::WallTime;
 
 use crate::model::Model;
@@ -14,10 +15,26 @@ pub(super) fn configure(model: &mut Model, at: WallTime, peers: Vec<Peer>) {
     model.raft.configure(peers);
 }
 
+/// Applies the configuration of another agent than the active one. HashiCorp's servers report theirs without names.
+/// Returns whether it differs.
+pub(super) fn adopt(model: &mut Model, mut peers: Vec<Peer>) -> bool {
+    for peer in peers.iter_mut().filter(|peer| peer.node.is_empty()) {
+        let known = model.raft.peer(&peer.id).map(|known| &known.node).filter(|node| !node.is_empty());
+        let member = || model.members.by_id(&peer.id).map(|member| &member.state.name);
+        peer.node = known.or_else(member).cloned().unwrap_or_default();
+    }
+    let is_changed = !peers.is_empty() && peers != model.raft.peers;
+    if is_changed {
+        configure(model, model.now, peers);
+    }
+    is_changed
+}
+
 fn observe_voters(model: &mut Model, at: WallTime, peers: &[Peer]) {
     let was_dead = |old: &Peer| {
         let has_failed = model.members.by_id(&old.id).is_some_and(|member| member.has_failed);
-        has_failed && !is_removed_here(model, old)
+        let is_cut_off = model.servers.iter().any(|row| row.id == old.id && row.role == ServerRole::CutOff);
+        (has_failed || is_cut_off) && !is_removed_here(model, old)
     };
     let lost = LostVoters::observe(model.raft.lost_voters.as_ref(), (&model.raft.peers, peers), at, was_dead);
     model.raft.lost_voters = lost;

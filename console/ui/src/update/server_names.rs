@@ -1,15 +1,32 @@
-//! Replaces Raft server IDs in election events by node names. An agent sends the ID of a server that is not in its Raft
-//! configuration.
+//! Names servers that an agent identifies by Raft ID or address. An agent sends the ID of a server that is not in its
+//! Raft configuration.
 
+use shared::cluster::raft::LeaderInfo;
+use shared::cluster::server::LanMember;
 use shared::event::{ElectionEvent, ElectionRecord};
 
 use crate::model::Model;
+use crate::model::members::Member;
 
 /// Node name of this Raft ID, or the ID itself if unknown.
 pub(super) fn resolve(model: &Model, given: String) -> String {
     let peer = model.raft.peer(&given).map(|peer| &peer.node).filter(|node| !node.is_empty());
     let member = || model.members.by_id(&given).map(|member| &member.state.name);
     peer.or_else(member).cloned().unwrap_or(given)
+}
+
+/// The leader with this Raft address, named by gossip if the configuration does not have it.
+pub(super) fn leader_at(model: &Model, address: String) -> LeaderInfo {
+    let member = model.raft.peer_at(&address).is_none().then(|| member_at(model, &address)).flatten();
+    let (id, node) = (member.and_then(Member::id).map(str::to_owned), member.map(|it| it.state.name.clone()));
+    LeaderInfo { id, node, address: Some(address), ..LeaderInfo::default() }
+}
+
+/// The only server member with this Raft address, or none if several share it (hashicorp/consul #9539).
+pub(super) fn member_at<'a>(model: &'a Model, address: &str) -> Option<&'a Member> {
+    let is_at = |member: &&Member| LanMember { state: &member.state, since: None }.to_peer().address == address;
+    let mut found = model.members.lan().filter(|member| member.is_server()).filter(is_at);
+    found.next().filter(|_| found.next().is_none())
 }
 
 pub(super) fn resolve_in_event(model: &Model, event: ElectionEvent) -> ElectionEvent {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use shared::cluster::election::Outcome;
-use shared::cluster::raft::Leader;
+use shared::cluster::raft::{LeaderInfo, Peer};
 use shared::event::Role;
 use shared::time::WallTime;
 
-use super::log_entries;
+use super::{leadership, log_entries, server_names};
 use crate::connection::{AgentId, AgentKind};
 use crate::model::Model;
 
@@ -33,7 +33,7 @@ fn role(stats: &Stats) -> Option<Role> {
 
 /// Applies the state of the agent in use. Quorate's agents stream theirs: this answer may be older than the stream, and
 /// its lower term must not be taken for lost data.
-pub(super) fn active(model: &mut Model, at: WallTime, stats: &Stats) {
+pub(super) fn active(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
     if model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate)) {
         return;
     }
@@ -45,26 +45,21 @@ pub(super) fn active(model: &mut Model, at: WallTime, stats: &Stats) {
     }
     let local = &mut model.raft.local;
     (local.node, local.term) = (node, term);
-    local.contact_ms = silence_ms(stats);
     local.last_log = number(stats, "last_log_index");
     local.commit = number(stats, "commit_index");
     local.applied = number(stats, "applied_index");
     local.snapshot = number(stats, "last_snapshot_index");
     local.role = role(stats);
-    if let Some(term) = term {
-        model.raft.observe_term(term);
-        leader_term(model, term, stats);
-    }
-    leader_contact(model, at, stats);
+    report(model, agent, at, stats);
 }
 
 /// Applies the state of a server that is not in use.
 pub(super) fn other(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) -> bool {
+    report(model, agent, at, stats);
     let node = model.node_of(agent).to_owned();
     let Some(id) = model.raft.peers.iter().find(|peer| peer.node == node).map(|peer| peer.id.clone()) else {
-        return false;
+        return true;
     };
-    leader_contact(model, at, stats);
     let known = model.raft.progress.get(&id).map(|progress| progress.seen);
     let is_current = known.is_some_and(|seen| at.micros_since(seen) < AUTOPILOT_US);
     let progress = model.raft.progress_mut(&id, known.filter(|_| is_current).unwrap_or(at));
@@ -72,7 +67,6 @@ pub(super) fn other(model: &mut Model, agent: AgentId, at: WallTime, stats: &Sta
         progress.term = number(stats, "term");
         progress.last_log = number(stats, "last_log_index");
     }
-    progress.role = role(stats);
     progress.commit = number(stats, "commit_index");
     progress.applied = number(stats, "applied_index");
     true
@@ -88,6 +82,39 @@ fn silence_ms(stats: &Stats) -> Option<u64> {
     stats.get("last_contact").filter(|text| *text != "0").and_then(|text| go_millis(text))
 }
 
+/// Takes the server's report from its state.
+fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
+    let (term, address) = (number(stats, "term"), stats.get("leader_addr"));
+    if let Some(address) = address {
+        let leader =
+            (!address.is_empty()).then(|| LeaderInfo { term, ..server_names::leader_at(model, address.clone()) });
+        leadership::named(model, agent, at, leader);
+    }
+    let Some(report) = leadership::report(model, agent) else { return };
+    (report.term, report.role, report.contact_ms) = (term, role(stats), silence_ms(stats));
+    report.peers = stats.get("latest_configuration").map_or_else(Vec::new, |text| configuration(text));
+    if !model.knows_node(model.node_of(agent)) && agent != model.active {
+        return;
+    }
+    term.into_iter().for_each(|term| model.raft.observe_term(term));
+    // Consul: a vote, or the end of its own leadership, also counts as contact.
+    if address.is_none_or(|address| !address.is_empty()) || model.raft.leader_contact.latest().is_none() {
+        leader_contact(model, at, stats);
+    }
+    leadership::settle(model);
+    unlogged_election(model);
+}
+
+/// Consul: `[{Suffrage:Voter ID:… Address:…} …]`
+fn configuration(text: &str) -> Vec<Peer> {
+    let peer = |entry: &str| {
+        let field = |name| entry.split(' ').find_map(|word| word.strip_prefix(name));
+        let (id, address) = (field("ID:")?.to_owned(), field("Address:")?.to_owned());
+        Some(Peer { id, node: String::new(), address, voter: Some(field("Suffrage:")? == "Voter") })
+    };
+    text.split(['{', '}']).filter_map(peer).collect()
+}
+
 /// Records when this server last heard from a leader.
 fn leader_contact(model: &mut Model, at: WallTime, stats: &Stats) {
     let Some(silent_ms) = silence_ms(stats) else { return };
@@ -95,20 +122,30 @@ fn leader_contact(model: &mut Model, at: WallTime, stats: &Stats) {
     model.raft.leader_contact.record(WallTime::from_micros(at.micros().saturating_sub(silent_us)));
 }
 
-/// Completes an observed change of leader with its term. If the winner's log is not read, the election has no votes.
-fn leader_term(model: &mut Model, term: u64, stats: &Stats) {
+/// Adds the election of an observed change of leader if the winner's log is not read. It has no votes.
+fn unlogged_election(model: &mut Model) {
     let raft = &mut model.raft;
-    let followed = stats.get("leader_addr").filter(|address| !address.is_empty());
-    let Leader::Known(info) = &mut raft.leader else { return };
-    // The leader may have changed since it was polled.
-    if followed.is_none() || info.address.as_ref() != followed || info.term == Some(term) {
+    let Some(LeaderInfo { term: Some(term), since: Some(since), node: Some(leader), .. }) = raft.leader_info().cloned()
+    else {
         return;
-    }
-    info.term = Some(term);
-    let (Some(since), Some(leader)) = (info.since, info.node.clone()) else { return };
+    };
     if raft.elections.find(term, &leader).is_none() {
         let outage = raft.last_outage;
         let election = raft.elections.entry(term, &leader, since);
         (election.outcome, election.outage) = (Outcome::Won, outage);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_configuration_in_a_servers_state_has_ids_addresses_and_votes() {
+        let text = "[{Suffrage:Voter ID:a1 Address:10.0.0.1:8300} {Suffrage:Nonvoter ID:b2 Address:[fd00::2]:8300}]";
+        let found: Vec<_> = configuration(text).into_iter().map(|it| (it.id, it.address, it.voter)).collect();
+        let peer = |id: &str, address: &str, voter| (id.to_owned(), address.to_owned(), Some(voter));
+        assert_eq!(found, [peer("a1", "10.0.0.1:8300", true), peer("b2", "[fd00::2]:8300", false)]);
+        assert_eq!(configuration("[]"), []);
     }
 }

@@ -81,6 +81,7 @@ fn server(scene: Scene<'_>) -> (String, Details) {
         detail("Raft ID", row.id.clone()),
         detail(t!("address"), row.address.clone()),
         detail(t!("role"), wording::role_word(row)),
+        detail(t!("known from"), wording::evidence(row, model.agent_node(), model.now)),
         detail(t!("vote"), wording::vote_word(row.vote)),
         detail(t!("term"), wording::number(progress.term)),
         detail(t!("last log"), wording::number(progress.last_log)),

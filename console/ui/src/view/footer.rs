@@ -10,10 +10,9 @@ use shared::time::WallTime;
 use super::{Scene, filter_line};
 use crate::connection::AgentKind;
 use crate::keymap::{Binding, Group, TABLE};
-use crate::model::discovery;
 use crate::model::members::Member;
 use crate::model::panes::Pane;
-use crate::model::{Overlay, Recording};
+use crate::model::{Model, Overlay, Recording, discovery};
 use crate::msg::{DemoFault, FaultKind, Screen};
 use crate::text_width;
 use crate::theme::Part;
@@ -79,6 +78,9 @@ fn note(scene: Scene<'_>) -> String {
     if model.is_live() && model.is_outside_raft() {
         return t!("The leader adds this server again within a minute; L (leave) removes it for good.").to_owned();
     }
+    if let Some(note) = reach(model) {
+        return note;
+    }
     match model.screen {
         Screen::Members => slow_member(scene).unwrap_or_default(),
         Screen::Raft if hashicorp => match discovery::unconnected(model).as_slice() {
@@ -98,6 +100,31 @@ fn hidden_fault(DemoFault { node, kind }: &DemoFault) -> Option<String> {
         FaultKind::Killed => None,
         FaultKind::Paused => Some(t!("{node} is paused (H)", node)),
         FaultKind::Isolated => Some(t!("{node} is isolated (C)", node)),
+    }
+}
+
+/// Says what the console cannot know about the servers or through the agent in use, and the key that changes it.
+fn reach(model: &Model) -> Option<String> {
+    let is_on_servers = matches!(model.screen, Screen::Overview | Screen::Raft);
+    let is_blind = !model.is_live() && model.has_data();
+    if model.moment.is_some() && !model.raft.is_view_partial() {
+        return None;
+    }
+    match discovery::needing_token(model) {
+        Some(names) if is_on_servers || is_blind => {
+            Some(t!("Without a token, the state and the votes of {names} are unknown: D sends this console's.", names))
+        }
+        _ if is_blind && model.agents.len() == 1 && !discovery::unconnected(model).is_empty() => {
+            Some(t!("d connects to the other servers, D with this console's token.").to_owned())
+        }
+        _ if is_blind || !model.raft.is_view_partial() => None,
+        _ if model.raft.has_leader() => {
+            Some(t!("Members and catalog are as {here} sees them: a uses another agent.", here = model.agent_node()))
+        }
+        _ => Some(
+            t!("The other servers are out of reach and may be running: recovery (o) could split the cluster.")
+                .to_owned(),
+        ),
     }
 }
 

@@ -60,7 +60,19 @@ impl RecoveryView<'_> {
 
     fn lines(&self) -> Vec<Line> {
         let plan = self.plan;
-        let mut lines = self.voters();
+        let theme = self.scene.theme;
+        let mut lines = Vec::new();
+        if let Some(rows) = plan.other_side(&self.scene.model.raft) {
+            let names = rows.iter().map(|row| row.name()).collect::<Vec<_>>().join(", ");
+            let text = t!(
+                "{names} may be running, with a leader, behind a partition. Check on their hosts first: these steps \
+                 would split the cluster.",
+                names
+            );
+            lines.extend(self.wrap(&format!("{} ", theme.glyph(Mark::Warning)), &text));
+            lines.push(Vec::new());
+        }
+        lines.extend(self.voters());
         lines.push(Vec::new());
         let servers_missing = plan.quorum.need().saturating_sub(plan.quorum.up);
         let advice = match servers_missing {
@@ -69,7 +81,6 @@ impl RecoveryView<'_> {
             1 => t!("First try to start one of the failed servers again: then no data is lost.").to_owned(),
             count => t!("First try to start {count} of the failed servers again: then no data is lost.", count),
         };
-        let theme = self.scene.theme;
         lines.extend(self.wrap(&format!("{} ", theme.glyph(Mark::Good)), &advice));
         let partition_warning = t!(
             "A network partition looks the same from here. If the other servers are still running, these steps create \

@@ -53,7 +53,7 @@ impl Window {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ColumnContent {
-    /// Unknown, or down since an earlier column.
+    /// Before the first record.
     Blank,
     ChangesTo(Phase),
     Continues(Phase),
@@ -129,7 +129,8 @@ impl TimelineView<'_> {
         for column in 0..self.columns_until_now(area.width) {
             let (from, to) = self.column_span(column, area.width);
             let (symbol, style) = match column_content(stretches, from, to) {
-                ColumnContent::Blank | ColumnContent::Continues(Phase::Down | Phase::Unknown) => continue,
+                ColumnContent::Blank | ColumnContent::Continues(Phase::Down) => continue,
+                ColumnContent::Continues(Phase::Unknown) => ("?", self.theme.part(Part::Faint)),
                 ColumnContent::ChangesTo(phase) => {
                     let mark = match phase {
                         Phase::Leader => Mark::Leader,
@@ -141,6 +142,7 @@ impl TimelineView<'_> {
                 ColumnContent::Continues(Phase::Leader) => (lines.leader, self.theme.mark(Mark::Leader)),
                 ColumnContent::Continues(Phase::Follower) => (lines.follower, self.theme.mark(Mark::Good)),
                 ColumnContent::Continues(Phase::Candidate) => (lines.no_leader, self.theme.mark(Mark::Candidate)),
+                ColumnContent::Continues(Phase::CutOff) => (lines.no_leader, self.theme.mark(Mark::Warning)),
                 ColumnContent::Continues(Phase::NoLeader) => (lines.no_leader, self.theme.mark(Mark::Quiet)),
             };
             put(buf, (area.x + column, area.y), 1, symbol, style, "");
@@ -168,6 +170,8 @@ impl TimelineView<'_> {
             let phases = || self.timeline.nodes().filter_map(|(_, row)| phase_at(row, moment));
             if phases().any(|phase| phase == Phase::Leader) {
                 put(buf, (area.x + column, area.y), 1, lines.leader, self.theme.mark(Mark::Leader), "");
+            } else if phases().any(|phase| phase == Phase::Unknown) {
+                put(buf, (area.x + column, area.y), 1, "?", style, "");
             } else if phases().any(|phase| matches!(phase, Phase::NoLeader | Phase::Candidate)) {
                 put(buf, (area.x + column, area.y), 1, lines.no_leader, self.theme.mark(Mark::Failed), "");
             }

@@ -4,12 +4,13 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared::cluster::health::Health;
 use shared::cluster::mark::Mark;
-use shared::cluster::verdict_line::{Facts, Form, Join, verdict_line};
+use shared::cluster::verdict_line::{Facts, Form, Join, point_of_view, verdict_line};
 use shared::format;
 use shared::text::{fill, t};
 
 use super::Scene;
 use crate::connection::{ConnectionError, ConnectionState};
+use crate::model::discovery::{self, Discover};
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
@@ -35,14 +36,23 @@ fn columns(pieces: &[Piece<'_>]) -> u16 {
 /// The verdict, in short words if `width` requires it. Also used on the smallest screen.
 pub(super) fn verdict<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let long = verdict_pieces(scene, Form::Long);
-    if columns(&long) <= width { long } else { verdict_pieces(scene, Form::Short) }
+    let mut pieces = if columns(&long) <= width { long } else { verdict_pieces(scene, Form::Short) };
+    if scene.model.has_one_witness() && scene.model.verdict().has_writes().is_some() {
+        let label = [piece(format!("  {}", point_of_view(&scene.model.raft)), scene.theme.part(Part::Faint))];
+        if columns(&pieces) + columns(&label) <= width {
+            pieces.extend(label);
+        }
+    }
+    pieces
 }
 
 fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
     let (model, theme) = (scene.model, scene.theme);
-    let advice = match model.agents.len() > 1 || model.raft.newer_leader().is_some() {
-        true => t!("a: other agent"),
-        false => t!("connect to another server (--addr)"),
+    let advice = match () {
+        () if discovery::needing_token(model).is_some() => t!("D asks them with the token"),
+        () if model.setup.discover == Discover::Off && model.agents.len() == 1 => t!("d asks them"),
+        () if model.agents.len() > 1 && model.is_outside_raft() => t!("a: other agent"),
+        () => t!("connect to another server (--addr)"),
     };
     let facts = Facts {
         verdict: model.verdict(),
@@ -85,7 +95,8 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
 fn problems<'a>(scene: Scene<'a>, short: bool) -> Vec<Piece<'a>> {
     let (model, theme) = (scene.model, scene.theme);
     let text = theme.part(Part::Text);
-    let counts = model.members.counts;
+    // The members that an agent behind a partition calls failed may be running.
+    let counts = if model.raft.is_view_partial() { Default::default() } else { model.members.counts };
     let gap = if short { "" } else { " " };
     let many = |n: usize, one: &str, more: &str| fill(if n == 1 { one } else { more }, &[("n", &n)]);
     let (critical, warning) = (model.checks.count(Health::Critical), model.checks.count(Health::Warning));

@@ -167,6 +167,7 @@ fn trailing_max(model: &Model) -> u64 {
 fn unhealthy_reason(model: &Model, server: &ServerRow) -> String {
     match model.raft.autopilot_limits {
         _ if server.role == ServerRole::Silent => "NO, silent".into(),
+        _ if server.role == ServerRole::CutOff => "cut off".into(),
         _ if server.up == Some(false) => "NO, down".into(),
         Some(limits) if server.behind.is_some_and(|behind| behind > limits.trailing) => {
             format!("lag > {}", limits.trailing)
@@ -187,7 +188,7 @@ fn short_consequence(impact: &Impact) -> (Mark, String) {
         CrashResult::QuorumHolds { spare } => (Mark::Good, format!("{spare} spare")),
         CrashResult::NoQuorum => (Mark::Failed, "NO QUORUM".into()),
         CrashResult::NoVote => (Mark::Quiet, "no vote".into()),
-        CrashResult::AlreadyDown => (Mark::Quiet, "is down".into()),
+        CrashResult::AlreadyDown => (Mark::Quiet, "is out".into()),
         CrashResult::Unknown => (Mark::Unknown, "?".into()),
     }
 }

@@ -9,7 +9,7 @@ use shared::event::{Level, Pool};
 use shared::text::t;
 use shared::time::WallTime;
 
-use super::{operation, panes, tour};
+use super::{operation, panes};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::dialog::{self, Dialog, Field, InsertResult, maintenance, raft_servers};
 use crate::model::event_log::{Kind, NewEntry};
@@ -336,9 +336,8 @@ pub(super) fn probed(model: &mut Model, probe: &AddressProbe, result: ProbeResul
     }
 }
 
-/// Re-evaluates the open dialog, and the node that the demo's keys refer to.
+/// Re-evaluates the open dialog.
 pub(super) fn refresh(model: &mut Model) {
-    tour::select_target(model);
     let Some(mut dialog) = model.dialog.take() else { return };
     dialog.refresh(model);
     model.dialog = Some(dialog);

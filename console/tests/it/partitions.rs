@@ -1,0 +1,272 @@
+//! Partitions: the verdict is that of the cluster, or is labelled as one agent's view.
+
+use console::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity};
+use console::model::discovery::Discover;
+use console::model::network::Culprit;
+use console::model::timeline::Phase;
+use console::msg::{DiscoveredServer, Effect, Msg, RaftPort, StreamFrame};
+use console::polled::Polled;
+use console::update::refresh_derived;
+use serde_json::json;
+use shared::cluster::impact::CrashResult;
+use shared::event::*;
+
+use crate::fixture::{self, IDS, Scenario, answer, member, peers, progress, raft_state, t};
+use crate::scenarios::{assert_hides, assert_shows};
+
+const ADDRESSES: [&str; 3] = ["172.20.20.10:8500", "172.20.20.11:8500", "172.20.20.12:8500"];
+/// The election of term 41, ten minutes before the console started.
+const ELECTED: i64 = -600_000;
+
+fn name(server: usize) -> String {
+    format!("srv-{}", server + 1)
+}
+
+/// An event of a server, on the stream of the agent at this position.
+fn event_of(scenario: &mut Scenario, server: usize, ms: i64, body: Body) {
+    if server == 0 {
+        return scenario.event(ms, "srv-1", body);
+    }
+    let (boot, seq) = (format!("b{server}"), ms.unsigned_abs());
+    let origin = Origin { node: name(server), boot: boot.clone(), seq };
+    let event = Box::new(Event { id: EventId { boot, seq }, origin, time: t(ms), node: name(server), body });
+    scenario.send(Msg::Event { agent: AgentId(server as u8), at: t(ms), event });
+}
+
+fn state(scenario: &mut Scenario, server: usize, ms: i64, term: u64, leader: Option<usize>, since: i64) {
+    let role = if leader == Some(server) { Role::Leader } else { Role::Follower };
+    let state = raft_state(3, role, term, leader, leader.map(|_| since));
+    event_of(scenario, server, ms, Body::Raft(RaftEvent::State(state)));
+}
+
+fn gossip(scenario: &mut Scenario, ms: i64, server: usize, status: MemberStatus) {
+    let state = member(&name(server), &format!("172.20.20.1{server}"), IDS[server], status);
+    let report = MemberReport { state, provenance: Provenance { from: Some(name(0)), ..Provenance::default() } };
+    let event = match status {
+        MemberStatus::Suspect => MemberEvent::Suspected(report),
+        MemberStatus::Failed => MemberEvent::Failed(report),
+        _ if ms < 100 => MemberEvent::Present(report),
+        _ => MemberEvent::Rejoined(report),
+    };
+    scenario.event(ms, "srv-1", Body::Member(event));
+    scenario.tick(ms);
+}
+
+/// Three of Quorate's servers. The console uses srv-1 and is connected to the first `connected` of them.
+fn cluster(connected: usize, leader: usize) -> Scenario {
+    let mut scenario = Scenario::new(&ADDRESSES[..connected]);
+    scenario.link(0, ConnectionState::Live { kind: AgentKind::Quorate });
+    scenario.frame(0, StreamFrame::SnapshotBegin);
+    fixture::running(&mut scenario, 10, "srv-1", IDS[0], "172.20.20.10");
+    (0..3).for_each(|server| gossip(&mut scenario, 10, server, MemberStatus::Alive));
+    state(&mut scenario, 0, 10, 41, Some(leader), ELECTED);
+    scenario.frame(12, StreamFrame::SnapshotEnd);
+    scenario.polled(13, Polled::ElectionTimeout(300));
+    for (server, id) in IDS.iter().enumerate().take(connected).skip(1) {
+        let (agent, state_of_link) = (AgentId(server as u8), ConnectionState::Observed { kind: AgentKind::Quorate });
+        scenario.send(Msg::Connection { agent, at: t(20), state: state_of_link });
+        let (node, node_id) = (name(server), (*id).to_owned());
+        let identity = Identity { node, node_id, datacenter: "dc1".into(), server: true, ..Identity::default() };
+        scenario.send(Msg::Polled { agent, at: t(21), polled: Polled::Identity(identity) });
+        state(&mut scenario, server, 22, 41, Some(leader), ELECTED);
+    }
+    scenario.tick(1_000);
+    scenario
+}
+
+/// srv-1 loses its leader at this time, and its gossip fails the others. 20 seconds pass.
+fn cut_off(scenario: &mut Scenario, ms: i64) {
+    state(scenario, 0, ms, 41, None, 0);
+    scenario.contact(ms, 500);
+    for (after, status) in [(1_000, MemberStatus::Suspect), (6_000, MemberStatus::Failed)] {
+        (1..3).for_each(|server| gossip(scenario, ms + after, server, status));
+    }
+    scenario.tick(ms + 20_000);
+}
+
+/// srv-1 follows srv-3 again. An agent of release 5711484 dates the term from now.
+fn heal(scenario: &mut Scenario, ms: i64) {
+    state(scenario, 0, ms, 41, Some(2), ms);
+    (1..3).for_each(|server| gossip(scenario, ms + 100, server, MemberStatus::Alive));
+    scenario.tick(ms + 1_000);
+}
+
+#[track_caller]
+fn check_first_line(scenario: &mut Scenario, expected: &str) {
+    let screen = scenario.screen(120, 36);
+    assert!(screen.lines().nth(2).is_some_and(|line| line.contains(expected)), "{screen}");
+}
+
+fn phases(scenario: &Scenario, node: &str) -> Vec<Phase> {
+    let row = scenario.model.raft.timeline.nodes().find(|(name, _)| *name == node).expect("a row").1;
+    row.iter().map(|interval| interval.phase).collect()
+}
+
+#[test]
+fn cut_off_follower_in_use_does_not_take_the_leader_with_it() {
+    let mut scenario = cluster(3, 2);
+    cut_off(&mut scenario, 10_000);
+    check_first_line(&mut scenario, "▲ QUORUM OK  srv-3 leads · can lose 0 · srv-1 is cut off  2 of 3 voters up");
+    assert_shows(&mut scenario, &["cut off", "members that it cannot reach: 2", "are as srv-1 sees them"]);
+    assert_hides(&mut scenario, &["writes fail", "recovery", "✖ 2 members"]);
+    let results: Vec<_> = scenario.model.impacts.iter().map(|impact| impact.result).collect();
+    assert_eq!(results, [CrashResult::AlreadyDown, CrashResult::NoQuorum, CrashResult::NoQuorum]);
+    heal(&mut scenario, 30_000);
+    check_first_line(&mut scenario, "3 of 3 voters up · needs 2 · can lose 1    ★ srv-3 leads term 41 for 10m");
+    assert_eq!(phases(&scenario, "srv-1"), [Phase::Follower, Phase::CutOff, Phase::Follower]);
+    assert_eq!((phases(&scenario, "srv-2"), phases(&scenario, "srv-3")), (vec![Phase::Follower], vec![Phase::Leader]));
+    assert_eq!((scenario.model.raft.last_outage, scenario.model.raft.timeline.outages().count()), (None, 0));
+}
+
+#[test]
+fn deposed_leader_in_use_is_cut_off_from_the_new_one() {
+    let mut scenario = cluster(3, 0);
+    let deposed = RaftState { confirmed: false, ..raft_state(3, Role::Leader, 41, Some(0), Some(ELECTED)) };
+    scenario.event(10_000, "srv-1", Body::Raft(RaftEvent::State(deposed)));
+    (1..3).for_each(|server| state(&mut scenario, server, 10_400, 42, Some(2), 10_400));
+    // It goes on reporting the others as silent.
+    (1..3).for_each(|server| scenario.event(15_000, "srv-1", progress(server, 0, 18_204, 5_600)));
+    check_first_line(&mut scenario, "QUORUM OK  srv-3 leads · can lose 0 · srv-1 is cut off  2 of 3 voters up");
+}
+
+#[test]
+fn configuration_comes_from_the_side_of_the_leader() {
+    let mut scenario = cluster(3, 2);
+    cut_off(&mut scenario, 10_000);
+    let smaller = RaftState { peers: peers(3).split_off(1), ..raft_state(3, Role::Leader, 41, Some(2), Some(ELECTED)) };
+    event_of(&mut scenario, 2, 31_000, Body::Raft(RaftEvent::State(smaller)));
+    state(&mut scenario, 0, 32_000, 41, None, 0);
+    check_first_line(&mut scenario, "srv-3 leads · can lose 0 · srv-1 is cut off  2 of 2 voters up");
+}
+
+#[test]
+fn only_agent_in_reach_claims_nothing_about_the_others() {
+    let mut scenario = cluster(1, 2);
+    check_first_line(&mut scenario, "leads term 41 for 10m  as srv-1 sees it");
+    cut_off(&mut scenario, 10_000);
+    check_first_line(
+        &mut scenario,
+        "▲ LEADER ? 20s  as srv-1 sees it: no leader · the others may have a leader · d asks",
+    );
+    assert_hides(&mut scenario, &["writes fail", "voters up", "NO QUORUM", "✖ 2 members"]);
+    assert_shows(&mut scenario, &["????", "recovery (o) could split the cluster"]);
+    assert!(scenario.model.impacts.iter().all(|impact| impact.result == CrashResult::Unknown));
+    scenario.press("o");
+    assert_shows(&mut scenario, &["srv-2, srv-3 may be running, with a leader"]);
+}
+
+#[test]
+fn history_is_corrected_when_the_same_term_returns() {
+    let mut scenario = cluster(1, 2);
+    for ms in [10_000, 40_000] {
+        cut_off(&mut scenario, ms);
+        heal(&mut scenario, ms + 20_000);
+    }
+    check_first_line(&mut scenario, "★ srv-3 leads term 41 for 11m");
+    assert_eq!(phases(&scenario, "srv-3"), [Phase::Leader]);
+    assert!(!phases(&scenario, "srv-2").contains(&Phase::Down) && phases(&scenario, "srv-1").contains(&Phase::CutOff));
+    assert_eq!((scenario.model.raft.last_outage, scenario.model.raft.timeline.outages().count()), (None, 0));
+    let culprit = Culprit::Accuser { node: "srv-1".into(), refuted: 4, total: 4, targets: 2 };
+    assert_eq!(scenario.model.network.culprit(), Some(culprit));
+}
+
+#[test]
+fn closed_raft_ports_tell_stopped_servers_from_a_partition() {
+    let mut scenario = cluster(1, 2);
+    scenario.model.setup.discover = Discover::WithoutToken;
+    state(&mut scenario, 0, 10_000, 41, None, 0);
+    let port = |at: usize| RaftPort { id: IDS[at].into(), address: format!("172.20.20.1{at}:8300") };
+    assert!(refresh_derived(&mut scenario.model).contains(&Effect::ProbeRaftPorts(vec![port(1), port(2)])));
+    scenario.send(Msg::RaftPorts { at: t(10_010), open: vec![IDS[1].into(), IDS[2].into()], closed: Vec::new() });
+    check_first_line(&mut scenario, "as srv-1 sees it: no leader");
+    scenario.send(Msg::RaftPorts { at: t(11_000), open: Vec::new(), closed: vec![IDS[1].into(), IDS[2].into()] });
+    check_first_line(&mut scenario, "✖ NO QUORUM");
+}
+
+#[test]
+fn servers_are_searched_for_without_a_key_and_without_the_token() {
+    let searches = |scenario: &mut Scenario| -> Vec<(String, bool)> {
+        let search = |effect| match effect {
+            Effect::Discover { mut servers, with_token, .. } => Some((servers.remove(0).node, with_token)),
+            _ => None,
+        };
+        refresh_derived(&mut scenario.model).into_iter().filter_map(search).collect()
+    };
+    let mut scenario = cluster(1, 2);
+    assert_eq!(searches(&mut scenario), [], "--no-discover");
+    scenario.model.setup.discover = Discover::WithoutToken;
+    assert_eq!(searches(&mut scenario), [(name(1), false), (name(2), false)]);
+    for (server, address) in ADDRESSES.iter().enumerate().skip(1) {
+        let (node, address, error) = (name(server), (*address).to_owned(), Some(ConnectionError::Forbidden));
+        let servers = vec![DiscoveredServer { node, address, error }];
+        scenario.send(Msg::Discovered { at: t(1_100), with_token: false, servers });
+    }
+    assert_eq!(searches(&mut scenario), []);
+    assert_shows(&mut scenario, &["the votes of srv-2, srv-3 are unknown: D sends"]);
+    scenario.send(Msg::Tick { now: t(40_000) });
+    assert_eq!(searches(&mut scenario), [(name(1), false), (name(2), false)]);
+    scenario.lost(41_000, ConnectionError::Refused, 1, 42_000);
+    assert_shows(&mut scenario, &["DISCONNECTED", "D sends this console's"]);
+}
+
+#[test]
+fn cluster_that_has_not_formed_says_whom_it_waits_for() {
+    let mut scenario = Scenario::new(&ADDRESSES[..1]);
+    scenario.link(0, ConnectionState::Live { kind: AgentKind::Quorate });
+    fixture::running(&mut scenario, 10, "srv-1", IDS[0], "172.20.20.10");
+    for (server, id) in IDS.iter().enumerate().take(2) {
+        let mut state = member(&name(server), "172.20.20.10", id, MemberStatus::Alive);
+        state.tags.insert("expect".into(), "3".into());
+        scenario.event(10, "srv-1", Body::Member(MemberEvent::Present(state.into())));
+    }
+    scenario.event(10, "srv-1", Body::Raft(RaftEvent::State(raft_state(0, Role::Follower, 0, None, None))));
+    check_first_line(&mut scenario, "NO LEADER  waiting for 3 servers, 2 are here");
+}
+
+fn poll(scenario: &mut Scenario, server: u8, ms: i64, (state, term, contact, leader): (&str, &str, &str, &str)) {
+    let stats = json!({"state": state, "term": term, "last_contact": contact, "leader_addr": leader});
+    scenario.send(Msg::Polled { agent: AgentId(server), at: t(ms), polled: Polled::Stats(answer(stats)) });
+}
+
+#[test]
+fn polled_follower_that_raises_its_term_alone_is_cut_off() {
+    const LEADER: &str = "172.20.20.12:8300";
+    let mut scenario = fixture::hashicorp_three();
+    for (ms, own) in [(17_000, ("Follower", "2", "6.1s", LEADER)), (30_000, ("Candidate", "5", "19s", ""))] {
+        poll(&mut scenario, 1, ms, ("Follower", "2", "31ms", LEADER));
+        poll(&mut scenario, 2, ms, ("Leader", "2", "0", LEADER));
+        poll(&mut scenario, 0, ms, own);
+        check_first_line(
+            &mut scenario,
+            "srv-3 leads · can lose 0 · srv-1 is cut off  2 of 3 voters up · needs 2 · term 2",
+        );
+    }
+    assert_eq!(scenario.model.raft.last_outage, None);
+}
+
+#[test]
+fn follower_whose_figures_todays_autopilot_repeats_is_not_up() {
+    let mut scenario = fixture::hashicorp_three();
+    let health = |scenario: &mut Scenario, ms: i64, of_second: &str| {
+        let server = |at: usize, contact: &str| {
+            json!({"ID": IDS[at], "Name": name(at), "SerfStatus": "alive", "Version": "1.22.7", "Leader": at == 2,
+                "LastContact": contact, "LastTerm": 2, "LastIndex": 12, "Healthy": true, "Voter": true})
+        };
+        let servers = [server(0, &format!("{ms}ns")), server(1, of_second), server(2, "0s")];
+        scenario.polled(ms, Polled::Autopilot(answer(json!({"Healthy": true, "Servers": servers}))));
+    };
+    health(&mut scenario, 10_000, "11.204ms");
+    check_first_line(&mut scenario, "2 of 3 voters up (1 not seen)");
+    health(&mut scenario, 12_000, "12.311ms");
+    health(&mut scenario, 14_000, "12.311ms");
+    check_first_line(&mut scenario, "3 of 3 voters up");
+    health(&mut scenario, 16_000, "12.311ms");
+    check_first_line(&mut scenario, "2 of 3 voters up (1 not seen)");
+    health(&mut scenario, 18_000, "12.311ms");
+    check_first_line(&mut scenario, "2 of 3 voters up · needs 2 · can lose 0");
+    health(&mut scenario, 20_000, "9.870ms");
+    check_first_line(&mut scenario, "3 of 3 voters up");
+    let warning = r#"[WARN]  agent.server: error getting server health from server: server=srv-2 error="context deadline exceeded""#;
+    scenario.log_line_of(2, 21_000, warning);
+    check_first_line(&mut scenario, "2 of 3 voters up (1 not seen)");
+}
