@@ -15,6 +15,8 @@ mod request;
 mod run;
 mod shim;
 mod terms;
+mod verdict_judge;
+mod verdicts;
 mod versions;
 mod watchers;
 

@@ -1,0 +1,246 @@
+//! Consoles that are connected to one, two or all agents watch the servers under kills, pauses, partitions, one-way
+//! links and restarts. `verdict_judge` compares each of their verdicts with what writers saw.
+
+use std::io::Write as _;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use console::model::Model;
+use console::model::discovery::Discover;
+use console::observe::{Observer, Target};
+use rustix::process::Signal;
+use shared::cluster::quorum::Verdict;
+use shared::http::Settings;
+
+use super::cluster::{Agent, Cluster, LIMIT};
+use super::verdict_judge::{Claim, LATE_MAX, Truth};
+use super::{exclusive, now, request, shim};
+use crate::support::lan::Lan;
+use crate::support::{did_not_run, scratch, within};
+
+/// Each fault lasts longer than a verdict may be late, so that a wrong one cannot pass for a late one.
+const FAULT_TIME: Duration = LATE_MAX.saturating_add(Duration::from_secs(4));
+const WRITE_PAUSE: Duration = Duration::from_millis(80);
+const WRITE_WITHIN: Duration = Duration::from_secs(1);
+/// Time without a fault, in which the writers see the state that the consoles see.
+const REST: Duration = Duration::from_secs(2);
+
+/// A fault, and the server that leads when it begins. The consoles use server 0; the minority is 0 and its next ones.
+type Fault = (&'static str, usize, fn(&Cluster, &[usize], &[usize]));
+
+const FAULTS: [Fault; 7] = [
+    ("cut-off follower", 2, |cluster, minority, majority| {
+        cluster.lan.part(minority, &[majority, &[client(cluster)]].concat());
+    }),
+    ("cut-off leader", 0, |cluster, minority, majority| {
+        cluster.lan.part(&[minority, &[client(cluster)]].concat(), majority);
+    }),
+    ("one-way link", 2, |cluster, _, _| cluster.lan.cut(&[2], &[0])),
+    ("paused leader", 1, |cluster, _, _| cluster.agents[1].signal(Signal::STOP)),
+    ("killed majority", 2, |cluster, _, majority| majority.iter().for_each(|at| cluster.agents[*at].kill())),
+    ("every server alone", 1, |cluster, minority, majority| {
+        let all = [minority, majority].concat();
+        cluster.lan.part(&all, &all);
+    }),
+    ("killed agent in use", 0, |cluster, _, _| cluster.agents[0].kill()),
+];
+
+fn client(cluster: &Cluster) -> usize {
+    cluster.servers().len()
+}
+
+#[test]
+fn verdicts_about_three_servers_are_never_wrong() {
+    run("verdicts_about_three_servers_are_never_wrong", 3);
+}
+
+#[test]
+fn verdicts_about_five_servers_are_never_wrong() {
+    let test = "verdicts_about_five_servers_are_never_wrong";
+    match std::env::var_os("SLOW_TESTS") {
+        Some(_) => run(test, 5),
+        None => did_not_run(test, "slow: set SLOW_TESTS=1"),
+    }
+}
+
+fn run(test: &str, count: usize) {
+    let _alone = exclusive();
+    let Some(lan) = Lan::new(test, count + 2) else { return };
+    let dir = scratch();
+    let library = match shim::make(dir.path()) {
+        Ok(library) => library,
+        Err(why) => return did_not_run(test, &why),
+    };
+    let cluster = Cluster::start(lan, &library, dir);
+    // The number of voters stays the same.
+    let rules = r#"{"CleanupDeadServers": false, "LastContactThreshold": "2s", "MaxTrailingLogs": 250}"#;
+    let set =
+        || cluster.agents[0].ask("PUT /v1/operator/autopilot/configuration", rules, LIMIT).map(|it| it.status).ok();
+    within(LIMIT, "autopilot keeps dead servers", set, |status| *status == Some(200));
+    let consoles = [
+        ("one server", vec![0], Discover::Off),
+        ("two servers", vec![0, 1], Discover::Off),
+        ("all servers", vec![0], Discover::WithoutToken),
+        ("one client", vec![count], Discover::Off),
+        ("a client and all servers", vec![count], Discover::WithoutToken),
+    ];
+    let run =
+        Run { cluster: &cluster, began: now(), is_watching: AtomicBool::new(true), is_writing: AtomicBool::new(true) };
+    let (truth, readings, faults) = run.observe(&consoles);
+    let mut text = format!("{test}: {faults}\n");
+    let mut is_right = true;
+    for ((name, _, discover), readings) in consoles.iter().zip(&readings) {
+        let judgement = truth.judge(&readings.iter().map(|(claim, _)| *claim).collect::<Vec<_>>());
+        text += &format!("  {name}: {judgement}\n");
+        judgement.wrong.iter().take(3).for_each(|claim| text += &format!("    wrong: {claim:?}\n"));
+        // With all servers in reach, "unknown" is no answer.
+        let is_decided = *discover == Discover::Off || judgement.longest_unknown < LATE_MAX;
+        is_right &= judgement.wrong.is_empty() && is_decided && judgement.unknown < judgement.checked;
+    }
+    // The control takes one agent's loss of its leader for that of the cluster.
+    let naive = |(claim, is_unseen): &(Claim, bool)| Claim { has_writes: Some(false).filter(|_| *is_unseen), ..*claim };
+    let control = truth.judge(&readings[0].iter().map(naive).collect::<Vec<_>>());
+    text += &format!("  control, one server's view as the verdict: {control}\n");
+    // The harness hides the output of passing tests.
+    let _ = std::io::stdout().write_all(text.as_bytes());
+    assert!(is_right && !control.wrong.is_empty(), "{text}");
+}
+
+struct Run<'a> {
+    cluster: &'a Cluster,
+    began: Instant,
+    is_watching: AtomicBool,
+    is_writing: AtomicBool,
+}
+
+/// A verdict, and whether it says that no agent in reach has a leader.
+type Readings = Vec<(Claim, bool)>;
+
+/// Clears the flags also when a fault panics, so that the other threads end.
+struct StopOnDrop<'a>([&'a AtomicBool; 2]);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|flag| flag.store(false, Ordering::SeqCst));
+    }
+}
+
+impl Run<'_> {
+    fn elapsed(&self) -> Duration {
+        now() - self.began
+    }
+
+    /// Returns what the writers saw, what each console said, and when each fault began.
+    fn observe(&self, consoles: &[(&str, Vec<usize>, Discover)]) -> (Truth, Vec<Readings>, String) {
+        let outside = self.cluster.outside();
+        std::thread::scope(|scope| {
+            let stop = StopOnDrop([&self.is_watching, &self.is_writing]);
+            let servers = self.cluster.servers().iter();
+            let writers: Vec<_> = servers.map(|it| scope.spawn(move || outside.within(|| self.write(it)))).collect();
+            let watch = |(_, agents, discover): &(&str, Vec<usize>, Discover)| {
+                let address = |at: &usize| self.cluster.agents[*at].address.to_string();
+                let agents = agents.iter().map(|at| Settings { address: address(at), ..Settings::default() }).collect();
+                let target = Target { agents, discover: *discover };
+                scope.spawn(move || outside.within(|| self.watch(&target)))
+            };
+            std::thread::sleep(REST);
+            let watchers: Vec<_> = consoles.iter().map(watch).collect();
+            let faults: Vec<String> = FAULTS.iter().map(|fault| self.inject(fault)).collect();
+            self.is_watching.store(false, Ordering::SeqCst);
+            let readings = watchers.into_iter().map(|it| it.join().expect("a console runs")).collect();
+            // The last verdicts need writes after them.
+            std::thread::sleep(REST);
+            drop(stop);
+            let mut truth = Truth::default();
+            for (server, writer) in writers.into_iter().enumerate() {
+                let (writes, replicated) = writer.join().expect("a writer runs");
+                truth.writes.extend(writes.into_iter().map(|at| (at, server)));
+                truth.replicated.push(replicated);
+            }
+            truth.writes.sort_unstable();
+            (truth, readings, faults.join(", "))
+        })
+    }
+
+    fn inject(&self, (name, leader, begin): &Fault) -> String {
+        let cluster = self.cluster;
+        let servers: Vec<usize> = (0..cluster.servers().len()).collect();
+        let (minority, majority) = servers.split_at(servers.len() / 2);
+        let (leader, id) = (&cluster.agents[*leader], &cluster.ids[*leader]);
+        let take_over = || {
+            let is_leading = is_leading(leader);
+            if !is_leading {
+                let _ = leader.ask(&format!("POST /v1/operator/raft/transfer-leader?id={id}"), "", WRITE_WITHIN * 5);
+            }
+            is_leading
+        };
+        std::thread::sleep(REST);
+        within(LIMIT, "the planned server leads", || cluster.outside().within(take_over), |leads| *leads);
+        std::thread::sleep(REST);
+        let began = self.elapsed();
+        begin(cluster, minority, majority);
+        std::thread::sleep(FAULT_TIME);
+        cluster.lan.heal();
+        cluster.agents.iter().for_each(|agent| agent.signal(Signal::CONT));
+        cluster.agents.iter().for_each(Agent::start);
+        let health = || cluster.agents[0].ask("GET /v1/operator/autopilot/health", "", WRITE_WITHIN * 5).ok();
+        within(LIMIT, "all servers are healthy", || health().map(|it| it.status), |status| *status == Some(200));
+        format!("{name} at {began:.0?}")
+    }
+
+    /// Writes at a server while it leads. Returns when writes succeeded, and when the server had a newer one.
+    fn write(&self, server: &Agent) -> (Vec<Duration>, Vec<Duration>) {
+        let (mut writes, mut replicated, mut index) = (Vec::new(), Vec::new(), None);
+        let ask = |line: &str, body: &str| request::ask(server.address, line, body, WRITE_WITHIN).ok();
+        while self.is_writing.load(Ordering::SeqCst) {
+            let value = self.elapsed().as_micros().to_string();
+            if is_leading(server)
+                && ask("PUT /v1/kv/clock", &value).is_some_and(|it| it.status == 200)
+                && is_leading(server)
+            {
+                writes.push(self.elapsed());
+            }
+            let read = ask("GET /v1/kv/clock?stale", "").and_then(|answer| answer.index());
+            if read > index {
+                index = read;
+                replicated.push(self.elapsed());
+            }
+            std::thread::sleep(WRITE_PAUSE);
+        }
+        (writes, replicated)
+    }
+
+    fn watch(&self, target: &Target) -> Readings {
+        let mut observer = Observer::quorum(target).expect("the console connects");
+        let mut readings = Vec::new();
+        while self.is_watching.load(Ordering::SeqCst) {
+            observer.follow();
+            let is_unseen = observer.model.is_live() && matches!(observer.model.verdict(), Verdict::Unseen { .. });
+            readings.push((self.claim(&observer.model), is_unseen));
+        }
+        readings
+    }
+
+    /// The first line of the screen.
+    fn claim(&self, model: &Model) -> Claim {
+        let at = self.elapsed();
+        if !model.is_live() {
+            return Claim { at, ..Claim::default() };
+        }
+        let verdict = model.verdict();
+        let named = model.raft.leader_id().filter(|_| model.raft.has_leader());
+        let leader = named.map(|id| self.cluster.ids.iter().position(|known| known == id).expect("a server's ID"));
+        let spare = match verdict {
+            // A server that is not seen, or is behind, may count.
+            Verdict::Ok(it) | Verdict::NoSpare(it) => Some((it.spare(), it.up + it.unseen - it.need())),
+            _ => None,
+        };
+        Claim { at, has_writes: verdict.has_writes(), leader, spare }
+    }
+}
+
+/// Asks from the host of this thread.
+fn is_leading(server: &Agent) -> bool {
+    let own = format!("\"{}:8300\"", server.address.ip());
+    request::ask(server.address, "GET /v1/status/leader", "", WRITE_WITHIN).is_ok_and(|it| it.body.trim() == own)
+}
