@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use crate::support::{Agent, eventually, http_request_with, scratch};
 
 const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
-/// Of resident memory, above that of the idle server.
+/// Limit of resident memory, above that of the idle server.
 const GROWTH_MIB_MAX: u64 = 300;
-/// Of allocations, which include the stacks of threads and memory that is never touched.
+/// Limit of allocations, which include the stacks of threads and memory that is never touched.
 const LIMIT_MIB: u64 = 1_024;
 
 /// A JSON text of up to `kib` in which `item` is repeated between `before` and `after`.

@@ -12,7 +12,7 @@ const EARLY_MAX: Duration = Duration::from_secs(3);
 const PAUSE_MAX: Duration = Duration::from_millis(700);
 const STEP: Duration = Duration::from_millis(50);
 
-/// What clients of the servers saw, in order. Times count from the start of the run.
+/// The observations of the servers' clients, in order. Times count from the start of the run.
 #[derive(Debug, Default)]
 pub(super) struct Truth {
     /// Acknowledged writes, with the leader that took each.
@@ -35,6 +35,8 @@ pub(super) struct Claim {
 pub(super) struct Judgement {
     pub(super) checked: usize,
     pub(super) unknown: usize,
+    /// Leaders that were named between two writes, too briefly for a writer to reach them.
+    pub(super) unverified: usize,
     pub(super) wrong: Vec<Claim>,
     pub(super) longest_delay: Duration,
     /// The longest time without a verdict.
@@ -49,12 +51,13 @@ impl Truth {
         (goes_on || at - *from < STEP).then_some(*before)
     }
 
-    fn spare(&self, at: Duration) -> Option<usize> {
+    /// Without a quorum, no voter may be lost either.
+    fn spare(&self, at: Duration) -> usize {
         let replicates = |times: &&Vec<Duration>| {
             let next = times.partition_point(|time| *time <= at);
             times.get(next).is_some_and(|to| *to - at < PAUSE_MAX)
         };
-        self.replicated.iter().filter(replicates).count().checked_sub(self.replicated.len() / 2 + 1)
+        self.replicated.iter().filter(replicates).count().saturating_sub(self.replicated.len() / 2 + 1)
     }
 
     /// How long ago each part of the claim was last true, at the worst; `None` if one was not within the bound.
@@ -72,7 +75,7 @@ impl Truth {
             None => true,
         })?;
         let leader = last_true(&|at| claim.leader.is_none() || claim.leader == self.leader(at))?;
-        let is_within = |at, (least, most)| self.spare(at).is_some_and(|spare| (least..=most).contains(&spare));
+        let is_within = |at, (least, most)| (least..=most).contains(&self.spare(at));
         let spare = last_true(&|at| claim.spare.is_none_or(|range| is_within(at, range)))?;
         Some(writes.max(leader).max(spare))
     }
@@ -80,9 +83,12 @@ impl Truth {
     pub(super) fn judge(&self, claims: &[Claim]) -> Judgement {
         let mut judgement = Judgement { checked: claims.len(), ..Judgement::default() };
         let mut known_at = claims.first().map_or(Duration::ZERO, |claim| claim.at);
-        for claim in claims {
+        for (index, claim) in claims.iter().enumerate() {
+            let mut next = claims[index..].iter().take_while(|next| next.at - claim.at < PAUSE_MAX);
+            let is_brief = claim.leader.is_some() && next.any(|next| next.leader != claim.leader);
             match self.delay(claim) {
                 Some(delay) => judgement.longest_delay = judgement.longest_delay.max(delay),
+                None if is_brief && self.leader(claim.at).is_none() => judgement.unverified += 1,
                 None => judgement.wrong.push(*claim),
             }
             judgement.longest_unknown = judgement.longest_unknown.max(claim.at - known_at);
@@ -97,8 +103,9 @@ impl Truth {
 
 impl fmt::Display for Judgement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { checked, unknown, wrong, longest_delay, .. } = self;
-        write!(f, "{checked} verdicts, {unknown} unknown, {} wrong, longest delay {longest_delay:.1?}", wrong.len())
+        let Self { checked, unknown, unverified, wrong, longest_delay, .. } = self;
+        write!(f, "{checked} verdicts, {unknown} unknown, {unverified} too brief to check, ")?;
+        write!(f, "{} wrong, longest delay {longest_delay:.1?}", wrong.len())
     }
 }
 

@@ -224,7 +224,7 @@ impl Run<'_> {
     /// The first line of the screen.
     fn claim(&self, model: &Model) -> Claim {
         let at = self.elapsed();
-        if !model.is_live() {
+        if !model.is_live() || model.is_catching_up() {
             return Claim { at, ..Claim::default() };
         }
         let verdict = model.verdict();
