@@ -147,7 +147,7 @@ impl Observer<'_> {
     /// The state that this agent reports: its own or, for a client, that of the server that it heard last.
     fn state<'e>(&self, events: &'e [Event]) -> Option<&'e RaftState> {
         let is_sign = |event: &&Event| matches!(event.body, Body::Raft(_) | Body::Replication(_));
-        let heard = events.iter().rfind(is_sign).map(|event| &event.origin.node);
+        let heard = events.iter().filter(is_sign).max_by_key(|event| event.time).map(|event| &event.origin.node);
         let node = if self.agent.server { &self.agent.node_name } else { heard? };
         events.iter().find_map(|event| match &event.body {
             Body::Raft(RaftEvent::State(state)) if event.origin.node == *node => Some(state),
@@ -173,7 +173,9 @@ impl Observer<'_> {
         let mut report = Report { node: node_name.clone(), id, is_active: true, at: now, ..Report::default() };
         report.set_state(state, WallTime::default());
         let heard = events.iter().map(|event| event.time).max().unwrap_or_default();
-        report.doubt_relayed_leader(members.iter(), now.micros_since(heard));
+        if !server && report.is_relay_doubtful(members.iter(), now.micros_since(heard)) {
+            report.leader = None;
+        }
         self.raft.reports = vec![report];
         let since = || self.leader_lost_at();
         self.raft.leader = match Leadership::of(&self.raft, &server::electorate(&self.raft, members.iter())) {

@@ -1,4 +1,4 @@
-//! What the console says under ACLs: a token that the agent does not know, and rows that a token may not read.
+//! The console's messages under ACLs: a token that the agent does not know, and rows that a token may not read.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

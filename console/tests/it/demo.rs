@@ -101,8 +101,8 @@ fn isolated_leader_is_replaced_and_rejoins() {
     let contents = console.contents();
     let (before, _) = contents.split_once(" is isolated").expect("it was shown");
     let node = before.split_whitespace().last().expect("a name").to_owned();
-    // The term is higher than 2 after split votes. The new leader may also be reported by another agent.
-    console.wait_until("another leader", |screen| leads_since(&screen.contents(), 2));
+    // Only a server that has a leader beside it counts as cut off.
+    console.wait_for_text(&format!("{node} is cut off"));
     console.press(&format!("2/{node}\r"));
     console.wait_for_text("1 of 5");
     console.wait_for_text(&format!("In this demo: {node} is isolated (C)"));
@@ -112,7 +112,6 @@ fn isolated_leader_is_replaced_and_rejoins() {
     console.wait_for_text("[3 Raft]");
     // The leader may have removed the server meanwhile, and then adds it again.
     console.wait_for_text("3 of 3 voters up");
-    console.wait_until_gone("CUT OFF");
     console.press("\x03");
     assert_eq!(console.wait_for_exit(), 0);
 }

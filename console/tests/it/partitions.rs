@@ -81,6 +81,7 @@ fn cut_off(scenario: &mut Scenario, ms: i64) {
     for (after, status) in [(1_000, MemberStatus::Suspect), (6_000, MemberStatus::Failed)] {
         (1..3).for_each(|server| gossip(scenario, ms + after, server, status));
     }
+    scenario.contact(ms + 20_000, 500);
     scenario.tick(ms + 20_000);
 }
 
@@ -130,6 +131,16 @@ fn deposed_leader_in_use_is_cut_off_from_the_new_one() {
 }
 
 #[test]
+fn voter_between_two_leaders_is_not_cut_off() {
+    let mut scenario = cluster(3, 2);
+    state(&mut scenario, 1, 10_000, 42, None, 0);
+    check_first_line(&mut scenario, "2 of 3 voters up (1 not seen)");
+    (0..3).for_each(|server| state(&mut scenario, server, 10_020, 42, Some(0), 10_020));
+    check_first_line(&mut scenario, "3 of 3 voters up");
+    assert_eq!(phases(&scenario, "srv-2"), [Phase::Follower]);
+}
+
+#[test]
 fn configuration_comes_from_the_side_of_the_leader() {
     let mut scenario = cluster(3, 2);
     cut_off(&mut scenario, 10_000);
@@ -168,6 +179,50 @@ fn history_is_corrected_when_the_same_term_returns() {
     assert_eq!((scenario.model.raft.last_outage, scenario.model.raft.timeline.outages().count()), (None, 0));
     let culprit = Culprit::Accuser { node: "srv-1".into(), refuted: 4, total: 4, targets: 2 };
     assert_eq!(scenario.model.network.culprit(), Some(culprit));
+}
+
+/// The console uses one of Quorate's clients, which relays that srv-3 leads.
+fn through_client() -> Scenario {
+    let mut scenario = Scenario::new(&["172.20.20.31:8500"]);
+    scenario.link(0, ConnectionState::Live { kind: AgentKind::Quorate });
+    scenario.polled(1, Polled::Identity(Identity { node: "web-1".into(), ..Identity::default() }));
+    (0..3).for_each(|server| gossip(&mut scenario, 10, server, MemberStatus::Alive));
+    scenario.follow(1_000, "srv-3", 41, 2);
+    check_first_line(&mut scenario, "★ srv-3 leads term 41");
+    scenario
+}
+
+#[test]
+fn client_that_was_cut_off_waits_for_its_relay() {
+    let mut scenario = through_client();
+    gossip(&mut scenario, 10_000, 1, MemberStatus::Suspect);
+    (11..20).for_each(|second| scenario.tick(second * 1_000));
+    gossip(&mut scenario, 20_000, 1, MemberStatus::Alive);
+    // The event that was under way when the partition began.
+    scenario.event(9_000, "srv-3", progress(0, 2, 18_204, 10));
+    scenario.tick(21_000);
+    check_first_line(&mut scenario, "as web-1 sees it: no leader");
+    scenario.follow(22_000, "srv-2", 42, 1);
+    check_first_line(&mut scenario, "★ srv-2 leads term 42");
+}
+
+#[test]
+fn client_ignores_events_that_were_relayed_late() {
+    let mut scenario = through_client();
+    scenario.event(11_200, "srv-1", Body::Raft(RaftEvent::State(raft_state(3, Role::Follower, 41, None, None))));
+    scenario.event(10_000, "srv-3", progress(0, 2, 18_204, 10));
+    check_first_line(&mut scenario, "as web-1 sees it: no leader");
+}
+
+#[test]
+fn picture_from_before_a_reconnection_is_no_verdict() {
+    let mut scenario = cluster(1, 0);
+    scenario.lost(10_000, ConnectionError::Refused, 1, 11_000);
+    scenario.link(30_000, ConnectionState::Live { kind: AgentKind::Quorate });
+    check_first_line(&mut scenario, "QUORUM ?");
+    assert_hides(&mut scenario, &["srv-1 leads"]);
+    state(&mut scenario, 0, 30_050, 42, Some(1), 10_100);
+    check_first_line(&mut scenario, "★ srv-2 leads term 42");
 }
 
 #[test]

@@ -154,19 +154,15 @@ impl Report {
     }
 
     /// For one of Quorate's clients, which hears of no change while it is cut off from the server that it follows:
-    /// drops the leader if gossip has failed it, or suspects any server while no event has arrived for `quiet_us`. A
-    /// leader reports a silent follower every second.
-    pub fn doubt_relayed_leader<'a>(&mut self, mut members: impl Iterator<Item = &'a MemberState>, quiet_us: u64) {
-        let Some(id) = self.leader.as_ref().and_then(|leader| leader.id.as_ref()).filter(|_| self.id.is_empty()) else {
-            return;
-        };
+    /// whether gossip has failed its leader, or suspects any server while no event has arrived for `quiet_us`. A leader
+    /// reports a silent follower every second.
+    pub fn is_relay_doubtful<'a>(&self, mut members: impl Iterator<Item = &'a MemberState>, quiet_us: u64) -> bool {
+        let Some(id) = self.leader.as_ref().and_then(|leader| leader.id.as_ref()) else { return false };
         let is_doubtful = |member: &MemberState| match member.status {
             MemberStatus::Suspect => quiet_us > RELAY_QUIET_US && is_server(member),
             status => !is_up(status) && member.tags.get("id") == Some(id),
         };
-        if members.any(is_doubtful) {
-            self.leader = None;
-        }
+        members.any(is_doubtful)
     }
 
     /// Whether this is the report of that server. With Raft protocol 2, or without permission to read the

@@ -216,7 +216,10 @@ impl Observations<'_> {
             return (ServerRole::Leader, self.report.map_or(Evidence::Followers, |it| Evidence::Itself(it.at)));
         }
         let Some(report) = self.report else { return self.role_out_of_reach() };
-        let elected = raft.leader_info().and_then(|leader| leader.since);
+        // In an election or a transfer, the servers change their leader one after the other.
+        let elected_at = raft.leader_info().and_then(|leader| leader.since).unwrap_or_default();
+        let is_silent_itself = report.contact_ms.is_some_and(|ms| ms > raft.election_timeout_ms());
+        let changed_at = if is_silent_itself { elected_at } else { elected_at.max(report.changed_at) };
         let role = match raft.is_with_leader(report) {
             // A paused server's last report stands until its connection times out.
             true if self.is_silent() && report.contact_ms.is_none() && report.changed_at <= self.reported_at() => {
@@ -224,7 +227,7 @@ impl Observations<'_> {
             }
             true => self.follower(),
             false if self.is_silent() => ServerRole::CutOff,
-            false if elected.is_some_and(|at| report.at.micros_since(at) < REPORT_DELAY_US) => {
+            false if report.at.micros_since(changed_at) < REPORT_DELAY_US => {
                 if progress.contact_term.is_some() && progress.matched.is_some() {
                     return (self.follower(), Evidence::Leader(self.reported_at()));
                 }

@@ -239,7 +239,7 @@ pub fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> R
     verify_server_name(&ParsedCertificate::try_from(&for_webpki(certificate, Position::Leaf))?, name)
 }
 
-/// What cannot be parsed stays as it is, for webpki to refuse.
+/// Unparsable input stays as it is, for webpki to refuse.
 fn for_webpki(certificate: &[u8], position: Position) -> CertificateDer<'static> {
     Certificate::parse(certificate).map_or_else(|| certificate.to_vec(), |parsed| parsed.for_webpki(position)).into()
 }

@@ -41,7 +41,7 @@ struct Entry {
     flags: Option<u64>,
     /// Responses of the HTTP API have `null` for an empty value.
     value: Option<String>,
-    /// Of Consul Enterprise. Keys of several would overwrite each other here.
+    /// A namespace of Consul Enterprise. Keys of several would overwrite each other here.
     #[serde(skip_serializing)]
     namespace: Option<String>,
     #[serde(skip_serializing)]

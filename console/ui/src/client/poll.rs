@@ -55,7 +55,7 @@ pub(super) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
         reason = members(session, &servers_changed) => reason,
         reason = coordinates(session) => reason,
         reason = registrations(session) => reason,
-        reason = raft_configuration(session, &servers_changed) => reason,
+        reason = raft_configuration(session, &servers_changed, true) => reason,
         reason = autopilot(session) => reason,
         reason = raft_stats(session) => reason,
         reason = checks(session) => reason,
@@ -86,7 +86,8 @@ pub(super) async fn foreign_servers(session: &AgentSession) -> ConnectionError {
     while interest.wait_for(|interest| interest.has_foreign_servers).await.is_ok() {
         tokio::select! {
             reason = leader(session) => return reason,
-            reason = raft_configuration(session, &never) => return reason,
+            // Such a client has only the addresses of the servers in a stale answer.
+            reason = raft_configuration(session, &never, false) => return reason,
             _ = interest.wait_for(|interest| !interest.has_foreign_servers) => {}
         }
     }
@@ -187,12 +188,13 @@ pub(super) async fn coordinates(session: &AgentSession) -> ConnectionError {
 }
 
 /// Also polls when a server's status changes: one that left would count as a lost voter until the next poll.
-async fn raft_configuration(session: &AgentSession, servers_changed: &Notify) -> ConnectionError {
+async fn raft_configuration(session: &AgentSession, servers_changed: &Notify, is_stale: bool) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::RaftConfiguration, 5 * SECOND);
     loop {
         let outcome = async {
-            // A server that is cut off would wait for a leader.
-            let request = session.get("/v1/operator/raft/configuration").query("stale", "");
+            let request = session.get("/v1/operator/raft/configuration");
+            // Otherwise a server that is cut off would wait for a leader.
+            let request = if is_stale { request.query("stale", "") } else { request };
             let configuration = session.fetch_shared(request).await?;
             Ok(session.report_polled(Polled::RaftConfiguration(configuration)).await?)
         };

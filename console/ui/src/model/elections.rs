@@ -70,7 +70,7 @@ pub struct LeaderLoss {
     pub fate: Option<Fate>,
 }
 
-/// What the console saw happen to a lost leader.
+/// The observed end of a lost leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fate {
     /// Its host refuses connections to its ports.

@@ -427,7 +427,12 @@ impl Model {
     }
 
     pub fn verdict(&self) -> Verdict {
-        Verdict::of(&self.servers, &self.raft)
+        if self.is_catching_up() { Verdict::Waiting } else { Verdict::of(&self.servers, &self.raft) }
+    }
+
+    /// The console is connected again, and the picture is still that from before.
+    pub fn is_catching_up(&self) -> bool {
+        self.is_live() && self.raft.unobserved_since.is_some()
     }
 
     /// The active agent is a server outside the Raft configuration, and no other agent shows the cluster.

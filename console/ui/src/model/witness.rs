@@ -13,17 +13,25 @@ use shared::time::WallTime;
 /// An agent that changes between "in use" and "observed" is connected again within this time.
 const HANDOVER_US: i64 = 1_000_000;
 /// A stream that is opened again delivers the missed events, or a new snapshot, within this time.
-const CATCH_UP_US: i64 = 500_000;
+const CATCH_UP_US: i64 = 1_500_000;
+/// A wrong suspicion is refuted sooner.
+const LASTING_DOUBT_US: u64 = 2_000_000;
+/// An agent gives up a request for relayed events after this time, and asks again.
+const RELAY_TIMEOUT_US: u64 = 16_000_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Witness {
     pub report: Report,
     /// The event that the report comes from; `None` if it was polled.
     pub event: Option<EventId>,
-    /// Of one of Quorate's clients: the last state of each server, by node name.
+    /// The last state of each server that one of Quorate's clients relayed, by node name.
     pub relayed: BTreeMap<String, RaftState>,
+    /// The time of the newest relayed event, by its server's clock.
+    relayed_until: WallTime,
     /// When an event last brought or confirmed the report.
     pub heard_at: WallTime,
+    /// First and last moment at which gossip cast doubt on a relayed report.
+    doubted: Option<(WallTime, WallTime)>,
     from: WallTime,
     until: Option<WallTime>,
 }
@@ -36,6 +44,30 @@ impl Witness {
     /// The agent has just said something about its leader.
     pub fn renew(&mut self) {
         (self.from, self.until) = (WallTime::default(), None);
+    }
+
+    /// Takes the time of a relayed event. Returns false if a newer one is known: when a partition heals, the relay
+    /// delivers what was published long ago. Such an event does not end a doubt either.
+    pub fn relay(&mut self, published: WallTime) -> bool {
+        self.doubted = self.doubted.filter(|(from, _)| published < *from);
+        self.relayed_until = self.relayed_until.max(published);
+        self.relayed_until == published
+    }
+
+    pub fn doubt(&mut self, now: WallTime) {
+        let from = self.doubted.filter(|_| self.is_doubted(now) || self.was_just_doubted(now)).map(|(from, _)| from);
+        self.doubted = Some((from.unwrap_or(now), now));
+    }
+
+    /// Gossip recovers from a partition sooner than the relay, so a doubt that lasted outlives its cause.
+    pub fn is_doubted(&self, now: WallTime) -> bool {
+        self.doubted.is_some_and(|(from, last)| {
+            last == now || last.micros_since(from) > LASTING_DOUBT_US && now.micros_since(last) < RELAY_TIMEOUT_US
+        })
+    }
+
+    fn was_just_doubted(&self, now: WallTime) -> bool {
+        self.doubted.is_some_and(|(_, last)| now.micros_since(last) < LASTING_DOUBT_US)
     }
 
     /// The console closed the connection, to open another one.

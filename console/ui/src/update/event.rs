@@ -127,6 +127,9 @@ fn witness(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bo
         }
         _ => return false,
     };
+    if is_client && from.witness.as_mut().is_some_and(|witness| !witness.relay(event.time)) {
+        return false;
+    }
     leadership::pushed(model, agent, at, &event.id, &state);
     true
 }

@@ -19,7 +19,7 @@ use crate::model::timeline::Phase;
 use crate::model::{Agent, Model};
 
 /// The report of an agent that has just said something, to be changed.
-pub(super) fn report(model: &mut Model, agent: AgentId) -> Option<&mut Report> {
+fn report(model: &mut Model, agent: AgentId) -> Option<&mut Report> {
     let witness = model.agent_mut(agent)?.witness.get_or_insert_default();
     witness.renew();
     Some(&mut witness.report)
@@ -68,6 +68,7 @@ pub(super) fn gone_by_gossip(model: &mut Model, at: WallTime, node: &str, status
 /// Derives the leader from the current reports. Without any, the last picture stays.
 pub(super) fn settle(model: &mut Model) {
     let now = model.now;
+    doubt_relays(model);
     let reports = current_reports(model);
     if model.is_loading_snapshot || reports.is_empty() {
         return;
@@ -84,6 +85,19 @@ pub(super) fn settle(model: &mut Model) {
         Leadership::Unseen => lost(model, now, false, None),
     }
     model.raft.unobserved_since = None;
+}
+
+/// Marks the reports of clients that may no longer hear from the server that they follow.
+fn doubt_relays(model: &mut Model) {
+    let Model { agents, members, now, .. } = model;
+    let has_trouble = members.counts.failed + members.counts.suspect > 0;
+    let witnesses = agents.iter_mut().filter_map(|agent| agent.witness.as_mut());
+    for witness in witnesses.filter(|witness| has_trouble && !witness.relayed.is_empty()) {
+        let quiet_us = now.micros_since(witness.heard_at);
+        if witness.report.is_relay_doubtful(members.lan().map(|member| &member.state), quiet_us) {
+            witness.doubt(*now);
+        }
+    }
 }
 
 fn decide(model: &Model) -> Leadership {
@@ -103,10 +117,8 @@ fn current_reports(model: &Model) -> Vec<Report> {
             report.node.clone_from(&identity.node);
             report.id = if identity.server { identity.node_id.clone() } else { String::new() };
         }
-        let relayed = agent.witness.as_ref().filter(|witness| !witness.relayed.is_empty());
-        if let Some(witness) = relayed.filter(|_| model.members.counts.failed + model.members.counts.suspect > 0) {
-            let members = model.members.lan().map(|member| &member.state);
-            report.doubt_relayed_leader(members, model.now.micros_since(witness.heard_at));
+        if agent.witness.as_ref().is_some_and(|witness| witness.is_doubted(model.now)) {
+            report.leader = None;
         }
         (report.is_active || is_of_this_cluster(model, agent, &report)).then_some(report)
     };

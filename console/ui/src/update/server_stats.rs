@@ -10,6 +10,7 @@ use shared::time::WallTime;
 use super::{leadership, log_entries, server_names};
 use crate::connection::{AgentId, AgentKind};
 use crate::model::Model;
+use crate::model::witness::Witness;
 
 /// Autopilot reports the last log of all servers at one moment, which makes them comparable. Newer reports of one
 /// server replace it only after this time.
@@ -90,9 +91,11 @@ fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
             (!address.is_empty()).then(|| LeaderInfo { term, ..server_names::leader_at(model, address.clone()) });
         leadership::named(model, agent, at, leader);
     }
-    let Some(report) = leadership::report(model, agent) else { return };
-    (report.term, report.role, report.contact_ms) = (term, role(stats), silence_ms(stats));
-    report.peers = stats.get("latest_configuration").map_or_else(Vec::new, |text| configuration(text));
+    // A state that does not mention the leader is no report that there is none.
+    if let Some(Witness { report, .. }) = model.agent_mut(agent).and_then(|agent| agent.witness.as_mut()) {
+        (report.term, report.role, report.contact_ms) = (term, role(stats), silence_ms(stats));
+        report.peers = stats.get("latest_configuration").map_or_else(Vec::new, |text| configuration(text));
+    }
     if !model.knows_node(model.node_of(agent)) && agent != model.active {
         return;
     }

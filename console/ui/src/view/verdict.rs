@@ -79,7 +79,7 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
         let style = if phrase.is_warning { theme.mark(Mark::Warning) } else { text };
         pieces.extend([piece(join, text), piece(phrase.text, style)]);
     }
-    if let Some((name, words)) = line.leader {
+    if let Some((name, words)) = line.leader.filter(|_| !model.is_catching_up()) {
         pieces.extend([
             piece(if form == Form::Short { " " } else { "    " }, text),
             piece(theme.glyph(Mark::Leader), theme.mark(Mark::Leader)),
