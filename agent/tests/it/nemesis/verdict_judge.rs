@@ -75,7 +75,11 @@ impl Truth {
             None => true,
         })?;
         let leader = last_true(&|at| claim.leader.is_none() || claim.leader == self.leader(at))?;
-        let is_within = |at, (least, most)| (least..=most).contains(&self.spare(at));
+        // Servers return one after the other, so the count passes through every number between two samples.
+        let is_within = |at, (least, most)| {
+            let (now, next) = (self.spare(at), self.spare(at + STEP));
+            least <= now.max(next) && now.min(next) <= most
+        };
         let spare = last_true(&|at| claim.spare.is_none_or(|range| is_within(at, range)))?;
         Some(writes.max(leader).max(spare))
     }
