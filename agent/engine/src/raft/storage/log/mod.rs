@@ -68,7 +68,7 @@ pub(crate) fn exists(dir: &std::path::Path) -> bool {
 #[derive(Clone, Debug)]
 pub(crate) struct NoSpace {
     pub(crate) reason: Arc<str>,
-    /// What the operator has to do.
+    /// The next step for the operator.
     pub(crate) remedy: &'static str,
 }
 
