@@ -1,4 +1,4 @@
-//! State of HTTP connections, shared by `server` and `fast_path`.
+//! State of HTTP connections, shared by `server`, `http2` and `fast_path`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,6 +11,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::Context;
 use super::request_coalescing::Coalescer;
+
+/// Maximum size of a request's head.
+pub(super) const HEAD_BYTES_MAX: usize = 256 * 1024;
+/// How long requests in progress may take after a shutdown has begun.
+pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// State that all connections of a listener share.
 pub(super) struct Listener {

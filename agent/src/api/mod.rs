@@ -31,6 +31,8 @@ mod fast_path;
 mod go_json;
 mod health;
 mod host;
+mod http2;
+mod http2_target;
 mod https;
 mod keyring;
 mod kv;

@@ -102,7 +102,7 @@ impl Scanner {
     }
 }
 
-fn escape(byte: u8) -> Option<&'static [u8]> {
+pub(super) fn escape(byte: u8) -> Option<&'static [u8]> {
     Some(match byte {
         b'<' => b"%3C",
         b'>' => b"%3E",

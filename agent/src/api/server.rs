@@ -20,13 +20,13 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Client, Listener, RequestKind};
+use super::connection::{Client, HEAD_BYTES_MAX, Listener, RequestKind, SHUTDOWN_TIMEOUT};
 use super::https::{Https, accept};
 use super::request_body::RequestBody;
 use super::request_target::TargetEscaper;
 use super::shared_stream::SharedStream;
 use super::wire::Wire;
-use super::{Context, fast_path, router};
+use super::{Context, fast_path, http2, router};
 use crate::sockets;
 use crate::tasks::Tasks;
 use crate::unix_socket::UnixSocket;
@@ -34,8 +34,6 @@ use crate::unix_socket::UnixSocket;
 /// How long a connection waits for the head of the next request. HTTP clients pool idle connections for minutes (OkHttp
 /// 5, the JDK 20) and may lose a request if the server closes one. TCP keepalive ends dead connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// Maximum size of a request's head.
-const HEAD_BYTES_MAX: usize = 256 * 1024;
 /// Maximum number of request headers. hyper allocates space for this many in each request.
 const HEADERS_MAX: usize = 1_024;
 /// How long a blocking query or a stream continues after its client half-closed the connection. The client may still
@@ -43,8 +41,6 @@ const HEADERS_MAX: usize = 1_024;
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of half-closed connections that get this time. Beyond it, they end immediately.
 const HALF_CLOSED_MAX: usize = 256;
-/// How long requests in progress may take after a shutdown has begun.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The address of a client on a Unix socket, for logs and `allow_write_http_from`.
 const LOCAL_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -86,11 +82,11 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
                 "connection closed: limits.http_max_conns_per_client reached");
             continue;
         };
-        let (shared, https) = (Arc::clone(&shared), https.clone());
+        let (shared, https) = (Arc::clone(&shared), https.clone().map(|https| (https, tasks.clone())));
         // Boxed: a task holds its future twice.
         let connection = Box::pin(async move {
             match https {
-                Some(https) => serve_https(stream, peer, &https, &shared).boxed().await,
+                Some((https, tasks)) => serve_https(stream, peer, &https, &shared, &tasks).boxed().await,
                 None => serve_connection(stream, peer, &shared).await,
             }
             drop(connection_permit);
@@ -112,7 +108,7 @@ async fn serve_connection(stream: TcpStream, peer: SocketAddr, listener: &Listen
     }
 }
 
-async fn serve_https(stream: TcpStream, peer: SocketAddr, https: &Https, listener: &Listener) {
+async fn serve_https(stream: TcpStream, peer: SocketAddr, https: &Https, listener: &Listener, tasks: &Tasks) {
     let _ = stream.set_nodelay(true);
     let stream = Arc::new(stream);
     let accepted = tokio::select! {
@@ -121,6 +117,9 @@ async fn serve_https(stream: TcpStream, peer: SocketAddr, https: &Https, listene
     };
     let Some(accepted) = accepted else { return };
     let client = Client::new(peer, listener.stop.child_token());
+    if accepted.get_ref().1.alpn_protocol() == Some(b"h2") {
+        return http2::serve(accepted, &client, listener, tasks).boxed().await;
+    }
     if let Some((buffer, Wire::Tls(accepted))) =
         serve_fast_path(Wire::Tls(Box::new(accepted)), &stream, &client, listener).await
     {

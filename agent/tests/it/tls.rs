@@ -200,6 +200,30 @@ fn commands_use_https_and_a_reload_takes_new_certificates_over() {
     assert!(metrics.contains("consul.agent.tls.cert.expiry"), "{metrics}");
 }
 
+#[tokio::test]
+async fn https_speaks_http_2_and_http_1() {
+    let dir = scratch();
+    make_certificates(dir.path());
+    let agent = Agent::start(dir.path(), &["-dev", "-hcl", &settings(dir.path(), "server", "ports { https = 8501 }")]);
+    agent.wait_for_leader();
+    let url = |path: &str| format!("https://{}:8501/v1/{path}", agent.address);
+    for (protocol, version) in [("h2", reqwest::Version::HTTP_2), ("http/1.1", reqwest::Version::HTTP_11)] {
+        let mut tls =
+            std::sync::Arc::new(shared::http::verifier::Verifier::insecure()).into_config().with_no_client_auth();
+        tls.alpn_protocols = vec![protocol.into()];
+        let client = reqwest::Client::builder().no_proxy().use_preconfigured_tls(tls).build().expect("a client");
+        let (key, value) = (url(&format!("kv/{protocol}")), "x".repeat(400 << 10));
+        let first = client.get(&key).send().await.expect("answered");
+        assert_eq!((first.version(), first.status().as_u16()), (version, 404));
+        let index = first.headers()["x-consul-index"].to_str().expect("a number");
+        // With HTTP/2 both share one connection.
+        let (blocking, write) = (client.get(format!("{key}?raw&index={index}")), client.put(&key).body(value.clone()));
+        let (read, written) = tokio::join!(blocking.send(), write.send());
+        assert_eq!(written.expect("answered").text().await.expect("a body").trim(), "true");
+        assert!(read.expect("answered").text().await.expect("a body") == value, "{protocol}");
+    }
+}
+
 #[test]
 fn a_client_gets_the_lock_events_that_the_tokens_of_its_readers_may_read() {
     const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";

@@ -123,7 +123,7 @@ pub(super) struct Servers {
 impl Servers {
     pub(super) fn new(rpc: &Interface, https: &Interface) -> Result<Self, LoadError> {
         Ok(Self {
-            https: https.server(&["http/1.1"], https.rules.verify_incoming)?,
+            https: https.server(&["h2", "http/1.1"], https.rules.verify_incoming)?,
             rpc: rpc.server(&[], rpc.rules.verify_incoming)?,
             dns_tls: https.server(&["dot"], false)?,
             dns_https: https.server(&["h2"], false)?,

@@ -180,9 +180,11 @@ fn raft_options() -> raft::Options {
         address: "127.0.0.1:8300".to_owned(),
         multiplier: 1,
         bootstrap: true,
-        snapshot_threshold: 1000,
-        snapshot_interval: Duration::from_secs(30),
-        trailing_logs: 1000,
+        retention: crate::raft::Retention {
+            snapshot_threshold: 1000,
+            snapshot_interval: Duration::from_secs(30),
+            trailing_logs: 1000,
+        },
     }
 }
 
