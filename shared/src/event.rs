@@ -240,6 +240,9 @@ pub struct RaftState {
     /// does not contain it. It was removed, which its own log never shows, or has not been added yet.
     #[serde(rename = "NoSeat", skip_serializing_if = "std::ops::Not::not", default)]
     pub is_excluded: bool,
+    /// A write of the Raft log took over a second within the last minute, or still does.
+    #[serde(rename = "SlowDisk", skip_serializing_if = "std::ops::Not::not", default)]
+    pub is_disk_slow: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

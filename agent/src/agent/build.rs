@@ -236,9 +236,7 @@ async fn open_raft(
         address: config.listen.rpc_advertise.to_string(),
         multiplier: config.performance.raft_multiplier,
         bootstrap: config.elects_itself(),
-        snapshot_threshold: config.raft.snapshot_threshold,
-        snapshot_interval: config.raft.snapshot_interval,
-        trailing_logs: config.raft.trailing_logs,
+        retention: retention(config),
     };
     let raft = Raft::prepare(options, pool, engines, notices, on_applied).await;
     raft.map(Some).map_err(|error| {
@@ -448,6 +446,11 @@ pub(super) fn rate_limit(config: &Config) -> RateLimit {
     let limits = &config.limits;
     let burst = if limits.rpc_max_burst == 0 { BURST_DEFAULT } else { limits.rpc_max_burst };
     RateLimit { per_second: limits.rpc_rate.filter(|rate| *rate > 0.0), burst }
+}
+
+pub(super) fn retention(config: &Config) -> raft::Retention {
+    let crate::config::Raft { snapshot_threshold, snapshot_interval, trailing_logs, .. } = config.raft;
+    raft::Retention { snapshot_threshold, snapshot_interval, trailing_logs }
 }
 
 /// The backend: a server uses its own Raft node, a client sends requests to servers.

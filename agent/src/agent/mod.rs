@@ -334,6 +334,7 @@ async fn reload(
     if start.tokens.reload(&loaded.config.acl.tokens) {
         running.local.request_sync();
     }
+    running.raft.iter().for_each(|raft| raft.set_retention(build::retention(&loaded.config)));
     start.telemetry.reload(&loaded.config);
     running.watches.reload(watches);
     // Set the level first, so that it applies to the messages below.

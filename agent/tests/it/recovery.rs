@@ -194,7 +194,17 @@ fn a_server_whose_raft_directory_is_gone_says_what_to_do_and_comes_back_when_tha
 }
 
 #[test]
-fn a_server_ahead_of_a_restored_majority_is_named_by_itself_and_by_the_leader() {
+fn a_server_ahead_of_a_restored_majority_stops_and_is_named_by_the_leader() {
+    check_server_ahead(4);
+}
+
+#[test]
+fn a_server_ahead_of_a_restored_majority_stops_also_when_its_term_is_used_again() {
+    check_server_ahead(0);
+}
+
+/// Two servers are restored from older backups than the third, and restarted `restarts` times before it returns.
+fn check_server_ahead(restarts: usize) {
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -214,22 +224,20 @@ fn a_server_ahead_of_a_restored_majority_is_named_by_itself_and_by_the_leader() 
         copy(&backup.path().join("data"), &data(&cluster, *at));
     }
     // Each start is a later term. The first ones may have been those of the lost writes.
-    for round in 0..4 {
+    for round in 0..restarts {
         [0, 1].into_iter().for_each(|at| cluster.servers[at].start_again());
         write(&cluster.servers[0], &format!("round-{round}"), 1);
         kill(&mut cluster, &[0, 1]);
     }
     [0, 1].into_iter().for_each(|at| cluster.servers[at].start_again());
-    write(&cluster.servers[0], "after", 1);
-    cluster.servers[2].start_again();
+    write(&cluster.servers[0], "after", 25);
     let leader = cluster.leader(Some(2));
-    for at in [leader, 2] {
-        let expected = format!("n2 takes no entries from its leader n{leader}: their Raft logs have diverged at entry");
-        let log = eventually("the line", || cluster.servers[at].log(), |log| log.contains(&expected));
-        assert!(log.contains("Stop n2") && log.matches(&expected).count() == 1, "{log}");
-    }
-    kill(&mut cluster, &[2]);
+    let expected = format!("n2 takes no entries from its leader n{leader} and stops: their Raft logs have diverged");
+    let ended = cluster.servers[2].refused_again();
+    assert!(ended.code == Some(1) && ended.output.contains(&expected), "{ended:?}");
+    let log = eventually("the line", || cluster.servers[leader].log(), |log| log.contains(&expected));
+    assert!(log.contains("empty the directory") && log.matches(&expected).count() == 1, "{log}");
     fs::remove_dir_all(data(&cluster, 2)).expect("emptied");
     cluster.servers[2].start_again();
-    has(&cluster.servers[2], "after", 1, "&stale");
+    has(&cluster.servers[2], "after", 25, "&stale");
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::health::{self, Health, SERF_HEALTH};
 use super::mark::Mark;
 use super::member;
-use super::raft::ObservedRaft;
+use super::raft::{ObservedRaft, Report};
 use super::registration::Unregistered;
 use super::server::{ServerRole, ServerRow};
 use crate::event::{CertificateEnd, MemberState, MemberStatus, Protection};
@@ -173,6 +173,10 @@ impl Concerns {
         for server in servers {
             self.server(server, raft.leader_info().is_some());
         }
+        for Report { node, .. } in raft.reports.iter().filter(|report| report.is_disk_slow) {
+            let text = t!("writes of the Raft log take over a second: check the disk");
+            self.push(Concern::new(Mark::Warning, "disk", node, text, None).about(node));
+        }
         if let Some(info) = raft.leader_info()
             && info.confirmed == Some(false)
         {
@@ -329,6 +333,16 @@ mod tests {
         let mut concerns = Concerns::default();
         concerns.certificates(&[end("a", 40), end("b", 10), end("c", -10)], WallTime::from_micros(100 * day));
         assert_eq!(found(concerns), ["TLS c: it has ended: others refuse this agent", "TLS b: it ends in 10d0h"]);
+    }
+
+    #[test]
+    fn a_slow_disk_needs_attention() {
+        let report = |node: &str, is_disk_slow| Report { node: node.into(), is_disk_slow, ..Report::default() };
+        let raft = ObservedRaft { reports: vec![report("a", false), report("b", true)], ..ObservedRaft::default() };
+        let mut concerns = Concerns::default();
+        concerns.servers(&[], &raft);
+        let rows: Vec<_> = concerns.rows().iter().map(|row| (row.what.as_str(), row.subject.as_str())).collect();
+        assert_eq!(rows, [("disk", "b")]);
     }
 
     #[test]

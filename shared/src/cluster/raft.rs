@@ -130,6 +130,8 @@ pub struct Report {
     pub peers: Vec<Peer>,
     /// Other servers refuse its vote requests because it is not in their configuration.
     pub is_excluded: bool,
+    #[serde(default)]
+    pub is_disk_slow: bool,
     /// When it last named another leader, or none.
     pub changed_at: WallTime,
     /// The last time at which the statement is known to have held.
@@ -150,6 +152,7 @@ impl Report {
     pub fn set_state(&mut self, state: &RaftState, at: WallTime) {
         self.set_leader(LeaderInfo::of(state), at);
         (self.role, self.term, self.is_excluded) = (Some(state.role), Some(state.term), state.is_excluded);
+        self.is_disk_slow = state.is_disk_slow;
         self.peers = state.peers.iter().cloned().map(Peer::from).collect();
     }
 

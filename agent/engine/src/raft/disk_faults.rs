@@ -12,10 +12,11 @@ use tokio::time::{sleep, timeout};
 
 use super::membership::changes::{ChangeError, Follower, Reconfiguration};
 use super::membership::peer_directory::Suffrage;
-use super::storage::log::LogStore;
+use super::storage::log::{LogStore, SLOW_AFTER};
 use super::transport::message::{Message, Response};
 use super::transport::request;
 use crate::clock;
+use crate::moment::Moment;
 use crate::rpc::Priority;
 use crate::tasks::Tasks;
 
@@ -27,6 +28,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// A disk hangs when one operation takes this long.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
+/// A disk counts as slow for this long after a slow operation.
+const SLOW_FOR: Duration = Duration::from_secs(60);
 /// The leader asks for the followers' disks when it commits nothing for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 
@@ -41,6 +44,36 @@ pub(super) fn start(raft: Reconfiguration, log: LogStore, tasks: &Tasks) -> Stal
         end.run_until_cancelled(all).await;
     });
     receiver
+}
+
+/// Returns whether an operation of this server's disk is slow, or was lately.
+pub(super) fn watch_slowness(log: &LogStore, tasks: &Tasks) -> watch::Receiver<bool> {
+    let (end, mut busy, (is_slow, receiver)) = (tasks.token(), log.busy_since(), watch::channel(false));
+    let watch = async move {
+        loop {
+            if timeout(SLOW_FOR, slow_operation(&mut busy)).await.is_err() {
+                is_slow.send_replace(false);
+                slow_operation(&mut busy).await;
+            }
+            is_slow.send_replace(true);
+            sleep(SLOW_AFTER).await;
+        }
+    };
+    tasks.spawn("raft-slow-disk", async move {
+        end.run_until_cancelled(watch).await;
+    });
+    receiver
+}
+
+/// Returns when a disk operation has become slow.
+async fn slow_operation(busy: &mut watch::Receiver<Option<Moment>>) {
+    while let Ok(Some(since)) = busy.wait_for(Option::is_some).await.map(|since| *since) {
+        sleep((since + SLOW_AFTER).since(clock::now())).await;
+        if *busy.borrow() == Some(since) {
+            return;
+        }
+    }
+    std::future::pending().await
 }
 
 async fn watch_space(raft: &Reconfiguration, log: &LogStore) {

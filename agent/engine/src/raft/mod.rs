@@ -45,8 +45,15 @@ pub struct Options {
     pub multiplier: u32,
     /// Forms a cluster of this server alone when there is no Raft state yet.
     pub bootstrap: bool,
+    pub retention: Retention,
+}
+
+/// When snapshots are taken, and how much of the log stays. A reload changes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
     pub snapshot_threshold: u64,
     pub snapshot_interval: Duration,
+    /// Entries that stay in the log below the newest snapshot.
     pub trailing_logs: u64,
 }
 

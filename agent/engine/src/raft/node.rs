@@ -26,7 +26,7 @@ use super::membership::maintenance::Maintenance;
 use super::membership::operator::Operation;
 use super::open::{self, Storage};
 use super::storage::OpenRaft;
-use super::storage::compaction::{Compaction, Policy};
+use super::storage::compaction::Compaction;
 use super::storage::entry_time::EntryClock;
 use super::storage::log::{LogStore, NoSpace};
 use super::storage::snapshot::Snapshots;
@@ -36,7 +36,9 @@ use super::transport::incoming_snapshot::IncomingSnapshot;
 use super::transport::server::Server;
 use super::transport::{copy_probe, forward};
 use super::types::{LogId, Membership, Peer, Proposal, ServerId, StoredMembership, consul_index};
-use super::{GossipServer, Notice, OnApplied, OpenError, Options, WriteError, command_size, disk_faults, recovery};
+use super::{
+    GossipServer, Notice, OnApplied, OpenError, Options, Retention, WriteError, command_size, disk_faults, recovery,
+};
 use crate::clock;
 use crate::moment::{Moment, WallTime};
 use crate::rpc::{Handler, Pool};
@@ -77,6 +79,8 @@ struct Inner {
     incoming: Arc<AsyncMutex<IncomingSnapshot>>,
     /// Cancelled when Raft is stopped on purpose.
     stopping: CancellationToken,
+    retention: watch::Sender<Retention>,
+    tasks: Tasks,
 }
 
 /// The action of [`Raft::start_first_election`].
@@ -138,8 +142,10 @@ impl Raft {
             .map_err(|e| OpenError::Damaged(format!("start Raft: {e}")))?;
         let (membership, term, first_step) = first_step(&core, id, &own, options.bootstrap).await?;
         let stopping = CancellationToken::new();
-        let maintenance = maintenance(&options, &core, &own, &snapshots, &stopping, tasks);
-        let context = observer::Context { maintenance, observed: observed.clone(), notices };
+        let retention = watch::Sender::new(options.retention);
+        let maintenance = maintenance(&options, &core, retention.subscribe(), &snapshots, &stopping, tasks);
+        let is_disk_slow = disk_faults::watch_slowness(&log, tasks);
+        let context = observer::Context { maintenance, observed: observed.clone(), is_disk_slow, notices };
         let lease = Duration::from_millis(ELECTION_MS_MAX * multiplier(&options));
         let state = observer::start(ObservedServer { id, peer: own, lease }, context, &membership, term, tasks);
         copy_probe::start(id, pool.clone(), observed.clone(), tasks);
@@ -148,7 +154,7 @@ impl Raft {
         let interval = Duration::from_millis(HEARTBEAT_MS * multiplier(&options));
         Heartbeat { core: core.clone(), id: id.to_string(), contact: observed.contact.clone(), interval }
             .start(state.clone(), tasks);
-        start_storage_tasks(&options, &core, &log, snapshots, &state, tasks);
+        start_storage_tasks(&options, &core, &log, snapshots, retention.subscribe(), &state, tasks);
         let (peers, lost_voters) = (observed.peers.clone(), observed.lost_voters.clone());
         let reconfiguration = Reconfiguration { core: core.clone(), pool, state: state.clone(), peers, lost_voters };
         let inner = Inner {
@@ -169,6 +175,8 @@ impl Raft {
             reconfiguration,
             incoming: Arc::new(AsyncMutex::new(incoming)),
             stopping,
+            retention,
+            tasks: tasks.clone(),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -297,6 +305,10 @@ impl Raft {
         }
     }
 
+    pub fn set_retention(&self, retention: Retention) {
+        self.inner.retention.send_if_modified(|current| std::mem::replace(current, retention) != retention);
+    }
+
     /// Stops Raft on this server, which stays in the configuration.
     pub async fn shutdown(&self) {
         self.inner.stopping.cancel();
@@ -320,7 +332,7 @@ impl Raft {
             admission: Admission::default(),
             is_installing: AtomicBool::new(false),
             is_loss_logged: AtomicBool::new(false),
-            is_divergence_logged: AtomicBool::new(false),
+            tasks: inner.tasks.clone(),
         }
         .handler()
     }
@@ -365,7 +377,7 @@ impl Raft {
 fn maintenance(
     options: &Options,
     core: &OpenRaft,
-    own: &Peer,
+    retention: watch::Receiver<Retention>,
     snapshots: &Arc<Snapshots>,
     stopping: &CancellationToken,
     tasks: &Tasks,
@@ -373,9 +385,9 @@ fn maintenance(
     Maintenance {
         core: core.clone(),
         id: options.node_id.into(),
-        peer: own.clone(),
+        peer: Peer { name: options.node_name.clone(), address: options.address.clone() },
         snapshots: Arc::clone(snapshots),
-        trailing_logs: options.trailing_logs,
+        retention,
         place: options.dir.as_ref().map_or_else(|| "memory".to_owned(), |dir| dir.display().to_string()),
         stopping: stopping.clone(),
         tasks: tasks.clone(),
@@ -389,16 +401,16 @@ fn start_storage_tasks(
     core: &OpenRaft,
     log: &LogStore,
     snapshots: Arc<Snapshots>,
+    retention: watch::Receiver<Retention>,
     state: &watch::Receiver<RaftState>,
     tasks: &Tasks,
 ) {
     if let Some(dir) = options.dir.clone() {
         recovery::start_recording_peers(dir, state.clone(), tasks);
     }
-    let policy = Policy::new(options.snapshot_threshold, options.dir.is_none());
     let (core, log, state) = (core.clone(), log.clone(), state.clone());
     let seed = options.node_id.as_u64_pair().1;
-    Compaction { policy, interval: options.snapshot_interval, seed, core, log, snapshots, state }.start(tasks);
+    Compaction { retention, is_in_memory: options.dir.is_none(), seed, core, log, snapshots, state }.start(tasks);
 }
 
 /// Returns the configuration and the term of the log, too.

@@ -21,9 +21,11 @@ pub(super) fn options(dir: Option<PathBuf>) -> Options {
         address: "127.0.0.1:8300".to_owned(),
         multiplier: 1,
         bootstrap: true,
-        snapshot_threshold: 16_384,
-        snapshot_interval: Duration::from_secs(30),
-        trailing_logs: 10_240,
+        retention: crate::raft::Retention {
+            snapshot_threshold: 16_384,
+            snapshot_interval: Duration::from_secs(30),
+            trailing_logs: 10_240,
+        },
     }
 }
 
@@ -125,9 +127,9 @@ async fn write_with_snapshots(raft: &Raft, keys: u64) {
 async fn a_snapshot_replaces_the_entries_before_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let small = |options: &mut Options| {
-        options.snapshot_threshold = 1;
-        options.trailing_logs = 5;
-        options.snapshot_interval = Duration::ZERO;
+        options.retention.snapshot_threshold = 1;
+        options.retention.trailing_logs = 5;
+        options.retention.snapshot_interval = Duration::ZERO;
     };
     let (raft, tasks, _notices) = open_in(dir.path(), small).await;
     write_with_snapshots(&raft, 100).await;
@@ -139,6 +141,16 @@ async fn a_snapshot_replaces_the_entries_before_it() {
     for at in 0..100 {
         assert_eq!(value(&raft, &format!("key/{at}")).as_deref(), Some("x"), "key {at}");
     }
+    end(raft, tasks).await;
+}
+
+#[tokio::test]
+async fn new_snapshot_settings_apply_at_once() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let rare = |options: &mut Options| options.retention.snapshot_interval = Duration::from_secs(3_600);
+    let (raft, tasks, _notices) = open_in(dir.path(), rare).await;
+    raft.set_retention(super::Retention { snapshot_threshold: 1, snapshot_interval: Duration::ZERO, trailing_logs: 5 });
+    write_with_snapshots(&raft, 2).await;
     end(raft, tasks).await;
 }
 
@@ -217,8 +229,8 @@ pub(super) fn files(dir: &std::path::Path, into: &mut BTreeMap<PathBuf, Vec<u8>>
 async fn check_refused(has_server_id: bool, harm: impl FnOnce(&std::path::Path), words: &str) {
     let dir = tempfile::tempdir().expect("a directory");
     let (raft, tasks, _notices) = open_in(dir.path(), |options| {
-        options.snapshot_threshold = 5;
-        options.snapshot_interval = Duration::ZERO;
+        options.retention.snapshot_threshold = 5;
+        options.retention.snapshot_interval = Duration::ZERO;
     })
     .await;
     for at in 0..20 {
@@ -287,8 +299,8 @@ pub(super) async fn until(raft: &Raft, what: &str, when: impl Fn(&shared::event:
 async fn a_failed_snapshot_stops_nothing_and_is_retried() {
     let dir = tempfile::tempdir().expect("a directory");
     let small = |options: &mut Options| {
-        options.snapshot_threshold = 5;
-        options.snapshot_interval = Duration::ZERO;
+        options.retention.snapshot_threshold = 5;
+        options.retention.snapshot_interval = Duration::ZERO;
     };
     let (raft, tasks, _notices) = open_in(dir.path(), small).await;
     // A directory has the name of the temporary file, and cannot be removed as a file.
@@ -333,9 +345,9 @@ async fn stopping_raft_on_purpose_is_no_failure() {
 async fn the_older_snapshot_is_used_when_the_newest_is_damaged() {
     let dir = tempfile::tempdir().expect("a directory");
     let small = |options: &mut Options| {
-        options.snapshot_threshold = 1;
-        options.trailing_logs = 0;
-        options.snapshot_interval = Duration::ZERO;
+        options.retention.snapshot_threshold = 1;
+        options.retention.trailing_logs = 0;
+        options.retention.snapshot_interval = Duration::ZERO;
     };
     let (raft, tasks, _notices) = open_in(dir.path(), small).await;
     write_with_snapshots(&raft, 100).await;

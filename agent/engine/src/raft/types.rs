@@ -85,6 +85,21 @@ impl fmt::Display for Proposal {
     }
 }
 
+/// Identifies an entry also after servers were restored from backups, when its term and index may be used twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    pub(crate) id: LogId,
+    /// The time of a command; 0 for other entries.
+    pub(crate) at: WallTime,
+}
+
+impl Stamp {
+    pub(crate) fn of(entry: &Entry) -> Self {
+        let at = if let Payload::Normal(proposal) = &entry.payload { proposal.at } else { WallTime::default() };
+        Self { id: entry.log_id, at }
+    }
+}
+
 /// The servers of a configuration, as events show them.
 pub(crate) fn raft_peers(membership: &StoredMembership) -> Vec<RaftPeer> {
     let voters: Vec<ServerId> = membership.voter_ids().collect();

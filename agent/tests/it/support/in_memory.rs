@@ -16,9 +16,11 @@ pub(crate) async fn server(tasks: &Tasks) -> Backend {
         address: "127.0.0.1:8300".to_owned(),
         multiplier: 1,
         bootstrap: true,
-        snapshot_threshold: 16_384,
-        snapshot_interval: Duration::from_secs(30),
-        trailing_logs: 10_240,
+        retention: agent::raft::Retention {
+            snapshot_threshold: 16_384,
+            snapshot_interval: Duration::from_secs(30),
+            trailing_logs: 10_240,
+        },
     };
     let (notices, _) = mpsc::channel(16);
     let raft = Raft::open(options, tasks, notices, watches.on_applied()).await.expect("raft");

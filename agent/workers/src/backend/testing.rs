@@ -45,9 +45,11 @@ impl Server {
             address: "127.0.0.1:8300".to_owned(),
             multiplier: 1,
             bootstrap,
-            snapshot_threshold: 16_384,
-            snapshot_interval: Duration::from_secs(30),
-            trailing_logs: 10_240,
+            retention: crate::raft::Retention {
+                snapshot_threshold: 16_384,
+                snapshot_interval: Duration::from_secs(30),
+                trailing_logs: 10_240,
+            },
         };
         let raft = Raft::open(raft, &tasks, notices, watches.on_applied()).await.expect("Raft in memory opens");
         let backend = Backend::server(

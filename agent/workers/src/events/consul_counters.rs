@@ -176,6 +176,7 @@ mod tests {
             snapshot: 0,
             peers: Vec::new(),
             is_excluded: false,
+            is_disk_slow: false,
         };
         let roles = |roles: &[Role]| -> Vec<_> {
             roles.iter().map(|role| (0, Body::Raft(RaftEvent::State(state(role))))).collect()

@@ -102,6 +102,7 @@ async fn snapshot_has_the_raft_state_of_each_present_server() {
         snapshot: 0,
         peers: Vec::new(),
         is_excluded: false,
+        is_disk_slow: false,
     };
     for bus in [&a, &b] {
         bus.publish(WallTime::from_micros(1), Body::Raft(RaftEvent::State(state.clone())));

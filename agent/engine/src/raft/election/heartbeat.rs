@@ -119,6 +119,7 @@ mod tests {
             snapshot: 0,
             peers,
             is_excluded: false,
+            is_disk_slow: false,
         }
     }
 

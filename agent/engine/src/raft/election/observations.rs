@@ -6,7 +6,8 @@ use tokio::sync::mpsc;
 use super::leader_contact::LeaderContact;
 use super::tracker::ElectionTracker;
 use crate::raft::Notice;
-use crate::raft::membership::data_loss::{DivergedServers, LostVoters, RequiredEntry};
+use crate::raft::membership::data_loss::{LostVoters, RequiredEntry};
+use crate::raft::membership::divergence::DivergedServers;
 use crate::raft::membership::peer_directory::PeerDirectory;
 use crate::raft::types::{Peer, ServerId};
 

@@ -109,8 +109,9 @@ impl Observer {
         if new.snapshot > old.snapshot {
             notify(&mut out, RaftEvent::SnapshotTaken { index: new.snapshot });
         }
-        let reported =
-            |s: &RaftState| (s.role, s.term, s.leader_id.clone(), s.confirmed, s.peers.clone(), s.is_excluded);
+        let reported = |s: &RaftState| {
+            (s.role, s.term, s.leader_id.clone(), s.confirmed, s.peers.clone(), s.is_excluded, s.is_disk_slow)
+        };
         if reported(&old) != reported(&new) {
             notify(&mut out, RaftEvent::State(new.clone()));
         }
@@ -202,7 +203,7 @@ fn describe_servers(peers: &[RaftPeer]) -> String {
     format!("[{}]", peers.iter().map(describe).collect::<Vec<_>>().join(" "))
 }
 
-/// The state that openraft's metrics show; `leader_since` and `is_excluded` are not in them.
+/// The state that openraft's metrics show; `leader_since`, `is_excluded` and `is_disk_slow` are not in them.
 fn state_of(own: &ObservedServer, metrics: &Metrics) -> RaftState {
     let role = match metrics.state {
         ServerState::Learner => Role::Learner,
@@ -227,6 +228,7 @@ fn state_of(own: &ObservedServer, metrics: &Metrics) -> RaftState {
         snapshot: consul_index_of(metrics.snapshot.as_ref()),
         peers,
         is_excluded: false,
+        is_disk_slow: false,
     }
 }
 
@@ -265,6 +267,7 @@ fn progress_of_followers(state: &RaftState, metrics: &Metrics) -> Vec<Progress> 
 pub(crate) struct Context {
     pub(crate) maintenance: Maintenance,
     pub(crate) observed: Observations,
+    pub(crate) is_disk_slow: watch::Receiver<bool>,
     pub(crate) notices: mpsc::Sender<Notice>,
 }
 
@@ -329,6 +332,7 @@ impl ObserverTask {
                     pause = (!self.awaits_first_commit()).then(|| clock::now() + INDEX_INTERVAL);
                 }
                 () = tokio::time::sleep(deadline_in.unwrap_or_default()), if deadline_in.is_some() => {}
+                Ok(()) = self.context.is_disk_slow.changed() => {}
                 () = end.cancelled() => break,
             }
             if !self.observe().await {
@@ -380,6 +384,7 @@ impl ObserverTask {
         elections.observe_leader(new.term, leader);
         let now = clock::now();
         new.is_excluded = new.leader_id.is_none() && elections.is_excluded(now);
+        new.is_disk_slow = *self.context.is_disk_slow.borrow();
         if (old.role, old.term) != (new.role, new.term) {
             self.followers = ProgressReporter::default();
         }

@@ -6,7 +6,7 @@
 //! `leader` removes it.
 //!
 //! A server whose log lost only its end gets the entries again, and votes meanwhile as if it had them
-//! ([`RequiredEntry`]). One whose committed entries contradict the leader's refuses them ([`DivergedServers`]).
+//! ([`RequiredEntry`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use crate::raft::types::{LogId, ServerId, Vote, consul_index_of};
+use crate::raft::types::{LogId, ServerId, Vote};
 
 /// The voters that a leader found without a log, and the term in which it found them. Clones share one record.
 #[derive(Clone)]
@@ -128,39 +128,6 @@ impl RequiredEntry {
     }
 }
 
-/// The servers that refuse this leader's entries because their logs have diverged. Clones share one record.
-#[derive(Clone, Default)]
-pub(crate) struct DivergedServers(Arc<Mutex<BTreeSet<ServerId>>>);
-
-impl DivergedServers {
-    /// Returns true the first time, for the one log line about the server.
-    pub(crate) fn insert(&self, id: ServerId) -> bool {
-        self.0.lock().insert(id)
-    }
-
-    /// The server was emptied.
-    pub(crate) fn remove(&self, id: ServerId) {
-        self.0.lock().remove(&id);
-    }
-}
-
-/// The message about a server whose log has diverged, with the next step: for its own log and the leader's.
-pub(crate) fn divergence(server: &str, leader: &str, entry: &LogId) -> String {
-    let index = consul_index_of(Some(entry));
-    format!(
-        "{server} takes no entries from its leader {leader}: their Raft logs have diverged at entry {index}, as when the \
-         other servers were restored from older data. Stop {server}, keep a copy of its data directory if the cluster \
-         lacks writes, empty the directory and start {server} again: it joins with the leader's data"
-    )
-}
-
-/// The first of a leader's entries that contradicts the committed log: its index is committed here with an earlier
-/// term. This happens when servers were recovered with `peers.json` from logs that had diverged.
-pub(crate) fn conflicting_entry(committed: Option<LogId>, mut entries: impl Iterator<Item = LogId>) -> Option<LogId> {
-    let committed = committed?;
-    entries.find(|id| *id > committed && id.index <= committed.index)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -195,22 +162,5 @@ mod tests {
         assert_eq!(required.missing_from(None), Some(at(3, 100)));
         assert_eq!(required.missing_from(Some(&at(3, 100))), None);
         assert_eq!(required.missing_from(Some(&at(4, 50))), None, "a later leader's entry");
-    }
-
-    /// (term, index) of what is committed, of the leader's entries, and of the one that conflicts.
-    #[track_caller]
-    fn check(committed: (u64, u64), entries: &[(u64, u64)], expected: Option<(u64, u64)>) {
-        let id = |(term, index): (u64, u64)| LogId::new_term_index(term, index);
-        let found = conflicting_entry(Some(id(committed)), entries.iter().copied().map(id));
-        assert_eq!(found, expected.map(id), "{committed:?} {entries:?}");
-    }
-
-    #[test]
-    fn an_entry_of_a_later_term_in_a_committed_place_conflicts() {
-        check((3, 100), &[(3, 99), (3, 100), (4, 101)], None);
-        check((3, 100), &[(2, 50)], None);
-        check((3, 100), &[(3, 98), (4, 99)], Some((4, 99)));
-        check((3, 100), &[(4, 100)], Some((4, 100)));
-        assert_eq!(conflicting_entry(None, [LogId::new_term_index(4, 0)].into_iter()), None);
     }
 }

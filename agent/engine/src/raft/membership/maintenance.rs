@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{ChangeMembers, ServerState};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::raft::Retention;
 use crate::raft::storage::snapshot::Snapshots;
 use crate::raft::storage::{OpenRaft, failed_disk_advice};
 use crate::raft::types::{Metrics, Peer, ServerId};
@@ -26,8 +28,7 @@ pub(crate) struct Maintenance {
     /// This server's name and address, as the configuration should have them.
     pub(crate) peer: Peer,
     pub(crate) snapshots: Arc<Snapshots>,
-    /// Entries that stay in the log below the newest snapshot.
-    pub(crate) trailing_logs: u64,
+    pub(crate) retention: watch::Receiver<Retention>,
     /// The directory of log and snapshots, for messages.
     pub(crate) place: String,
     /// Cancelled when Raft is stopped on purpose.
@@ -44,7 +45,8 @@ impl Maintenance {
     pub(crate) async fn purge_log(&self, metrics: &Metrics) {
         let Some(newest) = metrics.snapshot.as_ref().map(|id| id.index) else { return };
         let Some(older) = self.snapshots.older() else { return };
-        let Some(upto) = (newest + 1).checked_sub(self.trailing_logs + 1).map(|last| last.min(older)) else { return };
+        let trailing_logs = self.retention.borrow().trailing_logs;
+        let Some(upto) = newest.checked_sub(trailing_logs).map(|last| last.min(older)) else { return };
         if metrics.purged.as_ref().is_none_or(|purged| purged.index < upto) {
             // An error says that Raft has stopped, which the metrics show next.
             let _ = self.core.trigger().purge_log(upto).await;

@@ -2,6 +2,7 @@
 
 pub(super) mod changes;
 pub(super) mod data_loss;
+pub(super) mod divergence;
 pub(super) mod maintenance;
 pub(super) mod operator;
 pub(super) mod peer_directory;

@@ -38,7 +38,7 @@ pub(crate) struct Op {
 
 impl Op {
     /// Returns its position in the history: the index of a write, or the modify index that a read returned.
-    fn place(&self) -> Option<u64> {
+    pub(crate) fn place(&self) -> Option<u64> {
         match &self.result {
             OpResult::Wrote(index, _) | OpResult::Saw(index, _) => Some(*index),
             OpResult::Refused | OpResult::Unknown => None,

@@ -1,4 +1,4 @@
-//! Changes the identity of machines: new or swapped addresses, restored backups, copied machines. As in production,
+//! Changes the identity of machines: new or swapped addresses, copied machines. As in production,
 //! gossip informs all servers.
 
 use std::net::SocketAddr;
@@ -15,10 +15,6 @@ use crate::clock;
 use crate::raft::GossipServer;
 use crate::raft::node::Raft;
 
-/// Time until a machine returns with a restored disk. By then the others have a leader.
-const RESTORED_AFTER: Duration = Duration::from_secs(3);
-/// Longer than any message takes.
-const ARRIVED_AFTER: Duration = Duration::from_millis(500);
 /// By then a copied machine has learned that it is a copy.
 const COPY_KNOWN_AFTER: Duration = Duration::from_secs(35);
 
@@ -63,32 +59,6 @@ impl World {
         self.machines[one].at = std::mem::replace(&mut self.machines[other].at, at);
     }
 
-    pub(super) fn backs_up(&mut self, n: usize) {
-        let machine = &mut self.machines[n];
-        machine.old_disk = machine.up.is_some().then(|| machine.disk.crash(&mut self.rng));
-    }
-
-    /// Restarts a machine with its backup. There are no other faults meanwhile, since the lost entries must be on the other
-    /// disks.
-    pub(super) async fn restores(&mut self, n: usize) {
-        let Some(disk) = self.machines[n].old_disk.take() else { return };
-        self.heal();
-        self.settle().await;
-        if self.is_over() {
-            return;
-        }
-        self.stop(n, false);
-        // Messages already sent must reach the judge before it forgets the server's votes.
-        sleep(ARRIVED_AFTER).await;
-        let machine = &mut self.machines[n];
-        // The disk may have been full at the time of the backup.
-        disk.harm(|faults| faults.full = false);
-        machine.disk = disk;
-        machine.on_at = machine.on_at.map(|_| clock::now() + RESTORED_AFTER);
-        held(&self.judge).forget_votes(machine.id.into());
-        self.settle().await;
-    }
-
     /// Starts a copy beside the original machine. It must never take part in the cluster.
     pub(super) async fn copies(&mut self, n: usize) {
         self.heal();
@@ -99,7 +69,18 @@ impl World {
         let disk = self.machines[n].disk.crash(&mut self.rng);
         let (id, name, at) = (self.machines[n].id, format!("{}'", self.machines[n].name), self.fresh_address());
         let on_at = Some(clock::now());
-        self.machines.push(Machine { name, id, at, disk, old_disk: None, noted: true, starts: 0, up: None, on_at });
+        self.machines.push(Machine {
+            name,
+            id,
+            at,
+            disk,
+            old_disk: None,
+            noted: true,
+            may_diverge: false,
+            starts: 0,
+            up: None,
+            on_at,
+        });
         // Clients pause: their operations would take time and test nothing.
         let running = std::mem::replace(&mut *held(&self.running), vec![None; MACHINES]);
         let until = clock::now() + COPY_KNOWN_AFTER;

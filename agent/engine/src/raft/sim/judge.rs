@@ -39,6 +39,9 @@ pub(crate) struct Judge {
     reached: BTreeMap<String, u64>,
     /// The index of each value. All values are unique.
     values: BTreeMap<Vec<u8>, u64>,
+    /// A process that starts from a history that the cluster has forgotten, and the last index of that history.
+    excused: Option<(String, u64)>,
+    excused_vote: Option<ServerId>,
     ops: Vec<Op>,
     now: u64,
     pub(crate) installed: u64,
@@ -72,7 +75,7 @@ impl Judge {
     pub(crate) fn asked(&mut self, bytes: &[u8]) {
         let Ok(asked) = payload::decode::<Request>(FORMAT, bytes) else { return };
         match asked.message {
-            Message::Append(record) => {
+            Message::StampedAppend(record, _) => {
                 let Ok(request) = record.into_request() else { return };
                 let leader = request.vote.leader_id;
                 self.leads(leader.term, &leader.voted_for.to_string());
@@ -105,9 +108,42 @@ impl Judge {
         self.votes.retain(|(voter, _), _| *voter != server);
     }
 
+    pub(crate) fn last_applied(&self) -> u64 {
+        self.applied.last_key_value().map_or(0, |(index, _)| *index)
+    }
+
+    /// Forgets all that happened after an entry, since all servers are restored from backups. Returns the last index
+    /// that is forgotten.
+    pub(crate) fn rewind(&mut self, index: u64) -> u64 {
+        let last = self.last_applied();
+        self.applied.split_off(&(index + 1));
+        self.digests.split_off(&(index + 1));
+        self.values.retain(|_, at| *at <= index);
+        for op in self.ops.iter_mut().filter(|op| op.place().is_some_and(|at| at > index)) {
+            (op.result, op.end) = (OpResult::Unknown, u64::MAX);
+        }
+        self.leaders.clear();
+        self.votes.clear();
+        self.terms.clear();
+        last
+    }
+
+    /// Does not compare the entries up to `index` that a process applies, nor the vote that its server starts with.
+    pub(crate) fn excuse(&mut self, server: ServerId, place: String, index: u64) {
+        self.excused = Some((place, index));
+        self.excused_vote = Some(server);
+    }
+
+    fn is_excused(&self, place: &str, index: u64) -> bool {
+        self.excused.as_ref().is_some_and(|(excused, last)| place.starts_with(excused.as_str()) && index <= *last)
+    }
+
     /// Checks the stored vote of a starting server. A committed vote names the leader that it followed; its own vote may
     /// have gone to another candidate.
     pub(crate) fn starts(&mut self, server: ServerId, vote: Option<Vote>) {
+        if self.excused_vote.take_if(|excused| *excused == server).is_some() {
+            return;
+        }
         let term = vote.map_or(0, |vote| vote.leader_id.term);
         let highest = self.terms.get(&server).copied().unwrap_or_default();
         if term < highest {
@@ -139,6 +175,9 @@ impl Judge {
         let before = self.reached.insert(place.to_owned(), index).unwrap_or_default();
         if index != before + 1 {
             self.violation(format!("{place} applied entry {index} after entry {before}"));
+        }
+        if self.is_excused(place, index) {
+            return;
         }
         let now = Applied { term, command: command.cloned(), outcome: outcome.clone() };
         match self.applied.get(&index) {
@@ -175,7 +214,9 @@ impl Judge {
         if index < before {
             self.violation(format!("{place} went back from entry {before} to a snapshot of entry {index}"));
         }
-        self.state(place, index, store);
+        if !self.is_excused(place, index) {
+            self.state(place, index, store);
+        }
     }
 
     /// Checks that servers have equal states at the same index.

@@ -2,9 +2,10 @@
 //! virtual clock, with faulty disks and networks. `assets/docs/ARCHITECTURE.md` explains how to repeat a seed.
 //!
 //! `world` owns machines and clock, `disk` and `network` inject faults, `client` reads and writes, `operator` changes
-//! the configuration, `identity` moves and copies machines. `judge` and `history` check the invariants. `schedule` is a
+//! the configuration, `identity` moves and copies machines, `backups` restores them. `judge` and `history` check the invariants. `schedule` is a
 //! sequence of faults: `chaos` runs random ones, `story` fixed ones. `seams` and `runtime` connect production code.
 
+mod backups;
 mod chaos;
 mod client;
 pub(crate) mod disk;

@@ -61,6 +61,8 @@ pub(crate) enum Fault {
     BackUp(usize),
     /// Restarts the machine with its backup.
     Restore(usize),
+    /// Restores all machines from backups; this one has a newer backup, and starts last.
+    RestoreAll(usize),
     /// Starts a second machine with a copy of the disk.
     Copy(usize),
     /// Moves the wall clocks by this number of milliseconds.
@@ -128,7 +130,7 @@ fn some(rng: &mut SmallRng) -> Vec<usize> {
 /// Draws a fault, with the action that ends it if needed.
 fn draw(rng: &mut SmallRng) -> (Fault, Option<Fault>) {
     let who = rng.random_range(0..MACHINES);
-    match rng.random_range(0..39) {
+    match rng.random_range(0..40) {
         0..6 => (Fault::Power(some(rng), rng.random_range(0..40)), None),
         6..9 => (Fault::Kill(some(rng)), None),
         9..11 => (Fault::SyncFails(who, rng.random_range(0..30)), None),
@@ -154,6 +156,7 @@ fn draw(rng: &mut SmallRng) -> (Fault, Option<Fault>) {
         33 | 34 => (Fault::Swap(who, (who + rng.random_range(1..MACHINES)) % MACHINES), None),
         35 | 36 => (Fault::BackUp(who), Some(Fault::Restore(who))),
         37 => (Fault::Copy(who), None),
+        38 => (Fault::RestoreAll(rng.random_range(0..FOUNDERS)), None),
         _ => (Fault::Wall(rng.random_range(-60_000..60_000)), None),
     }
 }

@@ -86,6 +86,12 @@ fn a_server_comes_back_with_an_older_disk() {
     ]);
 }
 
+/// Regression: the server with the newest backup kept other entries under the same terms and indexes, or was stuck.
+#[test]
+fn a_server_whose_backup_is_newer_than_the_others_stops() {
+    (0..3).for_each(|newest| check(vec![(1_300, Fault::RestoreAll(newest))]));
+}
+
 /// Regression: the simulation lacked what autopilot does with a voter that has no log.
 #[test]
 fn a_voter_comes_back_with_its_disk_from_before_it_had_a_log() {

@@ -51,6 +51,8 @@ pub(super) struct Machine {
     pub(super) old_disk: Option<Arc<CrashDisk>>,
     /// The data directory records that the server had a log.
     pub(super) noted: bool,
+    /// Its backup is newer than those of the others.
+    pub(super) may_diverge: bool,
     pub(super) starts: u32,
     pub(super) up: Option<(Raft, Tasks)>,
     /// The time of its next start; none if it is not in the configuration.
@@ -90,6 +92,8 @@ pub(crate) struct World {
     pub(super) seen: watch::Sender<Arc<Vec<GossipServer>>>,
     /// Number of new addresses assigned so far.
     pub(super) addresses: u8,
+    /// The machines whose data directories were emptied.
+    pub(super) is_emptied: [bool; MACHINES],
     flaw: Option<Flaw>,
     log: Vec<String>,
 }
@@ -117,6 +121,7 @@ impl World {
                 disk,
                 old_disk: None,
                 noted: false,
+                may_diverge: false,
                 starts: 0,
                 up: None,
                 on_at: (n < FOUNDERS).then(clock::now),
@@ -127,7 +132,8 @@ impl World {
         let running: RunningServers = Arc::new(Mutex::new(vec![None; MACHINES]));
         let operator = Operator::new(&running, &tasks);
         let seen = watch::Sender::new(Arc::default());
-        Self { machines, net, judge, tasks, running, operator, rng, seen, addresses: 0, flaw, log: Vec::new() }
+        let (is_emptied, log) = ([false; MACHINES], Vec::new());
+        Self { machines, net, judge, tasks, running, operator, rng, seen, addresses: 0, is_emptied, flaw, log }
     }
 
     async fn live(mut self, schedule: &Schedule) -> RunResult {
@@ -175,7 +181,7 @@ impl World {
         held(&self.judge).first_violation().is_some()
     }
 
-    fn log(&mut self, text: String) {
+    pub(super) fn log(&mut self, text: String) {
         self.log.push(format!("{:>9} us  {text}", clock::now().micros()));
     }
 
@@ -193,6 +199,10 @@ impl World {
                     self.stop(n, true);
                 } else if tasks.fatal().is_cancelled() {
                     let (why, meant) = (tasks.failure().unwrap_or_default(), machine.disk.has_failed());
+                    if machine.may_diverge && why.contains("have diverged") {
+                        self.empty(n);
+                        continue;
+                    }
                     if !meant || why.contains("panicked") {
                         self.violation(format!("s{n} stopped, although its disk had no fault: {why}"));
                     }
@@ -250,9 +260,11 @@ impl World {
             address: machine.at.to_string(),
             multiplier: 1,
             bootstrap: false,
-            snapshot_threshold: 40,
-            snapshot_interval: Duration::ZERO,
-            trailing_logs: 10,
+            retention: crate::raft::Retention {
+                snapshot_threshold: 40,
+                snapshot_interval: Duration::ZERO,
+                trailing_logs: 10,
+            },
         }
     }
 
@@ -307,7 +319,7 @@ impl World {
 
     async fn on_started(&mut self, n: usize, raft: Raft, tasks: Tasks) {
         let map = self.founders();
-        if n < FOUNDERS {
+        if n < FOUNDERS && !self.is_emptied[n] {
             // The agreement was durable before this start.
             let _ = raft.initializer().agree(&map).await;
         }
@@ -321,7 +333,7 @@ impl World {
         let text = format!("s{n} is on for the {}. time", machine.starts);
         self.log(text);
         let _ = raft.start_first_election().await;
-        if n == 0 && !raft.initializer().has_state().await {
+        if n == 0 && !self.is_emptied[n] && !raft.initializer().has_state().await {
             let _ = raft.initializer().form(&map).await;
         }
     }
@@ -395,6 +407,7 @@ impl World {
             Fault::Swap(one, other) => self.swaps(*one, *other),
             Fault::BackUp(n) => self.backs_up(*n),
             Fault::Restore(n) => self.restores(*n).await,
+            Fault::RestoreAll(n) => self.restores_all(*n).await,
             Fault::Copy(n) => self.copies(*n).await,
             Fault::Wall(by_ms) => clock::set_wall(by_ms * 1_000),
             Fault::Probe => {

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::OpenRaft;
 use super::log::LogStore;
 use super::snapshot::Snapshots;
+use crate::raft::Retention;
 use crate::tasks::Tasks;
 
 /// A snapshot is due at once after this many times the threshold.
@@ -29,7 +30,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// When a snapshot is due.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Policy {
+struct Policy {
     threshold: u64,
     log_bytes_max: u64,
 }
@@ -43,7 +44,7 @@ pub(crate) struct Growth {
 }
 
 impl Policy {
-    pub(crate) fn new(threshold: u64, in_memory: bool) -> Self {
+    fn new(threshold: u64, in_memory: bool) -> Self {
         let log_bytes_max = if in_memory { LOG_BYTES_MAX_IN_MEMORY } else { LOG_BYTES_MAX };
         Self { threshold: threshold.max(1), log_bytes_max }
     }
@@ -60,8 +61,8 @@ impl Policy {
 }
 
 pub(crate) struct Compaction {
-    pub(crate) policy: Policy,
-    pub(crate) interval: Duration,
+    pub(crate) retention: watch::Receiver<Retention>,
+    pub(crate) is_in_memory: bool,
     /// Seeds the random part of the interval, which keeps servers from writing their snapshots at the same time.
     pub(crate) seed: u64,
     pub(crate) core: OpenRaft,
@@ -80,10 +81,24 @@ impl Compaction {
     }
 
     async fn run(self) {
+        let mut retention = self.retention.clone();
+        loop {
+            let current = *retention.borrow_and_update();
+            tokio::select! {
+                biased;
+                () = self.run_with(current) => return,
+                Ok(()) = retention.changed() => {}
+            }
+        }
+    }
+
+    /// Returns when Raft has stopped.
+    async fn run_with(&self, retention: Retention) {
         let mut rng = SmallRng::seed_from_u64(self.seed);
-        let interval = self.interval.max(INTERVAL_MIN);
+        let policy = Policy::new(retention.snapshot_threshold, self.is_in_memory);
+        let interval = retention.snapshot_interval.max(INTERVAL_MIN);
         let mut state = self.state.clone();
-        let is_due_at_once = |state: &RaftState| self.policy.is_due_at_once(self.growth(state));
+        let is_due_at_once = |state: &RaftState| policy.is_due_at_once(self.growth(state));
         loop {
             let wait = interval.mul_f64(rng.random_range(1.0..2.0));
             let at_once = match timeout(wait, state.wait_for(is_due_at_once)).await {
@@ -92,7 +107,7 @@ impl Compaction {
                 Err(_) => false,
             };
             let before = state.borrow().clone();
-            if !at_once && !self.policy.is_due(self.growth(&before)) {
+            if !at_once && !policy.is_due(self.growth(&before)) {
                 continue;
             }
             // An error says that Raft has stopped, which `state` shows next.

@@ -47,6 +47,11 @@ pub(crate) fn read_proposal(bytes: &[u8]) -> Result<Proposal, DecodeError> {
     Ok(Proposal { at: WallTime::from_micros(record.at_micros), command: record.command })
 }
 
+/// Reads only the time of a command; 0 if the record is damaged, which [`read_proposal`] reports.
+pub(crate) fn read_proposal_time(bytes: &[u8]) -> WallTime {
+    WallTime::from_micros(postcard::take_from_bytes(bytes).map_or(0, |(micros, _)| micros))
+}
+
 pub(crate) type IdBytes = [u8; 16];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

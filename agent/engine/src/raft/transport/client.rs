@@ -64,7 +64,8 @@ impl RaftNetworkFactory<Config> for ClientFactory {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: ServerId, node: &Peer) -> PeerClient {
-        PeerClient { target, configured_address: node.address.clone(), is_for_heartbeats: false, context: self.clone() }
+        let (configured_address, context) = (node.address.clone(), self.clone());
+        PeerClient { target, configured_address, is_for_heartbeats: false, stamps: Stamps::default(), context }
     }
 
     async fn new_heartbeat_client(&mut self, target: ServerId, node: &Peer) -> PeerClient {
@@ -79,7 +80,18 @@ pub(crate) struct PeerClient {
     configured_address: String,
     /// Heartbeats have no entries; neither do some messages of a stream of entries.
     is_for_heartbeats: bool,
+    stamps: Stamps,
     context: ClientFactory,
+}
+
+/// Whether a peer takes [`Message::StampedAppend`].
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Stamps {
+    /// Also after each failure: the peer may have restarted with another version.
+    #[default]
+    Unknown,
+    Taken,
+    Refused,
 }
 
 type RpcError = RPCError<Config>;
@@ -104,6 +116,30 @@ impl PeerClient {
             RequestError::Rpc(error) => Failure::Unreachable(error.to_string()),
             RequestError::Decode(error) => Failure::Invalid(error.to_string()),
         })
+    }
+
+    /// Sends entries with stamps, or without to a server of an earlier version.
+    async fn send_append(
+        &mut self,
+        priority: Priority,
+        request: AppendEntriesRequest<Config>,
+        timeout: Duration,
+    ) -> Result<Response, Failure> {
+        let known = std::mem::take(&mut self.stamps);
+        let plain = if known == Stamps::Refused {
+            request
+        } else {
+            let ids = [request.prev_log_id, request.leader_commit].into_iter().flatten();
+            let stamps = ids.filter_map(|id| self.context.log.last_command_stamp(id.index)).map(Into::into).collect();
+            let plain = (known == Stamps::Unknown).then(|| request.clone());
+            match (self.send(priority, Message::StampedAppend(request.into(), stamps), timeout).await, plain) {
+                (Err(Failure::Unsupported(_)), Some(plain)) => plain,
+                (response, _) => return response.inspect(|_| self.stamps = Stamps::Taken),
+            }
+        };
+        // Set before the call: openraft may cancel it if both round trips take longer than a heartbeat's interval.
+        self.stamps = Stamps::Refused;
+        self.send(priority, Message::Append(plain.into()), timeout).await.inspect_err(|_| self.stamps = Stamps::Unknown)
     }
 
     /// Admits a learner that reported that it has no log. This is not part of the call that was refused: openraft
@@ -331,10 +367,10 @@ impl RaftNetworkV2<Config> for PeerClient {
         mut rpc: AppendEntriesRequest<Config>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Config>, RpcError> {
-        let error = |failure| self.rpc_error(RPCTypes::AppendEntries, failure);
         let total = rpc.entries.len();
         if total == 0 && !self.is_for_heartbeats {
-            self.check_not_purged(rpc.prev_log_id.as_ref()).map_err(error)?;
+            let checked = self.check_not_purged(rpc.prev_log_id.as_ref());
+            checked.map_err(|failure| self.rpc_error(RPCTypes::AppendEntries, failure))?;
         }
         let (count, bytes) = split_batch(&rpc.entries);
         rpc.entries.truncate(count);
@@ -345,7 +381,9 @@ impl RaftNetworkV2<Config> for PeerClient {
         let last_sent = rpc.entries.last().map(|entry| entry.log_id);
         let vote = rpc.vote;
         self.admit_learner(&vote).await;
-        let response = match self.send(priority, Message::Append(rpc.into()), timeout).await.map_err(error)? {
+        let sent = self.send_append(priority, rpc, timeout).await;
+        let error = |failure| self.rpc_error(RPCTypes::AppendEntries, failure);
+        let response = match sent.map_err(error)? {
             Response::Append(response) => response,
             Response::NoLog => return Err(error(self.handle_missing_log(&vote))),
             _ => return Err(error(Failure::wrong_response())),

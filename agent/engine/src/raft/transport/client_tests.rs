@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use openraft::errors::RPCError;
@@ -110,6 +111,29 @@ async fn a_peer_that_installs_a_snapshot_answers_heartbeats_and_takes_no_entries
     let installing = Answer::PartialSuccess(None);
     check(append(false, Some(9), installing.clone()).await, Err("it is still installing a snapshot"));
     check(append(true, Some(9), installing.clone()).await, Ok(installing));
+}
+
+#[tokio::test]
+async fn a_peer_of_an_earlier_version_is_offered_stamps_once() {
+    let offers = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&offers);
+    let respond = move |message| match message {
+        Message::Append(_) => Some(Response::Append(Answer::Success.into())),
+        _ => {
+            counted.fetch_add(1, Ordering::Relaxed);
+            None
+        }
+    };
+    with_peer(respond, async |mut clients, peer| {
+        let mut client = clients.new_heartbeat_client(ServerId(2), &peer).await;
+        for _ in 0..3 {
+            let vote = Vote::new_committed(1, ServerId(1));
+            let request = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+            check(client.append_entries(request, RPCOption::new(LONG)).await, Ok(Answer::Success));
+        }
+    })
+    .await;
+    assert_eq!(offers.load(Ordering::Relaxed), 1);
 }
 
 /// Whether this server considers itself excluded after a voter's refusal.

@@ -10,7 +10,7 @@ use crate::raft::election::vote_reason::Objection;
 use crate::raft::membership::operator::{Operation, OperationResult};
 use crate::raft::storage::record::{DecodeError, IdBytes, LogIdRecord, MembershipRecord, VoteRecord};
 use crate::raft::storage::snapshot::SnapshotFileId;
-use crate::raft::types::{Config, Entry, LogId, Payload, Proposal, ServerId, Vote};
+use crate::raft::types::{Config, Entry, LogId, Payload, Proposal, ServerId, Stamp, Vote};
 use crate::store::command::Command;
 
 /// The format number of every payload of this service.
@@ -42,6 +42,9 @@ pub(crate) enum Message {
     },
     /// Asks for the address that the server advertises. Earlier versions refuse it as malformed.
     Address,
+    /// Like `Append`, with the stamps of earlier entries that the follower compares with its own. Earlier versions
+    /// refuse it as malformed.
+    StampedAppend(AppendRequestRecord, Vec<StampRecord>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -68,6 +71,24 @@ pub(crate) struct AppendRequestRecord {
     prev: Option<LogIdRecord>,
     commit: Option<LogIdRecord>,
     entries: Vec<EntryRecord>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StampRecord {
+    id: LogIdRecord,
+    at_micros: i64,
+}
+
+impl From<Stamp> for StampRecord {
+    fn from(stamp: Stamp) -> Self {
+        Self { id: stamp.id.into(), at_micros: stamp.at.micros() }
+    }
+}
+
+impl From<&StampRecord> for Stamp {
+    fn from(record: &StampRecord) -> Self {
+        Self { id: record.id.into(), at: WallTime::from_micros(record.at_micros) }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -326,7 +347,9 @@ mod tests {
             ],
         };
         let golden = format!("0005{id}0101040700020508000509{}", GOLDEN_COMMAND);
-        check_golden(Message::Append(append.into()), &golden);
+        check_golden(Message::Append(append.clone().into()), &golden);
+        let stamps = vec![Stamp { id: at(4, 6), at: WallTime::from_micros(1) }.into()];
+        check_golden(Message::StampedAppend(append.into(), stamps), &format!("0a{}01040602", &golden[2..]));
         let file = SnapshotFileId { last: Some(at(4, 7).into()), size: 300, crc: 1 };
         let chunk = SnapshotChunk { vote: (&vote).into(), file, offset: 2, bytes: b"xy".to_vec() };
         check_golden(Message::Snapshot(chunk), &format!("0405{id}00010407ac020102027879"));

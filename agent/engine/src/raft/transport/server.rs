@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 
 use super::incoming_snapshot::{IncomingSnapshot, TransferProgress};
 use super::message::{
-    FORMAT, Message, Request, Response, SnapshotChunk, SnapshotChunkResponse, TransferRequestRecord,
+    FORMAT, Message, Request, Response, SnapshotChunk, SnapshotChunkResponse, StampRecord, TransferRequestRecord,
     TransferResponseRecord, VoteResponseRecord, id_bytes,
 };
 use crate::clock;
@@ -25,12 +25,14 @@ use crate::raft::bootstrap::agreement::Agreement;
 use crate::raft::election::observations::Observations;
 use crate::raft::election::vote_reason::VoteReason;
 use crate::raft::membership::changes::Reconfiguration;
-use crate::raft::membership::data_loss::{Admission, conflicting_entry, divergence};
+use crate::raft::membership::data_loss::Admission;
+use crate::raft::membership::divergence::{self, Claims, History};
 use crate::raft::storage::file::{blocking, is_no_space};
 use crate::raft::storage::log::LogStore;
 use crate::raft::storage::record::DecodeError;
-use crate::raft::types::{Config, LogId, ServerId, Vote, consul_index, consul_index_of};
+use crate::raft::types::{Config, LogId, ServerId, Stamp, Vote, consul_index, consul_index_of};
 use crate::rpc::{Call, Handler, HandlerResult, Refusal, RefusalCode, payload};
+use crate::tasks::Tasks;
 
 /// How long a leader's entries wait for space on a full disk. A refused leader sends them again at once.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,8 +51,8 @@ pub(crate) struct Server {
     pub(crate) is_installing: AtomicBool,
     /// The log says once that this server lost entries.
     pub(crate) is_loss_logged: AtomicBool,
-    /// The log says once that this server's entries contradict its leader's.
-    pub(crate) is_divergence_logged: AtomicBool,
+    /// Stops this server when its entries contradict its leader's.
+    pub(crate) tasks: Tasks,
 }
 
 /// Sets the flag until it is dropped, also when the sender disconnects while its snapshot is installed.
@@ -96,7 +98,10 @@ impl Server {
         }
         let from = call.peer.ip();
         let response = match request.message {
-            Message::Append(record) => self.append(record.into_request()?, call.payload.len()).await?,
+            Message::Append(record) => self.append(record.into_request()?, &[], call.payload.len()).await?,
+            Message::StampedAppend(record, stamps) => {
+                self.append(record.into_request()?, &stamps, call.payload.len()).await?
+            }
             // Earlier versions send these two messages, and recognise an objection by its text.
             Message::Vote(request) => Response::Vote(self.vote(request.into(), from, false).await?.0),
             Message::PreVote(request) => Response::Vote(self.vote(request.into(), from, true).await?.0),
@@ -123,12 +128,21 @@ impl Server {
     }
 
     /// `bytes` is the length of the message.
-    async fn append(&self, request: AppendEntriesRequest<Config>, bytes: usize) -> Result<Response, Refusal> {
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<Config>,
+        stamps: &[StampRecord],
+        bytes: usize,
+    ) -> Result<Response, Refusal> {
         if self.needs_admission(&request.vote) {
             return Ok(Response::NoLog);
         }
-        let entries = request.entries.iter().map(|entry| entry.log_id);
-        self.check_entries(&request.vote, request.prev_log_id.into_iter().chain(entries))?;
+        self.check_history(Claims {
+            vote: request.vote,
+            committed: request.leader_commit,
+            ids: request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)),
+            stamps: stamps.iter().map(Stamp::from).chain(request.entries.iter().map(Stamp::of)),
+        })?;
         if !request.entries.is_empty()
             && self.log.has_space(bytes as u64, Duration::ZERO).await.is_err()
             && let Some(response) = self.wait_for_space(&request, bytes as u64).await?
@@ -282,15 +296,21 @@ impl Server {
         needs_admission
     }
 
-    /// Refuses entries that contradict what is committed here: openraft would take them for a bug of its own.
-    fn check_entries(&self, leader: &Vote, entries: impl Iterator<Item = LogId>) -> Result<(), Refusal> {
-        let committed = self.reconfiguration.core.metrics().borrow_watched().local_committed;
-        let Some(conflict) = conflicting_entry(committed, entries) else { return Ok(()) };
+    /// Stops this server if its log contradicts the leader's. openraft would miss that, or take it for a bug of its own.
+    fn check_history(
+        &self,
+        claims: Claims<impl Iterator<Item = LogId>, impl Iterator<Item = Stamp>>,
+    ) -> Result<(), Refusal> {
+        let history = {
+            let metrics = self.reconfiguration.core.metrics();
+            let metrics = metrics.borrow_watched();
+            History { vote: metrics.vote, committed: metrics.local_committed, stamp_at: |index| self.log.stamp(index) }
+        };
+        let leader = claims.vote.leader_id.voted_for;
+        let Some(index) = history.contradiction(claims) else { return Ok(()) };
         let name = |id| self.observed.peers.name_of(id);
-        let text = divergence(&name(self.id), &name(leader.leader_id.voted_for), &conflict);
-        if !self.is_divergence_logged.swap(true, Ordering::Relaxed) {
-            tracing::error!(target: "agent.server.raft", "{text}");
-        }
+        let text = divergence::describe(&name(self.id), &name(leader), index);
+        self.tasks.fail(text.clone());
         Err(Refusal::new(RefusalCode::Conflict, text))
     }
 
@@ -320,7 +340,8 @@ impl Server {
         if current.leader_id.term > vote.leader_id.term {
             return Ok(SnapshotChunkResponse::HigherVote((&current).into()));
         }
-        self.check_entries(&vote, chunk.file.last.map(LogId::from).into_iter())?;
+        let committed = chunk.file.last.map(LogId::from);
+        self.check_history(Claims { vote, committed, ids: std::iter::empty(), stamps: std::iter::empty() })?;
         let mut incoming = Arc::clone(&self.incoming).lock_owned().await;
         let added = blocking(move || incoming.add(&chunk).map(|progress| (progress, incoming))).await;
         if let Err(error) = &added
@@ -339,6 +360,8 @@ impl Server {
                 let installed = self.reconfiguration.core.install_full_snapshot(vote, snapshot).await;
                 drop(installing);
                 let installed = installed.map_err(|fatal| failed(AnyError::new(&fatal)))?;
+                // openraft skips a snapshot of entries that it knows as committed, though they may not be on disk yet.
+                self.log.flush().await.map_err(failed)?;
                 if let Err(error) = blocking(move || incoming.discard()).await {
                     tracing::warn!(target: "agent.server.raft", %error, "cannot remove the file of a received snapshot");
                 }

@@ -71,7 +71,7 @@ pub(crate) fn nobody() -> OnApplied {
 /// A leader that purges all entries up to its last snapshot.
 async fn lone_leader(dir: &Path) -> Server {
     let small = |options: &mut Options| {
-        (options.bootstrap, options.trailing_logs) = (true, 0);
+        (options.bootstrap, options.retention.trailing_logs) = (true, 0);
     };
     let leader = server(port().await, dir, 7, nobody(), |handler| handler, small).await;
     until(&leader.raft, "a leader", |s| s.confirmed).await;
@@ -275,7 +275,9 @@ fn gate(is_away: Arc<AtomicBool>, answered: watch::Sender<u64>) -> impl FnOnce(H
                 }
                 let request: Request = payload::decode(FORMAT, &call.payload).expect("decoded");
                 let is_empty = match request.message {
-                    Message::Append(record) => record.into_request().is_ok_and(|append| append.entries.is_empty()),
+                    Message::StampedAppend(record, _) => {
+                        record.into_request().is_ok_and(|append| append.entries.is_empty())
+                    }
                     _ => false,
                 };
                 let reply = inner(call).await;

@@ -4,8 +4,9 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use crate::moment::WallTime;
 use crate::raft::storage::record::CarriedState;
-use crate::raft::types::{LogId, Vote};
+use crate::raft::types::{LogId, Stamp, Vote};
 
 /// Free slots that are kept for later entries.
 const SPARE_SLOTS: usize = 4_096;
@@ -17,6 +18,8 @@ pub(crate) struct Slot {
     /// Bytes of its payload.
     pub(crate) length: u32,
     pub(crate) term: u64,
+    /// The time of a command; 0 for other entries.
+    pub(crate) at: WallTime,
 }
 
 #[derive(Debug, Default)]
@@ -87,6 +90,10 @@ impl EntryIndex {
     pub(crate) fn slot(&self, index: u64) -> Option<Slot> {
         let at = index.checked_sub(self.first)?;
         self.slots.get(usize::try_from(at).ok()?).copied()
+    }
+
+    pub(crate) fn stamp(&self, index: u64) -> Option<Stamp> {
+        self.slot(index).map(|slot| Stamp { id: LogId::new_term_index(slot.term, index), at: slot.at })
     }
 
     /// The part of `range` that is in the log.
@@ -172,7 +179,7 @@ mod tests {
     use super::*;
 
     fn slot(term: u64) -> Slot {
-        Slot { position: 0, length: 0, term }
+        Slot { position: 0, length: 0, term, at: WallTime::default() }
     }
 
     fn index(terms: &[u64]) -> EntryIndex {

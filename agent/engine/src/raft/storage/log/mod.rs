@@ -35,11 +35,12 @@ use tokio::time::timeout;
 use self::frame::{FRAME_BYTES, FrameHeader, Kind};
 pub(crate) use self::recover::{RecoverError, describe_missing};
 use self::state::{EntryLocation, State, Waiter};
+pub(crate) use self::sync::SLOW_AFTER;
 use super::file::{Disk, read_exact_at};
 use super::record;
 use crate::clock;
-use crate::moment::Moment;
-use crate::raft::types::{Config, Entry, LogId, Payload, Vote};
+use crate::moment::{Moment, WallTime};
+use crate::raft::types::{Config, Entry, LogId, Payload, Stamp, Vote};
 
 /// A segment on a real disk.
 pub(crate) const SEGMENT_BYTES: u64 = 64 << 20;
@@ -49,6 +50,8 @@ pub(crate) const SEGMENT_BYTES_IN_MEMORY: u64 = 1 << 20;
 const PENDING_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of entries that are read for a peer at once.
 const READ_BYTES_MAX: u64 = 4 << 20;
+/// Entries that are searched for the last command.
+const STAMP_SEARCH_MAX: usize = 64;
 
 /// Called once when the log fails, from the sync thread, with the reason.
 pub(crate) type OnFailure = Box<dyn Fn(&str) + Send + Sync>;
@@ -167,7 +170,7 @@ impl LogStore {
 
     /// Whether the disk operation in progress is slow.
     pub(crate) fn is_slow(&self) -> bool {
-        self.shared.busy_since.borrow().is_some_and(|since| clock::now().since(since) >= sync::SLOW_AFTER)
+        self.shared.busy_since.borrow().is_some_and(|since| clock::now().since(since) >= SLOW_AFTER)
     }
 
     /// Returns once entries of `bytes` have space on the disk, or with the reason if they have none `within` that time.
@@ -220,6 +223,23 @@ impl LogStore {
     /// The last purged entry.
     pub(crate) fn purged(&self) -> Option<LogId> {
         self.shared.lock().index.purged()
+    }
+
+    /// The stamp of an entry, unless it is purged or not in the log.
+    pub(crate) fn stamp(&self, index: u64) -> Option<Stamp> {
+        self.shared.lock().index.stamp(index)
+    }
+
+    /// The stamp of the last command up to `index`. Each election adds an entry that is no command.
+    pub(crate) fn last_command_stamp(&self, index: u64) -> Option<Stamp> {
+        let state = self.shared.lock();
+        let mut stamps = (0..=index).rev().take(STAMP_SEARCH_MAX).map_while(|index| state.index.stamp(index));
+        stamps.find(|stamp| stamp.at != WallTime::default())
+    }
+
+    /// Returns once everything that was appended so far is on disk.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        self.write_now("it was flushed", |_| {}).await
     }
 
     /// Purges the entries up to `upto`, durably.

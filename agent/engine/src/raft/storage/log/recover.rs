@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::frame::{self, Cursor, FRAME_BYTES, FrameHeader, HEAD_BYTES, Head, HeadError, Kind};
 use super::index::{EntryIndex, Slot};
 use super::segment::{Segment, smaller_sizes};
+use crate::moment::WallTime;
 use crate::raft::storage::file::{Disk, File, read_exact_at};
 use crate::raft::storage::record;
 use crate::raft::types::LogId;
@@ -215,7 +216,8 @@ impl Scan<'_> {
         match kind {
             Kind::Blank | Kind::Command | Kind::Membership => {
                 let length = u32::try_from(header.length).map_err(|_| "a frame is too long".to_owned())?;
-                let slot = Slot { position, length, term: header.term };
+                let at = if kind == Kind::Command { record::read_proposal_time(payload) } else { WallTime::default() };
+                let slot = Slot { position, length, term: header.term, at };
                 index.push(header.index, slot).map_err(|error| error.to_string())?;
             }
             Kind::Vote => index.set_vote(record::read_vote(payload).map_err(undecoded)?),

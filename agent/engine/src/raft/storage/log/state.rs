@@ -16,7 +16,7 @@ use super::recover::Recovered;
 use super::segment::{Segment, smaller_sizes};
 use crate::raft::storage::file::File;
 use crate::raft::storage::record;
-use crate::raft::types::{Config, Entry, LogId, Vote};
+use crate::raft::types::{Config, Entry, LogId, Stamp, Vote};
 
 /// Encoded bytes of recent entries that are kept decoded, for the state machine and replication, which read them at
 /// once.
@@ -178,7 +178,8 @@ impl State {
         }
         let position = self.append_frame(kind, leader_id.term, index, &payload);
         self.buffer = payload;
-        self.index.push(index, Slot { position, length, term: leader_id.term }).map_err(io::Error::other)?;
+        let slot = Slot { position, length, term: leader_id.term, at: Stamp::of(&entry).at };
+        self.index.push(index, slot).map_err(io::Error::other)?;
         if let Some(segment) = self.segments.back_mut() {
             segment.last = segment.last.max(Some(index));
         }

@@ -26,7 +26,7 @@ pub(super) const COMMITTED_LINGER: Duration = Duration::from_millis(20);
 /// Between attempts to write to a full disk.
 pub(super) const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk operation that takes this long is logged.
-pub(super) const SLOW_AFTER: Duration = Duration::from_secs(1);
+pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// The name of the next segment until it is in use. A file with this name is deleted when the log is opened.
 const NEXT: &str = "next.tmp";
 
