@@ -9,11 +9,11 @@
 
 use std::time::Duration;
 
-use agent::api::render_instances;
-use agent::moment::WallTime;
-use agent::store::Store;
-use agent::store::command::{CheckFields, CheckStatus, NodeFields, Registration, ServiceFields};
-use agent::store::query::{Answer, Query};
+use agent_http::render_instances;
+use agent_store::Store;
+use agent_store::command::{CheckFields, CheckStatus, NodeFields, Registration, ServiceFields};
+use agent_store::query::{Answer, Query};
+use shared_time::WallTime;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

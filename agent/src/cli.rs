@@ -5,7 +5,7 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use crate::commands::{COMMANDS, Entry, Output, is_connection_flag, list, print, print_error, version_text};
+use agent_commands::{COMMANDS, Entry, Output, is_connection_flag, list, print, print_error, version_text};
 
 /// The exit code for an unknown command, as in shells and in Consul.
 const UNKNOWN_COMMAND: u8 = 127;
@@ -39,7 +39,7 @@ pub fn main(program: &str, arguments: Vec<OsString>) -> ExitCode {
 
 enum Choice<'a> {
     Agent(&'a [String]),
-    Command(&'static crate::commands::Command, &'a [String]),
+    Command(&'static agent_commands::Command, &'a [String]),
     Output(Output),
 }
 
@@ -58,7 +58,7 @@ fn parse<'a>(program: &str, words: &'a [String]) -> Choice<'a> {
     }
     let wants_help = is_help_first || words.iter().take_while(|word| *word != "--").any(|word| is_help(word));
     let agent = |arguments| match wants_help {
-        true => Choice::Output(Output::success(crate::config::help())),
+        true => Choice::Output(Output::success(agent_config::help())),
         false => Choice::Agent(arguments),
     };
     let Some(first) = words.first() else { return agent(words) };

@@ -6,12 +6,11 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use agent_raft::server_id;
+use agent_runtime::atomic_file::{self, Options, replace_with};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use uuid::Uuid;
-
-use crate::atomic_file::{self, Options, replace_with};
-use crate::raft::server_id;
 
 /// The format that this version writes, and the newest that it reads.
 const FORMAT: u32 = 1;

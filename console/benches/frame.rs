@@ -10,20 +10,19 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use console::connection::{AgentId, AgentKind, ConnectionState};
-use console::keymap;
-use console::model::{Model, Setup};
-use console::msg::{Msg, StreamFrame};
-use console::polled::{InstanceEntry, Polled};
-use console::update::{refresh_derived, update};
-use console::view;
+use console_ui::connection::{AgentId, AgentKind, ConnectionState};
+use console_ui::model::{Model, Setup};
+use console_ui::msg::{Msg, StreamFrame};
+use console_ui::polled::{InstanceEntry, Polled};
+use console_ui::update::{refresh_derived, update};
+use console_ui::{keymap, view};
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use serde_json::json;
-use shared::api::health::HealthCheck;
-use shared::event::*;
-use shared::time::WallTime;
+use shared_api::health::HealthCheck;
+use shared_events::*;
+use shared_time::WallTime;
 
 const LANE: AgentId = AgentId(0);
 const MEMBERS: u32 = 10_000;

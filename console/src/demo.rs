@@ -16,19 +16,18 @@ use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
+use console_ui::configuration::Configuration;
+use console_ui::msg::{DemoAction, DemoFault, FaultKind};
+use console_ui::options::Options;
+use console_ui::runtime::{self, DemoControl, Launch};
+use console_ui::{clock, terminal};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 use serde_json::{Value, json};
-use shared::http::Settings;
-use shared::text::{t, translate};
-
-use console::configuration::Configuration;
-use console::msg::{DemoAction, DemoFault, FaultKind};
-use console::options::Options;
-use console::runtime::{self, DemoControl, Launch};
-use console::{clock, terminal};
+use shared_client::Settings;
+use shared_text::{t, translate};
 
 /// Environment of a node: the process ID of the demo that started it. The node ends with that process.
 const PARENT: &str = "QUORATE_DEMO_PARENT";
@@ -50,7 +49,9 @@ const LOG_LINES: usize = 12;
 pub(crate) fn run_agent(arguments: Vec<OsString>) -> ExitCode {
     let parent = std::env::var(PARENT).ok().and_then(|pid| pid.parse().ok()).and_then(Pid::from_raw);
     // Only nodes of a demo take partitions from standard input.
-    if parent.is_some() && (!end_with_parent(parent) || agent::partition::follow_orders(std::io::stdin()).is_err()) {
+    if parent.is_some()
+        && (!end_with_parent(parent) || agent_runtime::partition::follow_orders(std::io::stdin()).is_err())
+    {
         return ExitCode::FAILURE;
     }
     let directory = parent.and_then(|_| std::env::var_os(DIRECTORY)).map(PathBuf::from);

@@ -13,8 +13,8 @@ fn main() -> ExitCode {
     #[cfg(feature = "demo")]
     match arguments.first() {
         Some(verb) if verb == "agent" => demo::run_agent(arguments),
-        _ => console::cli::main(arguments, Some(demo::run)),
+        _ => console_ui::cli::main(arguments, Some(demo::run)),
     }
     #[cfg(not(feature = "demo"))]
-    console::cli::main(arguments, None)
+    console_ui::cli::main(arguments, None)
 }

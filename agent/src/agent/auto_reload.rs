@@ -5,10 +5,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use agent_config::{FileStamps, file_stamps};
+use agent_runtime::tasks::Tasks;
+
 use super::start_context::StartContext;
-use crate::config::{FileStamps, file_stamps};
 use crate::control::Control;
-use crate::tasks::Tasks;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 

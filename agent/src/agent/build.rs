@@ -5,7 +5,26 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shared::event::{AgentEvent, MemberEvent, Pool};
+use agent_backend::{AccessControl, AccessSettings, Backend, RateLimit, ServerPool, Watches};
+use agent_config::{Config, JoinTarget};
+use agent_gossip::seal::{Key, Seal};
+use agent_gossip::{Gossip, SerfEvent};
+use agent_http::unix_socket::{Permissions, UnixSocket};
+use agent_leader::{Autopilot, Duties};
+use agent_local::Local;
+use agent_raft::bootstrap::{BootstrapConfig, BootstrapCoordinator, JoinTargets};
+use agent_raft::{OnApplied, Raft};
+use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::tasks::Tasks;
+use agent_runtime::{clock, sockets};
+use agent_store::command::AutopilotFields;
+use agent_stream::{Bus, Relay, Sources, pump, session_events};
+use agent_swim::admission::AdmissionPolicy;
+use agent_swim::timing::Timing;
+use agent_user_events::filter::Service;
+use agent_user_events::{UserEvents, remote_exec};
+use agent_watch::Watches as ConfiguredWatches;
+use shared_events::{AgentEvent, MemberEvent, Pool};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -13,28 +32,9 @@ use super::edges::{self, Edges};
 use super::servers::{self, LogStyle};
 use super::start_context::StartContext;
 use super::systemd::Systemd;
-use super::tags::{self, tags};
+use super::tags::tags;
 use super::{auto_reload, certificates, coordinate_updates, local_wiring, protection, rpc_server, watch_api};
-use crate::backend::{self, AccessControl, AccessSettings, Backend, RateLimit, ServerPool, Watches};
-use crate::config::{Config, JoinTarget};
-use crate::connection_limit::ConnectionLimit;
 use crate::control::{Control, Request};
-use crate::events::{self, Bus, Relay, Sources, pump, session_events};
-use crate::gossip::seal::{Key, Seal};
-use crate::gossip::{self, Gossip, SerfEvent};
-use crate::leader::{self, Autopilot, Duties};
-use crate::local::Local;
-use crate::raft::bootstrap::{BootstrapConfig, BootstrapCoordinator, JoinTargets};
-use crate::raft::{self, OnApplied, Raft};
-use crate::store::command::AutopilotFields;
-use crate::swim::admission::AdmissionPolicy;
-use crate::swim::timing::Timing;
-use crate::tasks::Tasks;
-use crate::unix_socket::{Permissions, UnixSocket};
-use crate::user_events::filter::Service;
-use crate::user_events::{self, UserEvents};
-use crate::watch::Watches as ConfiguredWatches;
-use crate::{api, clock, dns, remote_exec, rpc, sockets};
 
 /// Notices that wait for the event stream. Senders count those that are dropped when it is full.
 const NOTICES_MAX: usize = 4_096;
@@ -67,7 +67,7 @@ pub(super) struct Running {
     pub agent_events: mpsc::Sender<AgentEvent>,
     pub addresses: edges::Addresses,
     /// The DNS servers, for a reload.
-    pub names: Vec<dns::Handle>,
+    pub names: Vec<agent_dns::Handle>,
     /// `limits.rpc_max_conns_per_client`, for a reload.
     pub rpc_connections: Option<ConnectionLimit>,
     pub systemd: Systemd,
@@ -151,10 +151,10 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
 }
 
 /// Binds outgoing connections to the RPC address, because other agents limit connections by address.
-fn rpc_pool(start: &StartContext, engines: &Tasks) -> rpc::Pool {
+fn rpc_pool(start: &StartContext, engines: &Tasks) -> agent_rpc::Pool {
     let source = start.config.listen.rpc_bind.ip();
     let source = (!source.is_unspecified()).then_some(source);
-    rpc::Pool::with_certificates(source, start.certificates.clone(), engines)
+    agent_rpc::Pool::with_certificates(source, start.certificates.clone(), engines)
 }
 
 /// Binds all sockets before anything starts. Only a server has one for RPC.
@@ -172,11 +172,11 @@ async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Socke
         };
     let mut dns = Vec::new();
     for address in sockets::without_redundant(&config.listen.dns) {
-        let bound = dns::Sockets::bind(address).await;
+        let bound = agent_dns::Sockets::bind(address).await;
         dns.push(bound.map_err(|(network, error)| StartError(listen_text(network, address, &error)))?);
     }
     let mut encrypted_dns = Vec::new();
-    for (protocol, address) in dns::encrypted_addresses(&config.listen).map_err(StartError)? {
+    for (protocol, address) in agent_dns::encrypted_addresses(&config.listen).map_err(StartError)? {
         encrypted_dns.push((protocol, listen(address).map_err(StartError)?));
     }
     let mut http = Vec::new();
@@ -188,7 +188,7 @@ async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Socke
         https.push(listen(address).map_err(StartError)?);
     }
     let http_unix = bind_unix(config).map_err(StartError)?;
-    let recursors = dns::recursors(&config.dns.recursors).await.map_err(StartError)?;
+    let recursors = agent_dns::recursors(&config.dns.recursors).await.map_err(StartError)?;
     Ok((rpc, edges::Sockets { dns, encrypted_dns, recursors, http, http_unix, https }))
 }
 
@@ -198,7 +198,7 @@ fn bind_unix(config: &Config) -> Result<Vec<UnixSocket>, String> {
     for path in &config.listen.http_sockets {
         let permissions = permissions.clone().map_err(|reason| format!("Failed setting up socket: {reason}"))?;
         let socket = UnixSocket::bind(path, permissions)
-            .map_err(|error| format!("listen unix {}: bind: {}", path.display(), shared::http::system_text(&error)))?;
+            .map_err(|error| format!("listen unix {}: bind: {}", path.display(), shared_client::system_text(&error)))?;
         sockets.push(socket);
     }
     Ok(sockets)
@@ -220,16 +220,16 @@ fn listen_text(network: &str, address: SocketAddr, error: &std::io::Error) -> St
 
 async fn open_raft(
     start: &StartContext,
-    pool: rpc::Pool,
+    pool: agent_rpc::Pool,
     engines: &Tasks,
-    notices: mpsc::Sender<raft::Notice>,
+    notices: mpsc::Sender<agent_raft::Notice>,
     on_applied: OnApplied,
 ) -> Result<Option<Raft>, StartError> {
     let config = &start.config;
     if !config.server {
         return Ok(None);
     }
-    let options = raft::Options {
+    let options = agent_raft::Options {
         dir: start.raft_dir.clone(),
         node_id: start.node_id,
         node_name: config.node_name.clone(),
@@ -280,7 +280,7 @@ async fn open_pool(
         server: config.server,
         allowed: if wan { config.join_wan.allowed.clone() } else { config.join_lan.allowed.clone() },
     };
-    let options = gossip::Options {
+    let options = agent_gossip::Options {
         admission: Some(admission),
         pool,
         name,
@@ -294,7 +294,7 @@ async fn open_pool(
         keyring_file,
         serf_events,
         coordinates: !config.disable_coordinates,
-        snapshot: start.serf_dir.as_ref().map(|dir| gossip::snapshot::Options {
+        snapshot: start.serf_dir.as_ref().map(|dir| agent_gossip::snapshot::Options {
             path: dir.join(if wan { "remote.snapshot" } else { "local.snapshot" }),
             rejoin_after_leave: config.rejoin_after_leave,
         }),
@@ -303,14 +303,14 @@ async fn open_pool(
     let pool_name = if wan { "WAN" } else { "LAN" };
     Gossip::open(options, engines, notices).await.map_err(|error| {
         let reason = match &error {
-            gossip::OpenError::Bind { address, source, .. } => format!(
+            agent_gossip::OpenError::Bind { address, source, .. } => format!(
                 "Failed to create memberlist: Could not set up network transport: failed to obtain an address: \
                  Failed to start TCP listener on {:?} port {}: {}",
                 address.ip().to_string(),
                 address.port(),
                 listen_text("tcp", *address, source)
             ),
-            gossip::OpenError::Refused(text) => text.clone(),
+            agent_gossip::OpenError::Refused(text) => text.clone(),
         };
         StartError(format!("Failed to start Consul {what}: Failed to start {pool_name} Serf: {reason}"))
     })
@@ -350,7 +350,7 @@ fn open_seal(start: &StartContext, wan: bool) -> Result<(Arc<Seal>, Option<std::
     };
     let keys = match &file {
         Some(path) => {
-            let keys = gossip::keyring_file::open(path, given.clone()).map_err(|error| failed(&error))?;
+            let keys = agent_gossip::keyring_file::open(path, given.clone()).map_err(|error| failed(&error))?;
             if given.is_some_and(|given| !keys.contains(&given)) {
                 let (keyring, file) = (if wan { "WAN" } else { "LAN" }, path.display());
                 tracing::warn!(target: "agent", keyring, %file, "keyring doesn't include key provided with -encrypt, using keyring");
@@ -397,7 +397,7 @@ fn start_workers(
             acl: config
                 .acl
                 .enabled
-                .then(|| leader::AccessControl { master_token: config.acl.tokens.master.as_str().into() }),
+                .then(|| agent_leader::AccessControl { master_token: config.acl.tokens.master.as_str().into() }),
         };
         duties.start(workers);
     }
@@ -408,7 +408,7 @@ fn user_event_settings(
     local: &Local,
     backend: &Backend,
     watchers: &Tasks,
-) -> user_events::Settings {
+) -> agent_user_events::Settings {
     let (config, local) = (&start.config, local.clone());
     let remote_exec = (!config.disable_remote_exec).then(|| {
         remote_exec::start(
@@ -420,7 +420,7 @@ fn user_event_settings(
             watchers,
         )
     });
-    user_events::Settings {
+    agent_user_events::Settings {
         node_name: config.node_name.clone(),
         server: config.server,
         services: Box::new(move || {
@@ -431,8 +431,8 @@ fn user_event_settings(
     }
 }
 
-fn backend_options(config: &Config) -> backend::Options {
-    backend::Options {
+fn backend_options(config: &Config) -> agent_backend::Options {
+    agent_backend::Options {
         rpc_hold_timeout: config.performance.rpc_hold_timeout,
         default_query_time: config.default_query_time,
         max_query_time: config.max_query_time,
@@ -448,9 +448,9 @@ pub(super) fn rate_limit(config: &Config) -> RateLimit {
     RateLimit { per_second: limits.rpc_rate.filter(|rate| *rate > 0.0), burst }
 }
 
-pub(super) fn retention(config: &Config) -> raft::Retention {
-    let crate::config::Raft { snapshot_threshold, snapshot_interval, trailing_logs, .. } = config.raft;
-    raft::Retention { snapshot_threshold, snapshot_interval, trailing_logs }
+pub(super) fn retention(config: &Config) -> agent_raft::Retention {
+    let agent_config::Raft { snapshot_threshold, snapshot_interval, trailing_logs, .. } = config.raft;
+    agent_raft::Retention { snapshot_threshold, snapshot_interval, trailing_logs }
 }
 
 /// The backend: a server uses its own Raft node, a client sends requests to servers.
@@ -458,7 +458,7 @@ fn backend(
     start: &StartContext,
     raft: Option<&Raft>,
     watches: Watches,
-    pool: rpc::Pool,
+    pool: agent_rpc::Pool,
     lan: &Gossip,
     workers: &Tasks,
 ) -> Result<Backend, StartError> {
@@ -509,14 +509,15 @@ fn handlers(
     raft: Option<&Raft>,
     bootstrap: Option<&BootstrapCoordinator>,
     bus: &Bus,
-) -> rpc::Handlers {
-    let events = Some((rpc::Service::Events, events::relay::handler(bus, backend, api::may_read_event)));
-    let raft = raft.map(|raft| (rpc::Service::Raft, raft.handler()));
-    let bootstrap = bootstrap.map(|bootstrap| (rpc::Service::Bootstrap, bootstrap.handler()));
-    [Some((rpc::Service::Backend, backend.handler())), raft, bootstrap, events].into_iter().flatten().collect()
+) -> agent_rpc::Handlers {
+    let events =
+        Some((agent_rpc::Service::Events, agent_stream::relay::handler(bus, backend, agent_http::may_read_event)));
+    let raft = raft.map(|raft| (agent_rpc::Service::Raft, raft.handler()));
+    let bootstrap = bootstrap.map(|bootstrap| (agent_rpc::Service::Bootstrap, bootstrap.handler()));
+    [Some((agent_rpc::Service::Backend, backend.handler())), raft, bootstrap, events].into_iter().flatten().collect()
 }
 
-fn relay(start: &StartContext, bus: &Bus, pool: rpc::Pool, lan: &Gossip, backend: &Backend) -> Relay {
+fn relay(start: &StartContext, bus: &Bus, pool: agent_rpc::Pool, lan: &Gossip, backend: &Backend) -> Relay {
     let config = &start.config;
     Relay {
         bus: bus.clone(),
@@ -532,7 +533,7 @@ fn relay(start: &StartContext, bus: &Bus, pool: rpc::Pool, lan: &Gossip, backend
 fn bootstrap_coordinator(
     start: &StartContext,
     raft: &Raft,
-    pool: rpc::Pool,
+    pool: agent_rpc::Pool,
     lan: &Gossip,
     workers: &Tasks,
 ) -> BootstrapCoordinator {
@@ -579,8 +580,8 @@ fn running_event(start: &StartContext) -> AgentEvent {
         node_id: start.node_id.to_string(),
         datacenter: start.config.datacenter.clone(),
         server: start.config.server,
-        version: tags::VERSION.to_owned(),
-        api: tags::API_VERSION.to_owned(),
+        version: agent_config::VERSION.to_owned(),
+        api: agent_config::API_VERSION.to_owned(),
         address: start.config.advertise_addr.to_string(),
         started: clock::wall(),
     }

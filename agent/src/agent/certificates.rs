@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use shared::event::{AgentEvent, CertificateEnd};
+use agent_config::Config;
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use agent_tls::{Certificates, Flaw};
+use shared_events::{AgentEvent, CertificateEnd};
 use tokio::sync::mpsc;
-
-use crate::clock;
-use crate::config::Config;
-use crate::tasks::Tasks;
-use crate::tls::{Certificates, Flaw};
 
 /// The metric is updated this often. Consul does the same.
 const INTERVAL: Duration = Duration::from_secs(3_600);

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use agent_backend::Backend;
+use agent_gossip::Gossip;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;
-
-use crate::backend::Backend;
-use crate::gossip::Gossip;
 
 /// Consul: the shortest pause between two updates, plus up to as much again.
 const INTERVAL: Duration = Duration::from_secs(15);

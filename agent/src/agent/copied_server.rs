@@ -3,9 +3,10 @@
 
 use std::path::PathBuf;
 
+use agent_raft::Raft;
+use agent_runtime::tasks::Tasks;
+
 use crate::datadir;
-use crate::raft::Raft;
-use crate::tasks::Tasks;
 
 pub(super) fn stop_when_found(raft: Raft, data_dir: PathBuf, tasks: &Tasks) {
     let (end, group) = (tasks.token(), tasks.clone());

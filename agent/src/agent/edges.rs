@@ -4,29 +4,28 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use agent_backend::Backend;
+use agent_checks::Checks;
+use agent_config::Config;
+use agent_gossip::Gossip;
+use agent_http::unix_socket::UnixSocket;
+use agent_local::Local;
+use agent_prepared_query::PreparedQueries;
+use agent_runtime::tasks::Tasks;
+use agent_stream::Bus;
+use agent_user_events::UserEvents;
 use axum::http::{HeaderName, HeaderValue};
 use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
 
 use super::start_context::StartContext;
-use super::{tags, web_view};
-use crate::backend::Backend;
-use crate::checks::Checks;
-use crate::config::Config;
+use super::web_view;
 use crate::control::Control;
-use crate::events::Bus;
-use crate::gossip::Gossip;
-use crate::local::Local;
-use crate::prepared_query::PreparedQueries;
-use crate::tasks::Tasks;
-use crate::unix_socket::UnixSocket;
-use crate::user_events::UserEvents;
-use crate::{api, dns};
 
 /// The bound sockets of the DNS and HTTP servers, and the resolved recursors.
 pub(super) struct Sockets {
-    pub dns: Vec<dns::Sockets>,
-    pub encrypted_dns: Vec<(dns::Encrypted, TcpListener)>,
+    pub dns: Vec<agent_dns::Sockets>,
+    pub encrypted_dns: Vec<(agent_dns::Encrypted, TcpListener)>,
     pub recursors: Vec<SocketAddr>,
     pub http: Vec<TcpListener>,
     pub http_unix: Vec<UnixSocket>,
@@ -45,29 +44,29 @@ pub(super) struct Addresses {
 pub(super) struct Edges {
     pub addresses: Addresses,
     /// The DNS servers, for a reload.
-    pub names: Vec<dns::Handle>,
-    pub api: Arc<api::Context>,
+    pub names: Vec<agent_dns::Handle>,
+    pub api: Arc<agent_http::Context>,
 }
 
 fn start_dns(
     start: &StartContext,
-    sockets: Vec<dns::Sockets>,
-    encrypted: Vec<(dns::Encrypted, TcpListener)>,
+    sockets: Vec<agent_dns::Sockets>,
+    encrypted: Vec<(agent_dns::Encrypted, TcpListener)>,
     recursors: &[SocketAddr],
     prepared_queries: &PreparedQueries,
     edges: &Tasks,
-) -> Vec<dns::Handle> {
+) -> Vec<agent_dns::Handle> {
     let config = &start.config;
-    let context = || dns::Context {
+    let context = || agent_dns::Context {
         backend: prepared_queries.backend.clone(),
         prepared_queries: prepared_queries.clone(),
         settings: config.dns.clone(),
         recursors: recursors.to_vec(),
         datacenter: config.datacenter.clone(),
     };
-    let mut handles: Vec<_> = sockets.into_iter().map(|sockets| dns::serve(sockets, context(), edges)).collect();
+    let mut handles: Vec<_> = sockets.into_iter().map(|sockets| agent_dns::serve(sockets, context(), edges)).collect();
     handles.extend(encrypted.into_iter().map(|(protocol, listener)| {
-        dns::serve_encrypted(listener, protocol, start.certificates.clone(), context(), edges)
+        agent_dns::serve_encrypted(listener, protocol, start.certificates.clone(), context(), edges)
     }));
     handles
 }
@@ -94,13 +93,13 @@ pub(super) fn start(
 ) -> Result<Edges, String> {
     let config = &start.config;
     let prepared_queries = prepared_queries(config, backend, lan);
-    let dns_at = dns.iter().map(dns::Sockets::local_addr).collect();
+    let dns_at = dns.iter().map(agent_dns::Sockets::local_addr).collect();
     let names = start_dns(start, dns, encrypted_dns, &recursors, &prepared_queries, edges);
-    let context = Arc::new(api::Context {
+    let context = Arc::new(agent_http::Context {
         backend: backend.clone(),
         prepared_queries,
-        responses: api::ResponseCache::default(),
-        memory: api::MemoryBudget::default(),
+        responses: agent_http::ResponseCache::default(),
+        memory: agent_http::MemoryBudget::default(),
         local: local.clone(),
         checks,
         lan: lan.clone(),
@@ -117,9 +116,9 @@ pub(super) fn start(
         bootstrap: config.bootstrap,
         coordinates: !config.disable_coordinates,
         encrypted: lan.seal().is_on(),
-        version: tags::API_VERSION,
+        version: agent_config::API_VERSION,
         revision: String::new(),
-        debug_config: crate::config::debug_config(config, &start.node_id.to_string(), tags::API_VERSION),
+        debug_config: agent_config::debug_config(config, &start.node_id.to_string(), agent_config::API_VERSION),
         always_pretty: config.dev,
         unprintable_paths: config.http.disable_unprintable_char_filter,
         kv_max_value_size: config.limits.kv_max_value_size,
@@ -132,7 +131,7 @@ pub(super) fn start(
     });
     let addresses = start_http(start, (http, http_unix, https), &context, dns_at, edges)?;
     if context.telemetry.is_pushed() {
-        edges.spawn("metrics", api::push_gauges(Arc::clone(&context), edges.token()));
+        edges.spawn("metrics", agent_http::push_gauges(Arc::clone(&context), edges.token()));
     }
     Ok(Edges { addresses, names, api: context })
 }
@@ -141,7 +140,7 @@ pub(super) fn start(
 fn start_http(
     start: &StartContext,
     (http, http_unix, https): (Vec<TcpListener>, Vec<UnixSocket>, Vec<TcpListener>),
-    context: &Arc<api::Context>,
+    context: &Arc<agent_http::Context>,
     dns: Vec<SocketAddr>,
     edges: &Tasks,
 ) -> Result<Addresses, String> {
@@ -151,20 +150,20 @@ fn start_http(
         let address = listener.local_addr().map_err(unnamed)?;
         tracing::info!(target: "agent", %address, network = "tcp", "Started HTTP server");
         addresses.http.push(address);
-        edges.spawn("http", api::serve(listener, Arc::clone(context), None, edges.clone()));
+        edges.spawn("http", agent_http::serve(listener, Arc::clone(context), None, edges.clone()));
     }
     for socket in http_unix {
         let address = socket.path().to_owned();
         tracing::info!(target: "agent", address = %address.display(), network = "unix", "Started HTTP server");
         addresses.http_unix.push(address);
-        edges.spawn("http unix", api::serve_unix(socket, Arc::clone(context), edges.clone()));
+        edges.spawn("http unix", agent_http::serve_unix(socket, Arc::clone(context), edges.clone()));
     }
     for listener in https {
         let address = listener.local_addr().map_err(unnamed)?;
         tracing::info!(target: "agent", %address, network = "tcp", "Started HTTPS server");
         addresses.https.push(address);
-        let https = api::Https::new(start.certificates.clone(), start.config.limits.https_handshake_timeout);
-        edges.spawn("https", api::serve(listener, Arc::clone(context), Some(https), edges.clone()));
+        let https = agent_http::Https::new(start.certificates.clone(), start.config.limits.https_handshake_timeout);
+        edges.spawn("https", agent_http::serve(listener, Arc::clone(context), Some(https), edges.clone()));
     }
     Ok(addresses)
 }
@@ -181,7 +180,7 @@ fn response_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderValue)>, S
     Ok(headers)
 }
 
-impl api::Control for Control {
+impl agent_http::Control for Control {
     fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move { Self::leave(self, lose_quorum).await.map_err(|refused| refused.0) })
     }

@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shared::event::Body;
+use agent_backend::Backend;
+use agent_checks::{Checks, LocalChecks, NodeChecks};
+use agent_config::check_definition::Check;
+use agent_local::{CheckRunner, Local};
+use agent_runtime::tasks::Tasks;
+use agent_store::command::{CheckStatus, NodeFields};
+use shared_events::Body;
 use tokio::sync::mpsc;
 
 use super::start_context::StartContext;
-use crate::backend::Backend;
-use crate::checks::spec::Check;
-use crate::checks::{self, Checks, LocalChecks, NodeChecks};
-use crate::local::{self, CheckRunner, Local};
-use crate::store::command::{CheckStatus, NodeFields};
-use crate::tasks::Tasks;
 
 /// Loads the services and checks of files and of earlier requests, and starts their checks.
 pub(super) fn open(
@@ -30,7 +30,7 @@ pub(super) fn open(
 
 fn local(start: &StartContext, notices: mpsc::Sender<Body>) -> Local {
     let config = &start.config;
-    Local::new(local::Settings {
+    Local::new(agent_local::Settings {
         node: node(start, &config.node_meta),
         update_interval: config.checks.update_interval,
         discard_output: config.checks.discard_output,
@@ -43,7 +43,7 @@ fn local(start: &StartContext, notices: mpsc::Sender<Body>) -> Local {
 /// Creates the check runner. It reports results to `local`, which starts and stops the checks.
 fn connect_checks(start: &StartContext, local: &Local, backend: &Backend, workers: &Tasks) -> Checks {
     let (report, look) = (local.clone(), local.clone());
-    let settings = checks::Settings {
+    let settings = agent_checks::Settings {
         output_max: start.config.checks.output_max_size,
         script_descriptors: start.descriptors,
         docker_host: std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty()),
@@ -84,7 +84,7 @@ pub(super) fn node(start: &StartContext, meta: &BTreeMap<String, String>) -> Nod
     let config = &start.config;
     let (lan, wan) = (config.advertise_addr, config.advertise_addr_wan);
     let id = start.node_id.to_string();
-    let mut node = local::node_fields(&config.node_name, &id, &config.datacenter, lan, wan);
+    let mut node = agent_local::node_fields(&config.node_name, &id, &config.datacenter, lan, wan);
     node.tagged_addresses.extend(config.tagged_addresses.clone());
     node.meta.extend(meta.clone());
     node

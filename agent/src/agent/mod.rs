@@ -9,7 +9,6 @@ mod coordinate_updates;
 mod copied_server;
 mod descriptors;
 mod edges;
-mod host;
 mod local_wiring;
 mod protection;
 pub mod quorum;
@@ -25,29 +24,25 @@ mod web_view;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use shared::event::{AgentEvent, Pool};
+use agent_backend::agent_tokens::AgentTokens;
+use agent_config::{Config, VERSION};
+use agent_discovery::RetryJoin;
+use agent_raft::Raft;
+use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::tasks::Tasks;
+use agent_telemetry::Telemetry;
+use agent_telemetry::logs::{self, Logs};
+use agent_tls::Certificates;
+use agent_tls::settings::Tls;
+use shared_events::{AgentEvent, Pool};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use self::build::{Running, StartError, build, error_chain};
-pub use self::host::host;
 use self::shutdown::Cause;
 use self::start_context::StartContext;
 use self::systemd::Systemd;
-pub use self::tags::{API_VERSION, VERSION};
-use crate::agent_tokens::AgentTokens;
-use crate::config::{self, Config};
-use crate::connection_limit::ConnectionLimit;
 use crate::control::{Refused, Request};
 use crate::datadir::DataDir;
-use crate::discovery::{self, RetryJoin};
-use crate::dns;
-use crate::logs::{self, Logs};
-use crate::raft::Raft;
-use crate::tasks::Tasks;
-use crate::telemetry::Telemetry;
-use crate::tls::Certificates;
-use crate::tls::settings::Tls;
-use crate::watch;
 
 /// Why the agent did not start: the text for standard error and the exit code.
 pub struct Refusal {
@@ -67,11 +62,11 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, Refusal> {
 }
 
 fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
-    let loaded = config::load(arguments, &host())
+    let loaded = agent_config::load(arguments, &agent_config::host())
         .map_err(|errors| Refusal { code: systemd::refusal_code(&errors), text: errors.to_string() })?;
     let config = loaded.config.clone();
     let certificates = Certificates::open(&config.tls).map_err(|error| format!("==> {error}"))?;
-    let telemetry = Telemetry::install(&config, &host().hostname)
+    let telemetry = Telemetry::install(&config, &agent_config::host().hostname)
         .map_err(|error| format!("==> failed to initialize telemetry: {error}"))?;
     let mut data = None;
     if let Some(path) = &config.data_dir {
@@ -83,7 +78,7 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     };
     let (logs, _) = Logs::install(level(&config));
     logs.open(log_settings(&config)).map_err(|error| format!("==> Failed to setup logging: {error}"))?;
-    logs.print_banner(config::banner(&config, &node_id.to_string(), VERSION).trim_end_matches('\n'));
+    logs.print_banner(agent_config::banner(&config, &node_id.to_string(), VERSION).trim_end_matches('\n'));
     logs.print_banner("");
     logs.flush_buffered();
     log_notices(&loaded);
@@ -126,8 +121,8 @@ fn tokens(config: &Config) -> AgentTokens {
 }
 
 /// Logs warnings and notices about the configuration.
-fn log_notices(loaded: &config::Loaded) {
-    for warning in config::warnings(loaded) {
+fn log_notices(loaded: &agent_config::Loaded) {
+    for warning in agent_config::warnings(loaded) {
         match warning.logger {
             "agent.auto_config" => tracing::warn!(target: "agent.auto_config", "{}", warning.message),
             _ => tracing::warn!(target: "agent", "{}", warning.message),
@@ -157,8 +152,8 @@ fn log_settings(config: &Config) -> logs::Settings {
     }
 }
 
-fn level(config: &Config) -> shared::event::Level {
-    config.log.level.parse().unwrap_or(shared::event::Level::Info)
+fn level(config: &Config) -> shared_events::Level {
+    config.log.level.parse().unwrap_or(shared_events::Level::Info)
 }
 
 async fn serve(start: StartContext, arguments: &[String]) -> u8 {
@@ -239,7 +234,7 @@ async fn join(config: &Config, running: &Running, logs: &Logs) -> Result<(), Sta
     {
         let Some(gossip) = gossip.filter(|_| !start.is_empty()) else { continue };
         logs.print_line("==> Joining cluster...");
-        discovery::start_join(gossip, start.clone()).await.map_err(StartError)?;
+        agent_discovery::start_join(gossip, start.clone()).await.map_err(StartError)?;
     }
     Ok(())
 }
@@ -250,7 +245,7 @@ fn start_retry_join(config: &Config, running: &Running) {
         [(Pool::Lan, Some(&running.lan), &config.join_lan), (Pool::Wan, running.wan.as_ref(), &config.join_wan)];
     for (pool, gossip, join) in pools {
         let Some(gossip) = gossip else { continue };
-        discovery::rejoin(gossip.clone(), &running.workers);
+        agent_discovery::rejoin(gossip.clone(), &running.workers);
         if join.retry.is_empty() {
             continue;
         }
@@ -292,7 +287,7 @@ async fn reload(
     arguments: &[String],
     running: &mut Running,
 ) -> Result<(), String> {
-    let loaded = config::load(arguments, &host()).map_err(|errors| {
+    let loaded = agent_config::load(arguments, &agent_config::host()).map_err(|errors| {
         let text = errors.plain();
         tracing::error!(target: "agent", error = text, "Failed to reload the configuration, keeping the old one");
         text
@@ -312,14 +307,14 @@ async fn reload(
         tracing::error!(target: "agent", error = text, "Failed to reload services and checks, keeping the old ones");
     })?;
     if config.dns != loaded.config.dns {
-        let recursors = dns::recursors(&loaded.config.dns.recursors).await.map_err(|reason| {
+        let recursors = agent_dns::recursors(&loaded.config.dns.recursors).await.map_err(|reason| {
             let error = format!("Failed reloading dns config : {reason}");
             tracing::error!(target: "agent", error, "Reload config failed");
             error
         })?;
         running.names.iter().for_each(|names| names.reload(&loaded.config.dns, recursors.clone()));
         let (domain, alt_domain) = (config.dns.domain.clone(), config.dns.alt_domain.clone());
-        config.dns = config::Dns { domain, alt_domain, ..loaded.config.dns.clone() };
+        config.dns = agent_config::Dns { domain, alt_domain, ..loaded.config.dns.clone() };
     }
     if config.limits != loaded.config.limits {
         running.backend.set_rate_limit(build::rate_limit(&loaded.config));
@@ -352,10 +347,10 @@ async fn reload(
 }
 
 /// Parses the watches, and warns of those in Consul's deprecated form.
-fn watch_definitions(config: &Config) -> Result<Vec<watch::Definition>, String> {
-    let definitions = watch::definition::parse_all(&config.watches)?;
-    if definitions.iter().any(|definition| matches!(definition.handler, watch::definition::Handler::Shell(_))) {
-        tracing::warn!(target: "agent", "{}", watch::definition::DEPRECATED_HANDLER);
+fn watch_definitions(config: &Config) -> Result<Vec<agent_watch::Definition>, String> {
+    let definitions = agent_watch::definition::parse_all(&config.watches)?;
+    if definitions.iter().any(|definition| matches!(definition.handler, agent_watch::definition::Handler::Shell(_))) {
+        tracing::warn!(target: "agent", "{}", agent_watch::definition::DEPRECATED_HANDLER);
     }
     Ok(definitions)
 }
@@ -409,8 +404,8 @@ impl Drop for PidFile {
 
 /// The configuration of a bootstrap server named `one`, as `-dev` starts it.
 #[cfg(test)]
-fn dev_config() -> crate::config::Config {
+fn dev_config() -> agent_config::Config {
     let arguments = ["-dev", "-bootstrap", "-node", "one"].map(str::to_owned);
     // The flags are fixed, and only tests call this.
-    crate::config::load(&arguments, &crate::config::Host::default()).expect("valid flags").config
+    agent_config::load(&arguments, &agent_config::Host::default()).expect("valid flags").config
 }

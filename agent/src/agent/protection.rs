@@ -1,10 +1,9 @@
 //! The agent's report about its protection: console and web view list what is open.
 
-use shared::event::{AgentEvent, Protection};
-
-use crate::config::Config;
-use crate::gossip::Gossip;
-use crate::tls::Certificates;
+use agent_config::Config;
+use agent_gossip::Gossip;
+use agent_tls::Certificates;
+use shared_events::{AgentEvent, Protection};
 
 pub(super) fn event(config: &Config, certificates: &Certificates, lan: &Gossip) -> AgentEvent {
     AgentEvent::Protection(Protection {

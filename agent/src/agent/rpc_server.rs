@@ -1,14 +1,13 @@
 //! Starts the RPC server, for the agents of Quorate and of HashiCorp.
 
+use agent_backend::Backend;
+use agent_gossip::Gossip;
+use agent_rpc::{Handlers, Limits};
+use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::tasks::Tasks;
 use tokio::net::TcpListener;
 
 use super::start_context::StartContext;
-use crate::backend::Backend;
-use crate::connection_limit::ConnectionLimit;
-use crate::consul_rpc;
-use crate::gossip::Gossip;
-use crate::rpc::{self, Handlers, Limits};
-use crate::tasks::Tasks;
 
 /// `handlers` serve the agents of Quorate. Returns the limit of connections from one address.
 pub(super) fn serve(
@@ -21,7 +20,7 @@ pub(super) fn serve(
     tasks: &Tasks,
 ) -> ConnectionLimit {
     let config = &start.config;
-    let context = consul_rpc::Context {
+    let context = agent_consul_rpc::Context {
         backend: backend.clone(),
         lan: lan.clone(),
         wan: wan.cloned(),
@@ -31,6 +30,6 @@ pub(super) fn serve(
         handshake: config.limits.rpc_handshake_timeout,
         connections_per_address_max: config.limits.rpc_max_conns_per_client,
     };
-    let consul = Some(consul_rpc::handler(context, tasks));
-    rpc::serve(listener, handlers, consul, limits, start.certificates.clone(), tasks)
+    let consul = Some(agent_consul_rpc::handler(context, tasks));
+    agent_rpc::serve(listener, handlers, consul, limits, start.certificates.clone(), tasks)
 }

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use shared::consul_server::ConsulServer;
-use shared::event::MemberState;
+use agent_raft::GossipServer;
+use agent_runtime::tasks::Tasks;
+use shared_events::MemberState;
+use shared_events::consul_server::ConsulServer;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-
-use crate::raft::GossipServer;
-use crate::tasks::Tasks;
 
 /// Servers by member name.
 type Servers = BTreeMap<String, MemberState>;
@@ -142,7 +141,7 @@ pub(super) fn host_of(entry: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use shared::event::{MemberStatus, Pool};
+    use shared_events::{MemberStatus, Pool};
 
     use super::*;
 

@@ -4,16 +4,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use shared::consul_server::ConsulServer;
-use shared::event::{AgentEvent, Role};
+use agent_config::Config;
+use agent_raft::Operation;
+use shared_events::consul_server::ConsulServer;
+use shared_events::{AgentEvent, Role};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::build::Running;
 use super::quorum::{LeaveImpact, Voters, leave_impact};
-use crate::config::Config;
 use crate::control::Refused;
-use crate::raft::Operation;
 
 /// Time for the handlers of watches to end.
 const WATCHERS_END: Duration = Duration::from_secs(3);

@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
+use agent_backend::agent_tokens::AgentTokens;
+use agent_config::{Config, FileStamps, Settings};
+use agent_runtime::connection_limit::ConnectionLimit;
+use agent_telemetry::Telemetry;
+use agent_telemetry::logs::Logs;
+use agent_tls::Certificates;
+
 use super::systemd::Systemd;
-use crate::agent_tokens::AgentTokens;
-use crate::config::{Config, FileStamps, Settings};
-use crate::connection_limit::ConnectionLimit;
-use crate::logs::Logs;
-use crate::telemetry::Telemetry;
-use crate::tls::Certificates;
 
 pub(super) struct StartContext {
     pub config: Config,

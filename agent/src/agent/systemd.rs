@@ -8,14 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use shared::event::{MemberState, MemberStatus, RaftState};
+use agent_gossip::Gossip;
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use shared_events::{MemberState, MemberStatus, RaftState};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-
-use crate::clock;
-use crate::config;
-use crate::gossip::Gossip;
-use crate::tasks::Tasks;
 
 const SOCKET: &str = "NOTIFY_SOCKET";
 /// Longest time that a message may wait for space in systemd's queue.
@@ -29,7 +27,7 @@ const INVALID_CONFIGURATION: u8 = 78;
 
 /// The exit code for an invalid configuration: 1 as in Consul, but a unique code under systemd, so that a unit can
 /// disable restarts that would fail again.
-pub(super) fn refusal_code(errors: &config::Errors) -> u8 {
+pub(super) fn refusal_code(errors: &agent_config::Errors) -> u8 {
     let is_managed = std::env::var_os(SOCKET).is_some();
     if is_managed && !errors.is_temporary() { INVALID_CONFIGURATION } else { 1 }
 }

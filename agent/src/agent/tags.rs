@@ -3,13 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::Config;
-use crate::store;
-
-/// The supported version of Consul's API. Clients compare it.
-pub const API_VERSION: &str = "1.8.7";
-/// The version of this program.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+use agent_config::{API_VERSION, Config, VERSION};
 
 /// The tags for the LAN pool, or for the WAN pool if `wan` is true.
 pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<String, String> {
@@ -29,7 +23,7 @@ pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<
         tags.insert("port", config.listen.rpc_advertise.port().to_string());
         tags.insert("raft_vsn", config.raft.protocol.to_string());
         tags.insert("ft_fs", "1".to_owned());
-        tags.insert("state", store::FORMAT.to_string());
+        tags.insert("state", agent_store::FORMAT.to_string());
         if config.tls.rpc.cert_file.is_some() {
             tags.insert("use_tls", "1".to_owned());
         }
@@ -50,7 +44,7 @@ pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<
 
 #[cfg(test)]
 mod tests {
-    use shared::consul_server::{ADDED_TAGS, ServerTags};
+    use shared_events::consul_server::{ADDED_TAGS, ServerTags};
 
     use super::*;
     use crate::agent::dev_config;

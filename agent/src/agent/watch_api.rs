@@ -3,27 +3,25 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use agent_runtime::tasks::Tasks;
+use agent_watch::{Api, Request, Response, Watches};
 use axum::body::{Body, to_bytes};
 use axum::http::header::HOST;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request as HttpRequest};
 use futures_util::future::BoxFuture;
-use shared::api::query;
-use shared::http::escape;
+use shared_api::query;
+use shared_go::url;
 use tokio_util::sync::CancellationToken;
-
-use crate::api;
-use crate::tasks::Tasks;
-use crate::watch::{Api, Request, Response, Watches};
 
 /// Shown as the client's address in the log.
 const PEER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-pub(super) fn watches(context: Arc<api::Context>, descriptors: Option<u64>, tasks: &Tasks) -> Watches {
+pub(super) fn watches(context: Arc<agent_http::Context>, descriptors: Option<u64>, tasks: &Tasks) -> Watches {
     Watches::new(Arc::new(InProcess { context, stop: tasks.token() }), descriptors, tasks)
 }
 
 struct InProcess {
-    context: Arc<api::Context>,
+    context: Arc<agent_http::Context>,
     stop: CancellationToken,
 }
 
@@ -35,7 +33,7 @@ impl Api for InProcess {
                 Ok(request) => request,
                 Err(error) => return refused(error),
             };
-            let response = api::respond(Arc::clone(&self.context), request, PEER, self.stop.clone(), None).await;
+            let response = agent_http::respond(Arc::clone(&self.context), request, PEER, self.stop.clone(), None).await;
             let (head, body) = response.into_parts();
             match to_bytes(body, usize::MAX).await {
                 Ok(body) => Response { status: head.status.as_u16(), index: index(&head.headers), body: body.into() },
@@ -47,8 +45,8 @@ impl Api for InProcess {
 
 fn to_http(request: &Request, token: Option<&str>) -> Result<HttpRequest<Body>, String> {
     let parameters = request.parameters.iter();
-    let parameters: Vec<_> = parameters.map(|(name, value)| format!("{name}={}", escape::query(value))).collect();
-    let mut http = HttpRequest::get(format!("{}?{}", escape::path(&request.path), parameters.join("&")));
+    let parameters: Vec<_> = parameters.map(|(name, value)| format!("{name}={}", url::query(value))).collect();
+    let mut http = HttpRequest::get(format!("{}?{}", url::path(&request.path), parameters.join("&")));
     http = http.header(HOST, HeaderValue::from_static("localhost"));
     if let Some(token) = token {
         http = http.header(HeaderName::from_static(query::TOKEN), token);

@@ -1,15 +1,12 @@
 //! Creates the web view, if the configuration has one.
 
-use crate::api::Ui;
-use crate::backend::Backend;
-use crate::config::{Config, Listen};
-use crate::events::Bus;
-use crate::gossip::Gossip;
-use crate::local::Local;
-use crate::tasks::Tasks;
-use crate::web;
-
-use super::tags;
+use agent_backend::Backend;
+use agent_config::{Config, Listen};
+use agent_gossip::Gossip;
+use agent_http::Ui;
+use agent_local::Local;
+use agent_runtime::tasks::Tasks;
+use agent_stream::Bus;
 
 /// The port of a configuration without HTTP, in which nobody sees the pages.
 const HTTP_PORT: u16 = 8500;
@@ -23,7 +20,7 @@ pub(super) fn open(
     edges: &Tasks,
 ) -> Option<Ui> {
     let (port, is_https) = linked_port(&config.listen);
-    let context = web::Context {
+    let context = agent_web::Context {
         backend: backend.clone(),
         lan: lan.clone(),
         local: local.clone(),
@@ -32,12 +29,12 @@ pub(super) fn open(
         node_name: config.node_name.clone(),
         datacenter: config.datacenter.clone(),
         server: config.server,
-        version: tags::VERSION.to_owned(),
+        version: agent_config::VERSION.to_owned(),
         port,
         is_https,
         path: config.ui.content_path.clone(),
     };
-    config.ui.enabled.then(|| Ui { path: config.ui.content_path.clone(), view: web::view(context) })
+    config.ui.enabled.then(|| Ui { path: config.ui.content_path.clone(), view: agent_web::view(context) })
 }
 
 /// The port on which others reach the pages, and whether it has TLS. One that only this host reaches counts last.

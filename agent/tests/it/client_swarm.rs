@@ -8,8 +8,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use agent::clock;
-use agent::rpc::document::Scan;
+use agent_rpc::document::Scan;
+use agent_runtime::clock;
 use bytes::BytesMut;
 use futures_util::StreamExt;
 use rand::rngs::SmallRng;
@@ -112,7 +112,7 @@ struct Registered {
     stream: Stream,
     /// How long each call took.
     calls: Vec<Duration>,
-    at: agent::moment::Moment,
+    at: shared_time::Moment,
 }
 
 impl Client {

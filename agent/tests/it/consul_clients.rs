@@ -3,7 +3,7 @@
 use std::thread;
 
 use serde_json::{Value, json};
-use shared::cluster::registration::UNREGISTERED_META;
+use shared_api::registration::UNREGISTERED_META;
 
 use crate::support::real_consul::{RealConsul, program, run};
 use crate::support::{Agent, eventually, scratch};

@@ -7,15 +7,14 @@ use std::process::{Child, Command as Process, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use agent::backend::{AccessControl, Backend, Options as BackendOptions, ServerPool, Watches};
-use agent::config;
-use agent::dns::{self, Context, Encrypted, Handle, Sockets};
-use agent::prepared_query::PreparedQueries;
-use agent::raft::{Options as RaftOptions, Raft};
-use agent::sockets;
-use agent::store::command::{CheckFields, CheckStatus, Command, NodeFields, Registration, ServiceFields};
-use agent::tasks::Tasks;
-use agent::tls::Certificates;
+use agent_backend::{AccessControl, Backend, Options as BackendOptions, ServerPool, Watches};
+use agent_dns::{Context, Encrypted, Handle, Sockets};
+use agent_prepared_query::PreparedQueries;
+use agent_raft::{Options as RaftOptions, Raft};
+use agent_runtime::sockets;
+use agent_runtime::tasks::Tasks;
+use agent_store::command::{CheckFields, CheckStatus, Command, NodeFields, Registration, ServiceFields};
+use agent_tls::Certificates;
 use hickory_proto::op::{Edns, Message, Query};
 use hickory_proto::rr::{Name, RecordType};
 use tokio::sync::mpsc;
@@ -239,7 +238,7 @@ pub(crate) struct Served {
 }
 
 /// An in-memory catalog with a DNS server.
-pub(crate) async fn serve(settings: config::Dns) -> Served {
+pub(crate) async fn serve(settings: agent_config::Dns) -> Served {
     let tasks = Tasks::new();
     let watches = Watches::new();
     let options = RaftOptions {
@@ -249,7 +248,7 @@ pub(crate) async fn serve(settings: config::Dns) -> Served {
         address: format!("{ADDRESS}:{SERVER_PORT}"),
         multiplier: 1,
         bootstrap: true,
-        retention: agent::raft::Retention {
+        retention: agent_raft::Retention {
             snapshot_threshold: 16_384,
             snapshot_interval: Duration::from_secs(30),
             trailing_logs: 10_240,
@@ -277,12 +276,12 @@ pub(crate) async fn serve(settings: config::Dns) -> Served {
     }
     let sockets = Sockets::bind("0.0.0.0:0".parse().unwrap()).await.unwrap();
     let addr = SocketAddr::from(([127, 0, 0, 1], sockets.local_addr().port()));
-    let handle = dns::serve(sockets, context(backend.clone(), settings).await, &tasks);
+    let handle = agent_dns::serve(sockets, context(backend.clone(), settings).await, &tasks);
     Served { addr, backend, handle, tasks }
 }
 
-async fn context(backend: Backend, settings: config::Dns) -> Context {
-    let recursors = dns::recursors(&settings.recursors).await.unwrap();
+async fn context(backend: Backend, settings: agent_config::Dns) -> Context {
+    let recursors = agent_dns::recursors(&settings.recursors).await.unwrap();
     let prepared_queries = PreparedQueries { backend: backend.clone(), lan: None, node_name: NODE.to_owned() };
     Context { backend, prepared_queries, settings, recursors, datacenter: "dc1".to_owned() }
 }
@@ -292,8 +291,8 @@ impl Served {
     pub(crate) async fn encrypted(&self, protocol: Encrypted, certificates: &Certificates) -> (SocketAddr, Handle) {
         let listener = sockets::listen("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap();
-        let context = context(self.backend.clone(), config::Dns::default()).await;
-        (address, dns::serve_encrypted(listener, protocol, certificates.clone(), context, &self.tasks))
+        let context = context(self.backend.clone(), agent_config::Dns::default()).await;
+        (address, agent_dns::serve_encrypted(listener, protocol, certificates.clone(), context, &self.tasks))
     }
 }
 
@@ -357,7 +356,7 @@ pub(crate) fn check(server: SocketAddr, question: &str, expected: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn names_are_answered_over_udp_and_tcp() {
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let server = served.addr;
     let head = "NoError aa=true tc=false rd=true ra=false ad=false edns=Some(1232)";
     let another = SocketAddr::from(([127, 0, 0, 6], server.port()));
@@ -386,7 +385,7 @@ async fn names_are_answered_over_udp_and_tcp() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ttls_limits_and_domains_are_the_configured_ones() {
-    let settings = config::Dns {
+    let settings = agent_config::Dns {
         domain: "quorate.".to_owned(),
         alt_domain: Some("consul.".to_owned()),
         node_ttl: Duration::from_secs(7),
@@ -395,7 +394,7 @@ async fn ttls_limits_and_domains_are_the_configured_ones() {
         udp_answer_limit: 2,
         only_passing: true,
         enable_additional_node_meta_txt: false,
-        ..config::Dns::default()
+        ..agent_config::Dns::default()
     };
     let served = serve(settings).await;
     let head = "NoError aa=true tc=false rd=true ra=false ad=false edns=Some(1232)";
@@ -418,7 +417,7 @@ async fn ttls_limits_and_domains_are_the_configured_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_takes_many_questions_and_survives_rubbish_elsewhere() {
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let asked = questions("web1.node.consul A").remove(0);
     let mut cut = TcpStream::connect(served.addr).unwrap();
     cut.write_all(&[0, 200, 1, 2, 3]).unwrap();
@@ -440,7 +439,7 @@ async fn a_connection_takes_many_questions_and_survives_rubbish_elsewhere() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn more_connections_than_the_limit_are_closed_at_once() {
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let mut open: Vec<_> = (0..256).map(|_| TcpStream::connect(served.addr).unwrap()).collect();
     let asked = questions("web1.node.consul A").remove(0);
     // Connections are accepted in order: when the last one is served, all are open.
@@ -525,7 +524,7 @@ async fn answers_are_those_of_the_real_consul() {
         println!("did not run: QUORATE_REAL_CONSUL does not name a real Consul");
         return;
     };
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let reference = Reference::start(&program, &[]);
     let mut differences = Vec::new();
     for asked in questions(QUESTIONS) {

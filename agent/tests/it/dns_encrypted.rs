@@ -6,12 +6,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::config;
-use agent::dns::{Encrypted, Handle};
-use agent::tls::Certificates;
+use agent_dns::{Encrypted, Handle};
+use agent_tls::Certificates;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use shared::http::verifier::{Verifier, crypto_provider};
+use shared_client::verifier::{Verifier, crypto_provider};
 
 use crate::dns::{lines, over, questions, serve};
 use crate::support::eventually;
@@ -35,7 +34,7 @@ fn certificates() -> Certificates {
     let (certificate, key) = (path("dc1-server-consul-0.pem"), path("dc1-server-consul-0-key.pem"));
     std::fs::write(path("tls.hcl"), format!("cert_file = {certificate:?}\nkey_file = {key:?}\n")).unwrap();
     let arguments = ["-dev", "-config-file", &path("tls.hcl")].map(str::to_owned);
-    let loaded = config::load(&arguments, &agent::agent::host()).unwrap();
+    let loaded = agent_config::load(&arguments, &agent_config::host()).unwrap();
     Certificates::open(&loaded.config.tls).unwrap()
 }
 
@@ -69,7 +68,7 @@ fn connect(server: SocketAddr, protocol: &str) -> StreamOwned<ClientConnection, 
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_over_tls_and_https_are_those_over_tcp() {
     let certificates = certificates();
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let (over_tls, _) = served.encrypted(Encrypted::Tls, &certificates).await;
     let (over_https, _) = served.encrypted(Encrypted::Https, &certificates).await;
     let http = reqwest::Client::builder().tls_backend_preconfigured(client("h2")).no_proxy().build().unwrap();
@@ -102,7 +101,7 @@ fn wait_for_end(mut stream: impl Read) {
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_and_foreign_clients_are_closed_and_counted() {
     let certificates = certificates();
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     for (protocol, name) in [(Encrypted::Tls, "dot"), (Encrypted::Https, "h2")] {
         let (server, handle) = served.encrypted(protocol, &certificates).await;
         let question = questions("web1.node.consul A").remove(0).bytes();
@@ -141,7 +140,7 @@ fn flood(mut stream: StreamOwned<ClientConnection, TcpStream>, question: &[u8]) 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_never_reads_is_closed_and_counted() {
     let certificates = certificates();
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let (server, handle): (_, Handle) = served.encrypted(Encrypted::Tls, &certificates).await;
     let question = questions("many.service.consul A tcp").remove(0).bytes();
     let stream = connect(server, "dot");

@@ -5,7 +5,6 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use agent::config;
 use hickory_proto::op::Message;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -78,7 +77,7 @@ fn check_counted(served: &Served, sent: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn packets_cut_anywhere_are_refused_and_counted() {
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let mut client = Client::of(served.addr);
     let valid = valid();
     let cut: Vec<_> = valid.iter().flat_map(|packet| (0..packet.len()).map(|end| packet[..end].to_vec())).collect();
@@ -92,7 +91,7 @@ async fn packets_cut_anywhere_are_refused_and_counted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_bytes_and_rubbish_stop_nothing() {
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let mut client = Client::of(served.addr);
     let valid = valid();
     let mut dice = SmallRng::seed_from_u64(53);
@@ -125,7 +124,7 @@ fn named(name: &[u8]) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn names_that_go_round_or_on_for_ever_are_refused() {
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let mut client = Client::of(served.addr);
     let label = [&[63][..], &[b'x'; 63]].concat();
     let header = |counts: [u8; 4], flags: u8| {
@@ -165,7 +164,7 @@ async fn names_that_go_round_or_on_for_ever_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lengths_that_lie_end_their_connection_and_no_other() {
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let question = questions("web1.node.consul A").remove(0).bytes();
     let connect = || {
         let stream = TcpStream::connect(served.addr).unwrap();
@@ -212,7 +211,7 @@ async fn lengths_that_lie_end_their_connection_and_no_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_answers_in_order_what_it_may_and_nothing_is_lost_at_its_end() {
-    let served = serve(config::Dns::default()).await;
+    let served = serve(agent_config::Dns::default()).await;
     let question = questions("web1.node.consul A").remove(0).bytes();
     let framed = |id: u16, packet: &[u8]| {
         let mut packet = packet.to_vec();

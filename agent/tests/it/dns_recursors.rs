@@ -5,7 +5,6 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
-use agent::config;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::rdata::{A, CNAME, PTR};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
@@ -105,8 +104,8 @@ fn recursor(manner: Manner) -> SocketAddr {
     addr
 }
 
-fn settings(recursors: &[SocketAddr]) -> config::Dns {
-    config::Dns { recursors: recursors.iter().map(ToString::to_string).collect(), ..config::Dns::default() }
+fn settings(recursors: &[SocketAddr]) -> agent_config::Dns {
+    agent_config::Dns { recursors: recursors.iter().map(ToString::to_string).collect(), ..agent_config::Dns::default() }
 }
 
 const GIVEN: &str = "NoError aa=false tc=false rd=true ra=true ad=false edns=None";
@@ -145,8 +144,10 @@ async fn recursors_are_asked_in_turn_until_one_knows() {
         closed,
         recursor(Manner::Hangs),
     ];
-    let impatient =
-        |recursors: &[SocketAddr]| config::Dns { recursor_timeout: Duration::from_millis(50), ..settings(recursors) };
+    let impatient = |recursors: &[SocketAddr]| agent_config::Dns {
+        recursor_timeout: Duration::from_millis(50),
+        ..settings(recursors)
+    };
     let served = serve(impatient(&useless)).await;
     for how in ["", " tcp"] {
         check(served.addr, &format!("www.example.com A{how}"), &[FAILED]);
@@ -157,7 +158,9 @@ async fn recursors_are_asked_in_turn_until_one_knows() {
     for how in ["", " tcp"] {
         check(served.addr, &format!("www.example.com A{how}"), &[GIVEN, ADDRESS]);
     }
-    served.handle.reload(&config::Dns { node_ttl: Duration::from_secs(7), ..config::Dns::default() }, Vec::new());
+    served
+        .handle
+        .reload(&agent_config::Dns { node_ttl: Duration::from_secs(7), ..agent_config::Dns::default() }, Vec::new());
     check(served.addr, "www.example.com A", &["Refused aa=false tc=false rd=true ra=false ad=false edns=None"]);
     let ours = OURS.replace("ra=true", "ra=false");
     check(served.addr, "six.node.consul AAAA", &[&ours, "answer six.node.consul. 7 IN AAAA fd00::6"]);
@@ -193,14 +196,14 @@ async fn an_answer_too_large_for_the_client_is_cut_and_whole_over_tcp() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recursor_that_is_ourselves_ends_in_a_failure() {
     let first = serve(settings(&[recursor(Manner::Answers)])).await;
-    first.handle.reload(&config::Dns::default(), vec![first.addr]);
+    first.handle.reload(&agent_config::Dns::default(), vec![first.addr]);
     for how in ["", " tcp"] {
         check(first.addr, &format!("www.example.com A{how}"), &[FAILED]);
     }
     assert_eq!(first.handle.counters().recursor_loops(), 2);
     // Two agents use each other as recursor. The limits end the loop, and other names still resolve.
     let second = serve(settings(&[first.addr])).await;
-    first.handle.reload(&config::Dns::default(), vec![second.addr]);
+    first.handle.reload(&agent_config::Dns::default(), vec![second.addr]);
     check(first.addr, "www.example.com A", &[FAILED]);
     check(first.addr, "six.node.consul AAAA", &[OURS, "answer six.node.consul. 0 IN AAAA fd00::6"]);
     assert!(first.handle.counters().recursor_dropped() > 0, "nothing ended the loop");
@@ -246,7 +249,7 @@ async fn answers_with_recursors_are_those_of_the_real_consul() {
     };
     let recursor = recursor(Manner::Answers);
     let ttl = [("w*", 9), ("web", 7), ("*", 3), ("Six", 4)];
-    let ours = config::Dns {
+    let ours = agent_config::Dns {
         alt_domain: Some("alt.example.".to_owned()),
         node_ttl: Duration::from_secs(5),
         service_ttl: ttl.map(|(name, ttl)| (name.to_owned(), Duration::from_secs(ttl))).into(),

@@ -2,12 +2,11 @@
 //!
 //! Runs for `LOG_SECONDS` (default: 3; `SLOW_TESTS=1`: an hour).
 
-use std::fs;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use crate::support::{Agent, eventually, scratch};
 

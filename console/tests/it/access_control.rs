@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use console::connection::{ConnectionError, ConnectionState, Listing};
-use console::polled::Polled;
+use console_ui::connection::{ConnectionError, ConnectionState, Listing};
+use console_ui::polled::Polled;
 
 use crate::fake_agent::{FakeAgent, Reply, Request, TestClient, hashicorp, status};
 use crate::fixture;

@@ -1,12 +1,12 @@
 //! Pasted text, and text typed into the wrong window, must not change a cluster.
 
-use console::change_request::{AddressProbe, ChangeRequest, ProbeResult};
-use console::keymap;
-use console::model::Model;
-use console::msg::{Action, Effect, Msg};
-use console::update::update;
+use console_ui::change_request::{AddressProbe, ChangeRequest, ProbeResult};
+use console_ui::keymap;
+use console_ui::model::Model;
+use console_ui::msg::{Action, Effect, Msg};
+use console_ui::update::update;
 use crossterm::event::{KeyCode, KeyEvent};
-use shared::event::{Body, MemberEvent, MemberStatus};
+use shared_events::{Body, MemberEvent, MemberStatus};
 
 use crate::fixture::{self, Scenario};
 use crate::scenarios::assert_shows;
@@ -31,9 +31,9 @@ fn type_keys(model: &mut Model, text: &str, gap_ms: i64, message: fn(Action) -> 
             '\t' => KeyCode::Tab,
             c => KeyCode::Char(c),
         };
-        let now = shared::time::WallTime::from_micros(start_us + at * gap_ms * 1_000);
+        let now = shared_time::WallTime::from_micros(start_us + at * gap_ms * 1_000);
         update(model, Msg::Tick { now });
-        console::update::refresh_derived(model);
+        console_ui::update::refresh_derived(model);
         if let Some(action) = keymap::action(model, KeyEvent::from(code)) {
             effects.extend(update(model, message(action)));
         }
@@ -136,7 +136,7 @@ fn dialogs_ignore_confirmation_before_they_can_be_read() {
             let dialog = scenario.model.dialog.as_ref().unwrap_or_else(|| panic!("{open} opens no dialog"));
             if let Some(probe @ AddressProbe::Agent { .. }) = dialog.probe() {
                 let node = dialog.subject.clone();
-                let identity = console::connection::Identity { node, ..Default::default() };
+                let identity = console_ui::connection::Identity { node, ..Default::default() };
                 scenario.send(Msg::Probed { at: scenario.model.now, probe, result: ProbeResult::Agent(identity) });
             }
             let effects = type_keys(&mut scenario.model, confirm, gap_ms, Msg::Action);

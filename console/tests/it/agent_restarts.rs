@@ -1,11 +1,11 @@
 //! Agents that restart, with or without their data, or as another cluster.
 
-use console::connection::{AgentKind, ConnectionError, ConnectionState};
-use console::model::timeline::Phase;
-use console::msg::{Msg, PollError, Source, StreamFrame};
-use console::polled::Polled;
+use console_ui::connection::{AgentKind, ConnectionError, ConnectionState};
+use console_ui::model::timeline::Phase;
+use console_ui::msg::{Msg, PollError, Source, StreamFrame};
+use console_ui::polled::Polled;
 use serde_json::json;
-use shared::event::*;
+use shared_events::*;
 
 use crate::fixture::{self, IDS, Scenario, member, progress, raft_state, t, won};
 use crate::scenarios::{assert_hides, assert_shows};

@@ -4,11 +4,11 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use console::client::QUEUE_CAPACITY;
-use console::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
-use console::msg::{Effect, Msg, PollError, Source, StreamFrame};
-use console::polled::Polled;
-use shared::event::Level;
+use console_ui::client::QUEUE_CAPACITY;
+use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
+use console_ui::msg::{Effect, Msg, PollError, Source, StreamFrame};
+use console_ui::polled::Polled;
+use shared_events::Level;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 

@@ -1,8 +1,8 @@
 //! The client's requests to the catalog: which services it watches, and which it only counts.
 
-use console::connection::{AgentId, Destination};
-use console::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, Source};
-use console::polled::Polled;
+use console_ui::connection::{AgentId, Destination};
+use console_ui::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, Source};
+use console_ui::polled::Polled;
 
 use crate::fake_agent::{FakeAgent, Reply, TestClient, event, json, status};
 

@@ -1,9 +1,9 @@
 //! The Compare screen: two agents side by side, before and during a network partition.
 
-use console::connection::{AgentId, ConnectionError, Identity};
-use console::msg::{DiscoveredServer, Effect, ListedServer, Msg};
-use console::polled::{AgentView, Polled};
-use console::update::refresh_derived;
+use console_ui::connection::{AgentId, ConnectionError, Identity};
+use console_ui::msg::{DiscoveredServer, Effect, ListedServer, Msg};
+use console_ui::polled::{AgentView, Polled};
+use console_ui::update::refresh_derived;
 use serde_json::json;
 
 use crate::fixture::{self, Scenario, answer, peers, t};

@@ -5,11 +5,11 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use console::client::{Client, Periods, QUEUE_CAPACITY};
-use console::connection::{AgentId, ConnectionError, ConnectionState};
-use console::msg::{Msg, PollError, Source};
-use console::polled::Polled;
-use shared::http::Settings;
+use console_ui::client::{Client, Periods, QUEUE_CAPACITY};
+use console_ui::connection::{AgentId, ConnectionError, ConnectionState};
+use console_ui::msg::{Msg, PollError, Source};
+use console_ui::polled::Polled;
+use shared_client::Settings;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use console::connection::{AgentKind, ConnectionState, Identity};
-use console::model::discovery::Discover;
-use console::model::timeline::Phase;
-use console::msg::{Action, TimeStep};
-use console::observe::Target;
-use console::polled::Polled;
+use console_ui::connection::{AgentKind, ConnectionState, Identity};
+use console_ui::model::discovery::Discover;
+use console_ui::model::timeline::Phase;
+use console_ui::msg::{Action, TimeStep};
+use console_ui::observe::Target;
+use console_ui::polled::Polled;
 use serde_json::json;
-use shared::cluster::quorum::Verdict;
-use shared::event::*;
-use shared::http::Settings;
+use shared_client::Settings;
+use shared_cluster::quorum::Verdict;
+use shared_events::*;
 
 use crate::fake_agent::{FakeAgent, Reply, Request, hashicorp, json as reply};
 use crate::fixture::{self, IDS, Scenario, answer, member, peers, progress, raft_state, t, won};
@@ -245,9 +245,9 @@ fn timeline_of_the_past_ends_at_the_displayed_moment() {
     change_leader(&mut scenario, 70_000);
     scenario.press("3");
     assert_shows(&mut scenario, &["Leadership  last", " now "]);
-    console::update::update(
+    console_ui::update::update(
         &mut scenario.model,
-        console::msg::Msg::Action(Action::TimeTravel(TimeStep::PreviousEvent)),
+        console_ui::msg::Msg::Action(Action::TimeTravel(TimeStep::PreviousEvent)),
     );
     assert_shows(&mut scenario, &["until 10:01:"]);
     assert_hides(&mut scenario, &[" now "]);
@@ -310,7 +310,7 @@ fn status_of_two_servers_that_may_lose_none_is_degraded() {
     let fake = FakeAgent::new(two_servers);
     let agent = Settings { address: fake.address.clone(), ..Settings::default() };
     let report =
-        console::status::report(&Target { agents: vec![agent], discover: Discover::Off }, false).expect("an answer");
+        console_ui::status::report(&Target { agents: vec![agent], discover: Discover::Off }, false).expect("an answer");
     assert_eq!(report.code, 2, "{}", report.text);
     assert!(report.text.starts_with("quorum  degraded: 2 of 2 voters up, needs 2, can lose 0"), "{}", report.text);
 }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use console::connection::{AgentId, ConnectionError, ConnectionState};
-use console::model::post_mortem;
-use console::msg::{DiscoveredServer, Effect, ListedServer, Msg};
-use console::polled::Polled;
-use console::update::refresh_derived;
+use console_ui::connection::{AgentId, ConnectionError, ConnectionState};
+use console_ui::model::post_mortem;
+use console_ui::msg::{DiscoveredServer, Effect, ListedServer, Msg};
+use console_ui::polled::Polled;
+use console_ui::update::refresh_derived;
 use serde_json::json;
-use shared::cluster::election::{Election, OutageDuration, Outcome};
-use shared::event::VoteAnswer::{Granted, Refused, Silent};
+use shared_cluster::election::{Election, OutageDuration, Outcome};
+use shared_events::VoteAnswer::{Granted, Refused, Silent};
 
 use crate::fixture::{self, IDS, Scenario, answer, t};
 

@@ -1,8 +1,8 @@
 //! Stepping back in time, and events from servers that are not in use.
 
-use console::connection::AgentId;
-use console::msg::{Effect, Msg};
-use shared::event::*;
+use console_ui::connection::AgentId;
+use console_ui::msg::{Effect, Msg};
+use shared_events::*;
 
 use crate::fixture::{self, IDS, Scenario, member, progress, raft_state, t, won};
 use crate::scenarios::{assert_hides, assert_shows};
@@ -67,7 +67,7 @@ fn history_disables_keys_that_change_members() {
     scenario.press("2 [");
     for key in ["J", "L", "X", "P"] {
         let key = crossterm::event::KeyEvent::from(crossterm::event::KeyCode::Char(key.chars().next().expect("one")));
-        assert_eq!(console::keymap::action(&scenario.model, key), None, "{key:?}");
+        assert_eq!(console_ui::keymap::action(&scenario.model, key), None, "{key:?}");
     }
     assert_hides(&mut scenario, &["J join", "X force-leave"]);
     scenario.press("1 i");
@@ -115,11 +115,12 @@ fn elections_from_other_servers_wait_for_the_snapshot() {
     let record = won(41, -5_000, "srv-1", &["srv-1", "srv-3"], 300);
     send_from_other(&mut scenario, 5, "srv-1", 3, Body::Election(ElectionEvent::Past(record)));
     assert_eq!(scenario.model.raft.elections.len(), 0);
-    scenario.link(6, console::connection::ConnectionState::Live { kind: console::connection::AgentKind::Quorate });
-    scenario.frame(7, console::msg::StreamFrame::SnapshotBegin);
+    scenario
+        .link(6, console_ui::connection::ConnectionState::Live { kind: console_ui::connection::AgentKind::Quorate });
+    scenario.frame(7, console_ui::msg::StreamFrame::SnapshotBegin);
     fixture::running(&mut scenario, 10, "srv-2", IDS[1], "172.20.20.11");
     let state = raft_state(3, Role::Follower, 41, Some(0), Some(-5_000));
     scenario.event(11, "srv-2", Body::Raft(RaftEvent::State(state)));
-    scenario.frame(12, console::msg::StreamFrame::SnapshotEnd);
+    scenario.frame(12, console_ui::msg::StreamFrame::SnapshotEnd);
     assert_eq!(scenario.model.raft.elections.len(), 1);
 }

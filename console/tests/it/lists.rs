@@ -1,10 +1,10 @@
 //! The lists of all panes: filters, sort order and columns work the same on each.
 
-use console::model::lists;
-use console::model::panes::Pane;
-use console::msg::Effect;
+use console_ui::model::lists;
+use console_ui::model::panes::Pane;
+use console_ui::msg::Effect;
 use serde_json::json;
-use shared::event::{Body, MemberEvent, MemberStatus};
+use shared_events::{Body, MemberEvent, MemberStatus};
 
 use crate::fixture::{self, Scenario, member};
 use crate::scenarios::{assert_hides, assert_shows};

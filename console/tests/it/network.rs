@@ -1,8 +1,8 @@
 //! The Network screen: suspicions with their accusers, and round trips between all pairs.
 
-use console::polled::Polled;
+use console_ui::polled::Polled;
 use serde_json::json;
-use shared::event::*;
+use shared_events::*;
 
 use crate::fixture::{self, Scenario, answer, member};
 

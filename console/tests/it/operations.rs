@@ -1,12 +1,12 @@
 //! Operations on members: the confirmation dialog, the request, and how its result is followed.
 
-use console::change_request::{AddressProbe, ChangeRequest, OpenPort, ProbeResult, Response};
-use console::connection::{AgentId, ConnectionError, ConnectionState, Destination, Identity};
-use console::msg::{Effect, Msg};
-use console::polled::Polled;
+use console_ui::change_request::{AddressProbe, ChangeRequest, OpenPort, ProbeResult, Response};
+use console_ui::connection::{AgentId, ConnectionError, ConnectionState, Destination, Identity};
+use console_ui::msg::{Effect, Msg};
+use console_ui::polled::Polled;
 use serde_json::json;
-use shared::cluster::operation::Confirmation;
-use shared::event::*;
+use shared_cluster::operation::Confirmation;
+use shared_events::*;
 
 use crate::fixture::{self, AGENT, IDS, Scenario, member, peers, t};
 use crate::scenarios::{assert_hides, assert_shows};
@@ -317,7 +317,7 @@ fn read_only_mode_disables_keys_that_change_members() {
             let key = crossterm::event::KeyEvent::from(crossterm::event::KeyCode::Char(
                 key.chars().next().expect("a letter"),
             ));
-            assert_eq!(console::keymap::action(&scenario.model, key), None, "{key:?} on {screen}");
+            assert_eq!(console_ui::keymap::action(&scenario.model, key), None, "{key:?} on {screen}");
         }
         assert_hides(&mut scenario, &["J join", "X force-leave", "rw  "]);
         scenario.press("?");

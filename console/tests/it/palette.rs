@@ -1,12 +1,11 @@
 //! The command palette: what it finds, and what it runs.
 
-use console::keymap::commands;
-use console::keymap::{self, TABLE};
-use console::model::Overlay;
-use console::model::screens::SCREENS;
-use console::msg::{Action, DemoAction, Effect, Screen};
+use console_ui::keymap::{self, TABLE, commands};
+use console_ui::model::Overlay;
+use console_ui::model::screens::SCREENS;
+use console_ui::msg::{Action, DemoAction, Effect, Screen};
 use crossterm::event::{KeyCode, KeyEvent};
-use shared::cluster::operation::OperationKind;
+use shared_cluster::operation::OperationKind;
 
 use crate::fixture::{self, Scenario};
 use crate::scenarios::{assert_hides, assert_shows};

@@ -1,15 +1,15 @@
 //! Partitions: the verdict is that of the cluster, or is labelled as one agent's view.
 
-use console::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity};
-use console::model::discovery::Discover;
-use console::model::network::Culprit;
-use console::model::timeline::Phase;
-use console::msg::{DiscoveredServer, Effect, Msg, RaftPort, StreamFrame};
-use console::polled::Polled;
-use console::update::refresh_derived;
+use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity};
+use console_ui::model::discovery::Discover;
+use console_ui::model::network::Culprit;
+use console_ui::model::timeline::Phase;
+use console_ui::msg::{DiscoveredServer, Effect, Msg, RaftPort, StreamFrame};
+use console_ui::polled::Polled;
+use console_ui::update::refresh_derived;
 use serde_json::json;
-use shared::cluster::impact::CrashResult;
-use shared::event::*;
+use shared_cluster::impact::CrashResult;
+use shared_events::*;
 
 use crate::fixture::{self, IDS, Scenario, answer, member, peers, progress, raft_state, t};
 use crate::scenarios::{assert_hides, assert_shows};

@@ -1,14 +1,14 @@
 //! Operations on Raft: leadership transfer, removal of a peer and recovery; and leaders without a quorum.
 
-use console::change_request::{ChangeRequest, Response};
-use console::connection::{AgentId, Destination};
-use console::keymap::{self, Group, TABLE};
-use console::model::timeline::Phase;
-use console::msg::{Action, DialogKey, Effect, Msg};
-use console::update::update;
+use console_ui::change_request::{ChangeRequest, Response};
+use console_ui::connection::{AgentId, Destination};
+use console_ui::keymap::{self, Group, TABLE};
+use console_ui::model::timeline::Phase;
+use console_ui::msg::{Action, DialogKey, Effect, Msg};
+use console_ui::update::update;
 use crossterm::event::KeyEvent;
-use shared::cluster::operation::Confirmation;
-use shared::event::*;
+use shared_cluster::operation::Confirmation;
+use shared_events::*;
 
 use crate::fixture::{self, AGENT, IDS, Scenario, member, peers, progress, raft_state, t};
 use crate::scenarios::{assert_hides, assert_shows};
@@ -345,7 +345,10 @@ fn transfer_warns_only_of_versions_without_the_endpoint() {
         let identity = scenario.model.identity().expect("it is known").clone();
         scenario.polled(
             60_000,
-            console::polled::Polled::Identity(console::connection::Identity { version: version.into(), ..identity }),
+            console_ui::polled::Polled::Identity(console_ui::connection::Identity {
+                version: version.into(),
+                ..identity
+            }),
         );
         scenario.press("3 T");
         let screen = scenario.screen(120, 36);

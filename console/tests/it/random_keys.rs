@@ -7,13 +7,13 @@
 
 use std::time::{Duration, Instant};
 
-use console::keymap;
-use console::msg::{Effect, Msg};
-use console::update::update;
+use console_ui::keymap;
+use console_ui::msg::{Effect, Msg};
+use console_ui::update::update;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use shared::cluster::operation::Confirmation;
+use shared_cluster::operation::Confirmation;
 
 use crate::fixture::{self, Scenario, t};
 

@@ -5,15 +5,15 @@ use std::fs;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
-use console::connection::{AgentId, AgentKind, ConnectionState};
-use console::model::discovery::Discover;
-use console::model::{Model, Recording as Kind, Setup};
-use console::msg::{DiscoveredServer, Effect, Msg, Screen, Seek, SeekTo, StreamFrame};
-use console::polled::{EntryNode, EntryService, InstanceEntry, Polled};
-use console::recording::{self, Limits, Recorder, Recording, Writer};
-use console::update::sought;
-use shared::event::*;
-use shared::http::Settings;
+use console_ui::connection::{AgentId, AgentKind, ConnectionState};
+use console_ui::model::discovery::Discover;
+use console_ui::model::{Model, Recording as Kind, Setup};
+use console_ui::msg::{DiscoveredServer, Effect, Msg, Screen, Seek, SeekTo, StreamFrame};
+use console_ui::polled::{EntryNode, EntryService, InstanceEntry, Polled};
+use console_ui::recording::{self, Limits, Recorder, Recording, Writer};
+use console_ui::update::sought;
+use shared_client::Settings;
+use shared_events::*;
 
 use crate::fixture::{self, AGENT, IDS, Scenario, check, member, t};
 use crate::scenarios::{assert_hides, assert_shows};
@@ -284,7 +284,7 @@ fn tokens_values_and_keys_are_never_recorded() {
     feed(&mut recorder, &live.sent);
     // Keys are never recorded either, nor what they type.
     for c in secrets[4].chars() {
-        recorder.add(Msg::Action(console::msg::Action::FilterChar(c)));
+        recorder.add(Msg::Action(console_ui::msg::Action::FilterChar(c)));
     }
     recorder.add(Msg::Paste(secrets[4].into()));
     recorder.flush(t(65_000));

@@ -1,11 +1,11 @@
 //! Sends messages to the model and checks the screen and the effects.
 
-use console::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
-use console::model::Overlay;
-use console::model::panes::Pane;
-use console::msg::{Action, Effect, Msg, PollError, Screen, Source, StreamFrame};
-use console::polled::Polled;
-use shared::event::*;
+use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
+use console_ui::model::Overlay;
+use console_ui::model::panes::Pane;
+use console_ui::msg::{Action, Effect, Msg, PollError, Screen, Source, StreamFrame};
+use console_ui::polled::Polled;
+use shared_events::*;
 
 use crate::fixture::{self, AGENT, IDS, Scenario, member, progress, raft_state, t, won};
 
@@ -359,7 +359,7 @@ fn polled_leader_is_shown_with_the_time_since_its_return() {
 #[test]
 fn agent_of_another_datacenter_clears_the_data() {
     let mut scenario = fixture::hashicorp();
-    let identity = console::connection::Identity {
+    let identity = console_ui::connection::Identity {
         node: "far".into(),
         datacenter: "dc2".into(),
         server: true,
@@ -478,7 +478,7 @@ fn click_selects_a_row_and_opens_a_tab() {
         let (row, line) = screen.lines().enumerate().find(|(_, line)| line.contains(text)).expect("it is on screen");
         let column = line.chars().count() - line[line.find(text).expect("it is there")..].chars().count();
         let position = (u16::try_from(column).expect("a column"), u16::try_from(row).expect("a row"));
-        console::view::click::action(&scenario.model, position)
+        console_ui::view::click::action(&scenario.model, position)
     };
     let open = click(&mut scenario, "Members 5").expect("a tab");
     assert_eq!(open, Action::Show(Screen::Members));
@@ -495,7 +495,7 @@ fn click_selects_a_row_and_opens_a_tab() {
 fn configured_columns_replace_those_of_a_list() {
     let mut scenario = fixture::three();
     let names = ["node", "id"].map(str::to_owned);
-    console::model::lists::choose_columns(&mut scenario.model, Pane::Members, &names).expect("known columns");
+    console_ui::model::lists::choose_columns(&mut scenario.model, Pane::Members, &names).expect("known columns");
     scenario.press("2");
     assert_shows(&mut scenario, &["NODE", "ID"]);
     assert_hides(&mut scenario, &["ADDRESS", "STATUS"]);

@@ -1,9 +1,9 @@
 //! Server health and contact times on the Raft screen, from autopilot and from the leader's events.
 
-use console::msg::{Msg, PollError, Source};
-use console::polled::Polled;
+use console_ui::msg::{Msg, PollError, Source};
+use console_ui::polled::Polled;
 use serde_json::json;
-use shared::api::operator::AutopilotConfiguration;
+use shared_api::operator::AutopilotConfiguration;
 
 use crate::fixture::{self, AGENT, IDS, Scenario, answer, progress, t};
 use crate::scenarios::{assert_hides, assert_shows};

@@ -1,11 +1,11 @@
 //! The Services screen: counts, requests, status history and maintenance.
 
-use console::change_request::{AddressProbe, ChangeRequest, ProbeResult, Response};
-use console::connection::{Destination, Identity};
-use console::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, ServerKind, Source};
-use console::polled::Polled;
-use console::update::refresh_derived;
-use shared::event::*;
+use console_ui::change_request::{AddressProbe, ChangeRequest, ProbeResult, Response};
+use console_ui::connection::{Destination, Identity};
+use console_ui::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, ServerKind, Source};
+use console_ui::polled::Polled;
+use console_ui::update::refresh_derived;
+use shared_events::*;
 
 use crate::fixture::{self, AGENT, Scenario, checks, entry, instances, member, service_check, t, web};
 use crate::scenarios::{assert_hides, assert_shows};
@@ -30,7 +30,7 @@ fn service_interest(service: &str, counted: &[&str]) -> CatalogWatch {
 }
 
 /// The check by which Consul marks an instance in maintenance.
-fn maintenance_check(reason: &str) -> shared::api::health::HealthCheck {
+fn maintenance_check(reason: &str) -> shared_api::health::HealthCheck {
     let name = "Service Maintenance Mode";
     service_check("db-1", "_service_maintenance:web-2", "web-2", name, "critical", reason)
 }
@@ -95,7 +95,7 @@ fn instance_shows_its_status_history() {
     let row = screen.lines().find(|line| line.contains("172.20.20.31:8080")).expect("its row").to_owned();
     assert!(row.contains("✖") && row.contains("●") && row.contains("▲"), "{row}");
     // While the agent was unreachable, the history is unknown.
-    scenario.lost(600_000, console::connection::ConnectionError::Ended, 1, 601_000);
+    scenario.lost(600_000, console_ui::connection::ConnectionError::Ended, 1, 601_000);
     scenario.tick(900_000);
     assert_shows(&mut scenario, &["····"]);
 }
@@ -109,7 +109,7 @@ fn critical_service_shows_when_it_will_be_deregistered() {
     scenario.polled(590_050, instances("redis", vec![row.clone()]));
     assert_shows(&mut scenario, &["tcp, every 10s, timeout 5s, deregisters after 1m0s critical"]);
     // The console saw the check become critical, so the time since then is known.
-    let passing = shared::api::health::HealthCheck { status: "passing".into(), ..redis.clone() };
+    let passing = shared_api::health::HealthCheck { status: "passing".into(), ..redis.clone() };
     scenario.polled(591_000, Polled::Checks(vec![passing]));
     scenario.polled(600_000, Polled::Checks(vec![redis]));
     scenario.contact(620_000, 900);
@@ -281,7 +281,7 @@ fn read_only_mode_disables_maintenance() {
     let mut scenario = fixture::catalog().read_only();
     scenario.press("4 j tab");
     scenario.polled(590_050, web("warning", BAD, &[]));
-    let action = console::keymap::action(
+    let action = console_ui::keymap::action(
         &scenario.model,
         crossterm::event::KeyEvent::new(crossterm::event::KeyCode::Char('M'), crossterm::event::KeyModifiers::NONE),
     );
@@ -319,7 +319,7 @@ fn history_covers_checks() {
     scenario.press("4 j");
     scenario.press("[ [");
     assert_shows(&mut scenario, &["◀ "]);
-    let action = console::keymap::action(
+    let action = console_ui::keymap::action(
         &scenario.model,
         crossterm::event::KeyEvent::new(crossterm::event::KeyCode::Char('M'), crossterm::event::KeyModifiers::NONE),
     );

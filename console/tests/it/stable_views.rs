@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use console::connection::RetryJoin;
-use console::model::recovery;
-use console::model::timeline::Phase;
-use console::msg::{DemoAction, Effect, Msg, PollError, Source};
-use console::polled::Polled;
-use shared::event::*;
+use console_ui::connection::RetryJoin;
+use console_ui::model::recovery;
+use console_ui::model::timeline::Phase;
+use console_ui::msg::{DemoAction, Effect, Msg, PollError, Source};
+use console_ui::polled::Polled;
+use shared_events::*;
 
 use crate::fixture::{self, AGENT, Scenario, checks, entry, instances, serf, t, web};
 use crate::scenarios::{assert_hides, assert_shows};
@@ -100,7 +100,7 @@ fn first_instance_stays_selected_when_another_one_fails() {
     assert_shows(&mut scenario, &["▸● db-1"]);
     scenario.polled(590_100, web("passing", "", &[]));
     let all = checks("passing", "");
-    let bad = shared::api::health::HealthCheck { status: "critical".into(), ..all[4].clone() };
+    let bad = shared_api::health::HealthCheck { status: "critical".into(), ..all[4].clone() };
     let rows = vec![
         entry("node2_201", "172.20.20.22", "web-1", 80, &["v1"], &[all[3].clone(), bad]),
         entry("db-1", "172.20.20.31", "web-2", 8080, &["v1"], &[all[2].clone(), all[5].clone()]),
@@ -230,7 +230,7 @@ fn maintenance_shows_its_reason_instead_of_an_output() {
     scenario.press("4 j");
     let id = "_service_maintenance:web-2";
     let told = fixture::service_check("db-1", id, "web-2", "Service Maintenance Mode", "critical", "");
-    let maintenance_check = shared::api::health::HealthCheck { notes: "new disk".into(), ..told };
+    let maintenance_check = shared_api::health::HealthCheck { notes: "new disk".into(), ..told };
     scenario.polled(590_050, web("passing", "", &[maintenance_check]));
     assert_shows(&mut scenario, &["maint", "reason  new disk"]);
     assert_hides(&mut scenario, &["none yet"]);

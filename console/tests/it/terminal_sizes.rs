@@ -1,7 +1,7 @@
 //! Draws every screen, dialog and state at every size, also when the terminal's size differs from the model's.
 
-use console::msg::Msg;
-use console::view;
+use console_ui::msg::Msg;
+use console_ui::view;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use ratatui::Terminal;
@@ -74,7 +74,7 @@ const STATES: [(Make, &[&str]); 8] = [
 
 /// Draws into a terminal of this size without resizing the model.
 fn draw(scenario: &mut Scenario, width: u16, height: u16) {
-    console::update::refresh_derived(&mut scenario.model);
+    console_ui::update::refresh_derived(&mut scenario.model);
     let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
     let mut hidden_lines = 0;
     terminal.draw(|frame| hidden_lines = view::draw(&scenario.model, frame)).expect("a drawing");

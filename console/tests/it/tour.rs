@@ -1,7 +1,7 @@
 //! The guided demo selects the node that it names, and goes on only when the event of a step has happened.
 
-use console::msg::{DemoAction, DemoFault, Effect, FaultKind, Msg};
-use shared::event::*;
+use console_ui::msg::{DemoAction, DemoFault, Effect, FaultKind, Msg};
+use shared_events::*;
 
 use crate::fixture::{self, IDS, Scenario, member, raft_state, t};
 use crate::scenarios::{assert_hides, assert_shows};

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use color_eyre::eyre::{Result, bail};
-use shared::http::Settings;
+use shared_client::Settings;
 
 use crate::configuration::{self, Configuration};
 use crate::observe::Target;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use shared::time::WallTime;
+use shared_time::WallTime;
 
 pub fn now() -> WallTime {
     WallTime::from_micros(jiff::Timestamp::now().as_microsecond())

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail, eyre};
 use serde::Deserialize;
-use shared::cluster::mark::Mark;
-use shared::encoding;
-use shared::http::Settings;
+use shared_client::Settings;
+use shared_cluster::mark::Mark;
+use shared_text::encoding;
 use toml::Spanned;
 
 use crate::keymap::{commands, key_name};

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use shared::text::{fill, translate};
-use shared::time::WallTime;
+use shared_text::{fill, translate};
+use shared_time::WallTime;
 
 /// Index of an agent in the list of addresses that the console was started with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
-use shared::encoding;
+use shared_text::encoding;
 
 use crate::terminal;
 

@@ -5,10 +5,10 @@ use std::fmt::Write;
 
 use color_eyre::eyre::{Result, bail};
 use serde_json::{Value, json};
-use shared::cluster::impact;
-use shared::cluster::quorum::Quorum;
-use shared::cluster::server::{ServerRole, ServerRow};
-use shared::event::Pool;
+use shared_cluster::impact;
+use shared_cluster::quorum::Quorum;
+use shared_cluster::server::{ServerRole, ServerRow};
+use shared_events::Pool;
 
 use crate::model::Model;
 use crate::observe::{Observer, Target};

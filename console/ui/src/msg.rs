@@ -6,9 +6,9 @@
 //! outside carries its arrival time (`at`): `update` reads no clock.
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::operation::OperationKind;
-use shared::event::{Event, Level};
-use shared::time::WallTime;
+use shared_cluster::operation::OperationKind;
+use shared_events::{Event, Level};
+use shared_time::WallTime;
 
 use crate::change_request::{AddressProbe, ChangeRequest, ProbeResult, Response};
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination};

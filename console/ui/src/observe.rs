@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use shared::cluster::raft::Leader;
-use shared::cluster::server::ServerRow;
-use shared::http::Settings;
+use shared_client::Settings;
+use shared_cluster::raft::Leader;
+use shared_cluster::server::ServerRow;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};

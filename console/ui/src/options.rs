@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use color_eyre::eyre::{Result, bail, eyre};
-use shared::http::{ADDRESS_DEFAULT, Settings};
-use shared::text::Language;
+use shared_client::{ADDRESS_DEFAULT, Settings};
+use shared_text::Language;
 
 use crate::model::Colors;
 use crate::model::discovery::Discover;

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use shared::api::agent::AgentMember;
-use shared::api::coordinate::CoordinateEntry;
-use shared::api::health::HealthCheck;
-use shared::api::kv::KvPair;
-use shared::api::operator::{AutopilotConfiguration, OperatorHealth, RaftConfiguration, RaftServer};
-use shared::event::{CheckState, Event};
+use shared_api::agent::AgentMember;
+use shared_api::coordinate::CoordinateEntry;
+use shared_api::health::HealthCheck;
+use shared_api::kv::KvPair;
+use shared_api::operator::{AutopilotConfiguration, OperatorHealth, RaftConfiguration, RaftServer};
+use shared_events::{CheckState, Event};
 
 use crate::connection::{ConnectionError, Identity, Listing, RetryJoin};
 

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use color_eyre::eyre::{Result, bail, eyre};
-use shared::http::Settings;
-use shared::time::WallTime;
+use shared_client::Settings;
+use shared_time::WallTime;
 
 use crate::clock;
 use crate::configuration::Configuration;

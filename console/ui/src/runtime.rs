@@ -11,8 +11,8 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, WrapErr, bail};
 use crossterm::event::{Event as Input, EventStream, KeyEvent, KeyEventKind, MouseButton, MouseEventKind};
 use futures_util::StreamExt;
-use shared::http::Settings;
-use shared::text::{self, Language};
+use shared_client::Settings;
+use shared_text::Language;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -61,7 +61,7 @@ pub struct Launch {
 impl Launch {
     pub fn new(agents: Vec<Settings>, options: &Options, configuration: &Configuration) -> Self {
         let mut look = terminal::look(options.colors, options.ascii);
-        text::set_language(match options.language {
+        shared_text::set_language(match options.language {
             _ if look.ascii => Language::English,
             Some(language) => language,
             None => terminal::language(),

@@ -6,11 +6,11 @@ use std::fmt::Write;
 
 use color_eyre::eyre::Result;
 use serde_json::{Value, json};
-use shared::cluster::member::status_word;
-use shared::cluster::quorum::{Quorum, Verdict};
-use shared::cluster::server::ServerRole;
-use shared::cluster::{verdict_line, wording};
-use shared::format;
+use shared_cluster::member::status_word;
+use shared_cluster::quorum::{Quorum, Verdict};
+use shared_cluster::server::ServerRole;
+use shared_cluster::{verdict_line, wording};
+use shared_text::format;
 
 use crate::model::panes::Pane;
 use crate::model::{Model, discovery};

@@ -6,19 +6,18 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use color_eyre::eyre::Result;
-use shared::cluster::health::Health;
-use shared::format;
+use shared_cluster::health::Health;
+use shared_text::format;
 
 use crate::client::REQUEST_TIMEOUT;
 use crate::clock;
 use crate::connection::AgentKind;
 use crate::model::export::{self, Format};
 use crate::model::list::SelectionMode;
-use crate::model::lists;
 use crate::model::lists::events::EventRows;
 use crate::model::panes::Pane;
 use crate::model::services::Service;
-use crate::model::{Model, PastEvents};
+use crate::model::{Model, PastEvents, lists};
 use crate::msg::Screen;
 use crate::observe::{Observer, Target};
 use crate::recording::Recording;

@@ -22,8 +22,8 @@ use ratatui::backend::CrosstermBackend;
 use ratatui::{Frame, Terminal};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{OptionalActions, Winsize, tcgetattr, tcgetwinsize, tcsetattr, tcsetwinsize};
-use shared::text::Language;
-use shared::time::WallTime;
+use shared_text::Language;
+use shared_time::WallTime;
 
 use crate::clock;
 use crate::model::{Colors, TerminalCapabilities};

@@ -4,7 +4,7 @@
 //! capabilities of the terminal.
 
 use ratatui::style::{Color, Modifier, Style};
-use shared::cluster::mark::Mark;
+use shared_cluster::mark::Mark;
 
 use crate::model::{Colors, TerminalCapabilities};
 

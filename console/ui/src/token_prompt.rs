@@ -4,8 +4,7 @@ use std::io::{self, Write};
 
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use rustix::termios::{QueueSelector, tcflush};
-use shared::format;
-use shared::text::t;
+use shared_text::{format, t};
 
 use crate::connection::{ConnectionError, ConnectionState};
 use crate::model::Agent;

@@ -12,25 +12,23 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use agent::acl::{self, Access, Authorizer, DefaultPolicy, Resource, Rules};
-use agent::archive::{StateReader, StateWriter};
-use agent::backend::{AccessControl, Backend, Options, ServerPool};
-use agent::dns::{self, Context};
-use agent::gossip::seal::{Key, Seal};
-use agent::gossip::{self, Gossip};
-use agent::moment::{Moment, WallTime};
-use agent::prepared_query::PreparedQueries;
-use agent::rpc::document;
-use agent::swim::codec::{Message, kind};
-use agent::swim::member::{to_meta, to_tags};
-use agent::swim::packet::{PACKET_BYTES_MAX, unpack};
-use agent::swim::stream::{Scan, StreamMessage, decompress_message, push_pull};
-use agent::swim::timing::Timing;
-use agent::swim::{Config, Input, Operation, Output, Swim};
-use agent::tasks::Tasks;
-use agent::tls::Certificates;
-use agent::tls::settings::{Tls, TlsInterface};
-use agent::{consul_rpc, pki};
+use agent_acl::{Access, Authorizer, DefaultPolicy, Resource, Rules};
+use agent_archive::{StateReader, StateWriter};
+use agent_backend::{AccessControl, Backend, Options, ServerPool};
+use agent_dns::Context;
+use agent_gossip::Gossip;
+use agent_gossip::seal::{Key, Seal};
+use agent_prepared_query::PreparedQueries;
+use agent_rpc::document;
+use agent_runtime::tasks::Tasks;
+use agent_swim::codec::{Message, kind};
+use agent_swim::member::{to_meta, to_tags};
+use agent_swim::packet::{PACKET_BYTES_MAX, unpack};
+use agent_swim::stream::{Scan, StreamMessage, decompress_message, push_pull};
+use agent_swim::timing::Timing;
+use agent_swim::{Config, Input, Operation, Output, Swim};
+use agent_tls::settings::{Tls, TlsInterface};
+use agent_tls::{Certificates, pki};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::{FutureExt, StreamExt};
 use hickory_server::net::BufDnsStreamHandle;
@@ -40,8 +38,9 @@ use hickory_server::proto::op::Message as DnsMessage;
 use hickory_server::server::{Request, RequestHandler, ResponseHandle};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use shared::event::Pool;
-use shared::http::verifier::Verifier;
+use shared_client::verifier::Verifier;
+use shared_events::Pool;
+use shared_time::{Moment, WallTime};
 use tokio::sync::mpsc;
 
 pub(crate) fn packet(bytes: &[u8]) {
@@ -67,10 +66,10 @@ pub(crate) fn stream(bytes: &[u8]) {
 }
 
 /// A server for HashiCorp's agents, alone in its pool. It keeps what earlier calls wrote.
-static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, consul_rpc::Context)> = LazyLock::new(|| {
+static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Context)> = LazyLock::new(|| {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let (tasks, Config { pool, name, tags, timing, coordinates, .. }) = (Tasks::new(), config());
-    let options = gossip::Options {
+    let options = agent_gossip::Options {
         pool,
         name,
         tags,
@@ -89,7 +88,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, consul_rpc::Context)> =
     let lan = runtime.block_on(Gossip::open(options, &tasks, mpsc::channel(1).0)).expect("a pool on loopback");
     let backend = runtime.block_on(in_memory::server(&tasks));
     runtime.block_on(backend.raft_peers(Default::default())).expect("a leader");
-    (runtime, tasks, consul_rpc::Context { backend, lan, wan: None, datacenter: "dc1".to_owned() })
+    (runtime, tasks, agent_consul_rpc::Context { backend, lan, wan: None, datacenter: "dc1".to_owned() })
 });
 
 /// Blocking queries are given up after this time.
@@ -109,7 +108,7 @@ pub(crate) fn call(bytes: &[u8]) {
         return;
     };
     let (runtime, tasks, context) = &*SERVER;
-    let call = consul_rpc::call(context, method, rest[..end].to_vec().into());
+    let call = agent_consul_rpc::call(context, method, rest[..end].to_vec().into());
     if let Ok(Ok(answer)) = runtime.block_on(async { tokio::time::timeout(CALL_TIME_MAX, call).await }) {
         assert_eq!(document::Scan::default().end(&answer), Ok(Some(answer.len())), "{method}");
     }
@@ -119,7 +118,7 @@ pub(crate) fn call(bytes: &[u8]) {
 /// The rules of a policy. The shortcuts of the authorizer must never allow more than a question for one name does.
 pub(crate) fn rules(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
-    let _ = acl::translate(&text);
+    let _ = agent_acl::translate(&text);
     let Ok(rules) = Rules::parse(&text) else { return };
     let names: Vec<_> = text.split('"').skip(1).step_by(2).take(24).collect();
     for default in [DefaultPolicy::Allow, DefaultPolicy::Deny] {
@@ -136,7 +135,7 @@ pub(crate) fn rules(bytes: &[u8]) {
 
 /// A certificate in DER that a peer shows or a file has, or a whole file. An error about a file names it.
 pub(crate) fn certificate(bytes: &[u8]) {
-    const KEY: &str = include_str!("../../../../shared/tests/certificates/authority.key");
+    const KEY: &str = include_str!("../../../../shared/client/tests/certificates/authority.key");
     const NOW_SECONDS: u32 = 1_800_000_000;
     let (shown, name) = (CertificateDer::from(bytes.to_vec()), "localhost".try_into().expect("a name"));
     let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW_SECONDS.into()));
@@ -195,15 +194,15 @@ pub(crate) fn tags(meta: &[u8]) {
 }
 
 /// The DNS interface of a client agent that knows no server.
-static DNS: LazyLock<(tokio::runtime::Runtime, dns::Handle)> = LazyLock::new(|| {
+static DNS: LazyLock<(tokio::runtime::Runtime, agent_dns::Handle)> = LazyLock::new(|| {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let entered = runtime.enter();
     let tasks = Tasks::new();
     let backend = Backend::client(ServerPool::empty(&tasks), Options::default(), AccessControl::off(&tasks));
     let prepared_queries = PreparedQueries { backend: backend.clone(), lan: None, node_name: "n1".to_owned() };
-    let settings = agent::config::Dns::default();
+    let settings = agent_config::Dns::default();
     let context = Context { backend, prepared_queries, settings, recursors: Vec::new(), datacenter: "dc1".to_owned() };
-    let handle = dns::Handle::new(context);
+    let handle = agent_dns::Handle::new(context);
     drop(entered);
     (runtime, handle)
 });

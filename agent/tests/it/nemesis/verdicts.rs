@@ -5,12 +5,12 @@ use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use console::model::Model;
-use console::model::discovery::Discover;
-use console::observe::{Observer, Target};
+use console_ui::model::Model;
+use console_ui::model::discovery::Discover;
+use console_ui::observe::{Observer, Target};
 use rustix::process::Signal;
-use shared::cluster::quorum::Verdict;
-use shared::http::Settings;
+use shared_client::Settings;
+use shared_cluster::quorum::Verdict;
 
 use super::cluster::{Agent, Cluster, LIMIT};
 use super::verdict_judge::{Claim, LATE_MAX, Truth};

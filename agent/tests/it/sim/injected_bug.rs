@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use agent::moment::Moment;
-use agent::swim::codec::{Alive, Message};
-use agent::swim::packet::{PACKET_BYTES_MAX, pack, unpack};
-use agent::swim::{Input, Notice, Output, Packet, Swim};
-use shared::event::{MemberEvent, MemberStatus};
+use agent_swim::codec::{Alive, Message};
+use agent_swim::packet::{PACKET_BYTES_MAX, pack, unpack};
+use agent_swim::{Input, Notice, Output, Packet, Swim};
+use shared_events::{MemberEvent, MemberStatus};
+use shared_time::Moment;
 
 /// A mistake that an implementation could make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent::moment::Moment;
-use agent::swim::codec::{Message, State};
-use agent::swim::packet::{PACKET_BYTES_MAX, unpack};
-use agent::swim::stream::{STREAM_BYTES_MAX, StreamMessage};
-use agent::swim::{DialId, Input, Notice, Output, Stats};
-use shared::event::{MemberEvent, MemberStatus};
+use agent_swim::codec::{Message, State};
+use agent_swim::packet::{PACKET_BYTES_MAX, unpack};
+use agent_swim::stream::{STREAM_BYTES_MAX, StreamMessage};
+use agent_swim::{DialId, Input, Notice, Output, Stats};
+use shared_events::{MemberEvent, MemberStatus};
+use shared_time::Moment;
 
 use super::injected_bug::{Instance, MemberView};
 use super::network::NodeId;
@@ -406,11 +406,11 @@ fn check_wakes(wakes: u32) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use agent::swim::codec::{Accusation, Alive};
-    use agent::swim::packet::pack;
-    use agent::swim::timing::Timing;
-    use agent::swim::{Config, Operation, Swim, VERSIONS, stream};
-    use shared::event::Pool;
+    use agent_swim::codec::{Accusation, Alive};
+    use agent_swim::packet::pack;
+    use agent_swim::timing::Timing;
+    use agent_swim::{Config, Operation, Swim, VERSIONS, stream};
+    use shared_events::Pool;
 
     use super::*;
 

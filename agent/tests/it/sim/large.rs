@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use agent::swim::timing::Timing;
+use agent_swim::timing::Timing;
 use rand::Rng;
-use shared::event::MemberStatus;
+use shared_events::MemberStatus;
 
 use super::chaos::{number, seeds};
 use super::network::NodeId;

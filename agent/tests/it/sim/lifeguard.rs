@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use agent::moment::Moment;
-use agent::swim::timing::Timing;
+use agent_swim::timing::Timing;
 use rand::seq::SliceRandom;
+use shared_time::Moment;
 
 use super::chaos::number;
 use super::network::NodeId;

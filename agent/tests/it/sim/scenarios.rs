@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use agent::swim::timing::Timing;
+use agent_swim::timing::Timing;
 use rand::Rng;
 use rand::seq::SliceRandom;
-use shared::event::MemberStatus;
+use shared_events::MemberStatus;
 
 use super::chaos::seeds;
 use super::network::{NetworkConditions, NodeId};

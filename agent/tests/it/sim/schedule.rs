@@ -6,11 +6,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use agent::swim::timing::Timing;
+use agent_swim::timing::Timing;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
-use shared::event::{MemberEvent, MemberStatus};
+use shared_events::{MemberEvent, MemberStatus};
 
 use super::injected_bug::InjectedBug;
 use super::network::{NetworkConditions, NodeId};

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use agent::moment::Moment;
-use agent::swim::codec::{Alive, State};
-use agent::swim::timing::Timing;
-use agent::swim::{Config, DialId, Input, Notice, Operation, Output, Swim, VERSIONS, member, stream};
+use agent_swim::codec::{Alive, State};
+use agent_swim::timing::Timing;
+use agent_swim::{Config, DialId, Input, Notice, Operation, Output, Swim, VERSIONS, member, stream};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
-use shared::event::{MemberStatus, Pool};
+use shared_events::{MemberStatus, Pool};
+use shared_time::Moment;
 
 use super::injected_bug::{InjectedBug, Instance, MemberView};
 use super::invariants::{InputSummary, InvariantChecker};

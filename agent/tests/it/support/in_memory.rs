@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use agent::backend::{AccessControl, Backend, Options, ServerPool, Watches};
-use agent::raft::{Options as RaftOptions, Raft};
-use agent::tasks::Tasks;
+use agent_backend::{AccessControl, Backend, Options, ServerPool, Watches};
+use agent_raft::{Options as RaftOptions, Raft};
+use agent_runtime::tasks::Tasks;
 use tokio::sync::mpsc;
 
 pub(crate) async fn server(tasks: &Tasks) -> Backend {
@@ -16,7 +16,7 @@ pub(crate) async fn server(tasks: &Tasks) -> Backend {
         address: "127.0.0.1:8300".to_owned(),
         multiplier: 1,
         bootstrap: true,
-        retention: agent::raft::Retention {
+        retention: agent_raft::Retention {
             snapshot_threshold: 16_384,
             snapshot_interval: Duration::from_secs(30),
             trailing_logs: 10_240,

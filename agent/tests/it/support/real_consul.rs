@@ -76,10 +76,10 @@ impl RealConsul {
         self.ask(|client| with_query(path, |path| client.put(path)).body(body.to_owned()))
     }
 
-    fn ask(&self, question: impl for<'a> Fn(&'a shared::http::Client) -> shared::http::Request<'a>) -> String {
+    fn ask(&self, question: impl for<'a> Fn(&'a shared_client::Client) -> shared_client::Request<'a>) -> String {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let settings = shared::http::Settings { address: self.address(), ..Default::default() };
-        let client = shared::http::Client::new(&settings).expect("plain settings");
+        let settings = shared_client::Settings { address: self.address(), ..Default::default() };
+        let client = shared_client::Client::new(&settings).expect("plain settings");
         runtime.block_on(async {
             match question(&client).within(Duration::from_secs(30)).send().await {
                 Ok(answer) => answer.text().await.unwrap_or_default(),
@@ -90,7 +90,7 @@ impl RealConsul {
 }
 
 /// Moves the parameters of a path to the request, which escapes both.
-fn with_query<'a>(path: &str, request: impl FnOnce(&str) -> shared::http::Request<'a>) -> shared::http::Request<'a> {
+fn with_query<'a>(path: &str, request: impl FnOnce(&str) -> shared_client::Request<'a>) -> shared_client::Request<'a> {
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
     query.split('&').filter(|pair| !pair.is_empty()).fold(request(path), |request, pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use shared::duration;
+use shared_go::duration;
 
 use crate::connection::{Identity, RetryJoin};
 

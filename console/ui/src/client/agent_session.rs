@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use shared::api::query;
-use shared::http::{Answer, Client, Error, Request};
+use shared_api::query;
+use shared_client::{Answer, Client, Error, Request};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 
 use super::Periods;

@@ -35,9 +35,10 @@ impl Backoff {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use rand::SeedableRng;
     use rand::rngs::SmallRng;
+
+    use super::*;
 
     #[test]
     fn pauses_double_from_1_to_30_seconds_until_a_success() {

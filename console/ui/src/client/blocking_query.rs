@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use shared::http::Request;
-use shared::http::blocking::Watch;
+use shared_client::Request;
+use shared_client::blocking::Watch;
 use tokio::sync::watch::Receiver;
 
 use super::agent_session::{AgentSession, Rows, sleep_or_refresh};

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use shared::event::{Body, CheckEvent, CheckState, Event, SNAPSHOT_END};
-use shared::http::sse::{self, Item, Parser};
-use shared::http::{Client, Settings};
+use shared_client::sse::{self, Item, Parser};
+use shared_client::{Client, Settings};
+use shared_events::{Body, CheckEvent, CheckState, Event, SNAPSHOT_END};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use shared::api::agent::AgentMember;
-use shared::api::operator::RaftConfiguration;
-use shared::http::{Client, Error, Request, Settings};
+use shared_api::agent::AgentMember;
+use shared_api::operator::RaftConfiguration;
+use shared_client::{Client, Error, Request, Settings};
 use tokio::sync::mpsc;
 
 use super::agent_self::{parse_identity, parse_raft_stats};

@@ -4,8 +4,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use serde_json::Value;
-use shared::event::Level;
-use shared::http::{Answer, Error, Failure};
+use shared_client::{Answer, Error, Failure};
+use shared_events::Level;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

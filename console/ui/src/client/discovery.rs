@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::Value;
-use shared::http::{ADDRESS_DEFAULT, Client, Settings};
+use shared_client::{ADDRESS_DEFAULT, Client, Settings};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

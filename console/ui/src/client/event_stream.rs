@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use shared::event::{Body, Event, Framing, KINDS, LAGGED, Level, LogEvent, RESET, SNAPSHOT_END};
-use shared::http::sse::{self, Item, Parser};
-use shared::http::{Answer, Error, Failure};
+use shared_client::sse::{self, Item, Parser};
+use shared_client::{Answer, Error, Failure};
+use shared_events::{Body, Event, Framing, KINDS, LAGGED, Level, LogEvent, RESET, SNAPSHOT_END};
 use tokio::sync::watch;
 use tokio::time::timeout;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shared::api::kv::KvPair;
+use shared_api::kv::KvPair;
 
 use super::agent_session::AgentSession;
 use super::blocking_query::BlockingQuery;

@@ -30,10 +30,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use active_agent::ActiveAgent;
+use agent_session::AgentSession;
+pub use agent_session::REQUEST_TIMEOUT;
+use backoff::Backoff;
+use detect::DetectedAgent;
+pub use discovery::find as find_servers;
+use event_stream::StreamPosition;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use shared::event::Level;
-use shared::http::{self, Settings};
+use requests::RequestTasks;
+use shared_client::Settings;
+use shared_events::Level;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -41,15 +49,6 @@ use crate::clock;
 use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
 use crate::msg::{CatalogWatch, Effect, Msg, Source};
 use crate::secret::Secret;
-use active_agent::ActiveAgent;
-use agent_session::AgentSession;
-use backoff::Backoff;
-use detect::DetectedAgent;
-use event_stream::StreamPosition;
-use requests::RequestTasks;
-
-pub use agent_session::REQUEST_TIMEOUT;
-pub use discovery::find as find_servers;
 
 /// Capacity of the queue to the main loop. When it is full, the connectors wait.
 pub const QUEUE_CAPACITY: usize = 1_024;
@@ -69,7 +68,7 @@ pub struct Client {
     /// One sender per agent. Each value sent is a request to refresh.
     refresh: Vec<watch::Sender<u64>>,
     /// One sender per agent. A new client has another token.
-    http: Vec<watch::Sender<http::Client>>,
+    http: Vec<watch::Sender<shared_client::Client>>,
     /// Number of agents that were given at the start. Only these get a token that the operator types.
     configured: usize,
     log_level: watch::Sender<Level>,
@@ -82,12 +81,15 @@ pub struct Client {
 
 impl Client {
     /// Starts the connectors. Must be called in a tokio runtime.
-    pub fn start(agents: &[Settings], messages: &mpsc::Sender<Msg>) -> Result<Self, http::Error> {
+    pub fn start(agents: &[Settings], messages: &mpsc::Sender<Msg>) -> Result<Self, shared_client::Error> {
         Self::start_with_periods(agents, Periods::new(), messages)
     }
 
     /// Like [`Self::start`], for a command that needs neither services nor checks: both can be large.
-    pub fn start_without_catalog(agents: &[Settings], messages: &mpsc::Sender<Msg>) -> Result<Self, http::Error> {
+    pub fn start_without_catalog(
+        agents: &[Settings],
+        messages: &mpsc::Sender<Msg>,
+    ) -> Result<Self, shared_client::Error> {
         let client = Self::start(agents, messages)?;
         client.interest.send_modify(|interest| interest.is_without_catalog = true);
         Ok(client)
@@ -98,7 +100,7 @@ impl Client {
         agents: &[Settings],
         periods: Periods,
         messages: &mpsc::Sender<Msg>,
-    ) -> Result<Self, http::Error> {
+    ) -> Result<Self, shared_client::Error> {
         let (log_level, _) = watch::channel(Level::Info);
         let (interest, _) = watch::channel(CatalogWatch::default());
         let mut client = Self {
@@ -119,10 +121,10 @@ impl Client {
         Ok(client)
     }
 
-    fn start_connector(&mut self, settings: &Settings) -> Result<(), http::Error> {
+    fn start_connector(&mut self, settings: &Settings) -> Result<(), shared_client::Error> {
         let Ok(id) = u8::try_from(self.refresh.len()) else { return Ok(()) };
         let (refresh, refresh_signal) = watch::channel(0);
-        let (new_http, http) = watch::channel(http::Client::new(settings)?);
+        let (new_http, http) = watch::channel(shared_client::Client::new(settings)?);
         let interest = self.interest.subscribe();
         let current = http.borrow().clone();
         let connector = Connector {
@@ -150,10 +152,10 @@ impl Client {
     }
 
     /// Uses this token for the agents that were given at the start, and connects to them again.
-    pub fn authenticate(&mut self, token: &Secret) -> Result<(), http::Error> {
+    pub fn authenticate(&mut self, token: &Secret) -> Result<(), shared_client::Error> {
         let settings = self.requests.authenticate(self.configured, token);
         for (settings, http) in settings.iter().zip(&self.http) {
-            http.send_replace(http::Client::new(settings)?);
+            http.send_replace(shared_client::Client::new(settings)?);
         }
         // Ends the pauses after failures.
         self.refresh.iter().for_each(|refresh| refresh.send_modify(|count| *count += 1));
@@ -211,7 +213,7 @@ impl Client {
 /// Connects to one agent, again and again.
 struct Connector {
     session: AgentSession,
-    http: watch::Receiver<http::Client>,
+    http: watch::Receiver<shared_client::Client>,
     active_agent: ActiveAgent,
     log_level: watch::Receiver<Level>,
     backoff: Backoff,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use shared::http::Answer;
+use shared_client::Answer;
 use tokio::time::{Instant, timeout};
 
 use super::agent_session::{AgentSession, sleep_or_refresh};

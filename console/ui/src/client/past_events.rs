@@ -1,7 +1,7 @@
 //! Reads the events that a Quorate agent has buffered from before this console connected.
 
-use shared::event::{Event, KINDS, SNAPSHOT_END};
-use shared::http::sse::{Item, Parser};
+use shared_client::sse::{Item, Parser};
+use shared_events::{Event, KINDS, SNAPSHOT_END};
 
 use super::agent_session::{AgentSession, REQUEST_TIMEOUT};
 use super::event_stream::{EVENT_BYTES_MAX, is_event_stream};

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use shared::api::agent::AgentMember;
-use shared::cluster::registration::{UNREGISTERED, UNREGISTERED_META};
-use shared::consul_server::ServerTags;
+use shared_api::agent::AgentMember;
+use shared_api::registration::{UNREGISTERED, UNREGISTERED_META};
+use shared_events::consul_server::ServerTags;
 use tokio::sync::Notify;
 
 use super::agent_self::{parse_election_timeout, parse_identity, parse_raft_stats, parse_retry_join};

@@ -1,7 +1,7 @@
 //! Classifies errors of the HTTP client: either a single endpoint failed ([`PollError`]), or the connection to the
 //! agent ([`ConnectionError`]).
 
-use shared::http::{Error, Failure};
+use shared_client::{Error, Failure};
 
 use crate::connection::ConnectionError;
 use crate::msg::PollError;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::Value;
-use shared::api::query;
-use shared::cluster::change_request::JOIN_ADDRESSES_MAX;
-use shared::http::{self, Settings};
+use shared_api::query;
+use shared_client::Settings;
+use shared_cluster::change_request::JOIN_ADDRESSES_MAX;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -199,11 +199,11 @@ fn write_new_file(name: &str, text: &str) -> Result<String, String> {
                 let path = path.display();
                 return match written {
                     Ok(()) => Ok(path.to_string()),
-                    Err(error) => Err(format!("{path}: {}", http::system_text(&error))),
+                    Err(error) => Err(format!("{path}: {}", shared_client::system_text(&error))),
                 };
             }
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(format!("{}: {}", path.display(), http::system_text(&error))),
+            Err(error) => return Err(format!("{}: {}", path.display(), shared_client::system_text(&error))),
         }
     }
     Err(format!("{} already contains {FILES_MAX} files named {name}; remove some", directory.display()))
@@ -214,7 +214,7 @@ fn not_sent(reason: String) -> Response {
 }
 
 async fn send_change(settings: &Settings, change: &ChangeRequest) -> Response {
-    let client = match http::Client::new(settings) {
+    let client = match shared_client::Client::new(settings) {
         Ok(client) => client,
         Err(error) => return Response::NoAnswer(classify(&error)),
     };
@@ -254,7 +254,7 @@ async fn probe_port(address: &str) -> Result<OpenPort, ConnectionError> {
                 ConnectionError::Other("is not a valid address: use host or host:port".into())
             }
             _ if error.raw_os_error().is_none() => ConnectionError::Unresolved,
-            _ => ConnectionError::Unreachable(http::system_text(&error)),
+            _ => ConnectionError::Unreachable(shared_client::system_text(&error)),
         }),
         Err(_) => Err(ConnectionError::TimedOut),
     }
@@ -262,7 +262,7 @@ async fn probe_port(address: &str) -> Result<OpenPort, ConnectionError> {
 
 /// The identity of the agent that answers HTTP at this address.
 async fn probe_agent(settings: Option<Settings>) -> ProbeResult {
-    let client = match settings.map(|settings| http::Client::new(&settings)) {
+    let client = match settings.map(|settings| shared_client::Client::new(&settings)) {
         Some(Ok(client)) => client,
         Some(Err(error)) => return ProbeResult::Unreachable(classify(&error)),
         None => return ProbeResult::Unreachable(ConnectionError::Other("is not a configured agent".to_owned())),

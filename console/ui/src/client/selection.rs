@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use shared::http::Request;
+use shared_client::Request;
 
 use super::agent_session::AgentSession;
 use super::blocking_query::BlockingQuery;

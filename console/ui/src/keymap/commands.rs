@@ -2,10 +2,10 @@
 //!
 //! Names and texts come from the tables, so that a new key or screen is a command without further code.
 
-use shared::cluster::member::status_word;
-use shared::cluster::operation::OperationKind;
-use shared::event::MemberStatus;
-use shared::text::{t, translate};
+use shared_cluster::member::status_word;
+use shared_cluster::operation::OperationKind;
+use shared_events::MemberStatus;
+use shared_text::{t, translate};
 
 use super::{Binding, Group, TABLE, key_name};
 use crate::connection::AgentKind;

@@ -10,14 +10,13 @@ mod unbound;
 use std::borrow::Cow;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+pub use table::{Binding, Group, TABLE, Valid};
+pub use unbound::{reason, unbound};
 
 use crate::model::panes::Layout;
 use crate::model::screens::{self, KeySet, ScreenRow};
 use crate::model::{Model, Overlay, dialog, recovery};
 use crate::msg::{Action, DialogKey, Motion, PaletteKey};
-
-pub use table::{Binding, Group, TABLE, Valid};
-pub use unbound::{reason, unbound};
 
 const NONE: KeyModifiers = KeyModifiers::NONE;
 const CONTROL: KeyModifiers = KeyModifiers::CONTROL;

@@ -1,7 +1,7 @@
 //! The key table: one row per key or pair of keys, with its actions, its help text and the state in which it works.
 
 use crossterm::event::{KeyCode, KeyModifiers};
-use shared::cluster::operation::OperationKind;
+use shared_cluster::operation::OperationKind;
 
 use crate::model::screens::{KeySet, SCREENS};
 use crate::msg::{Action, CopyFormat, DemoAction, Motion, PlaySpeed, TimeStep, Zoom};

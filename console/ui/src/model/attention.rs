@@ -1,13 +1,13 @@
 //! Collects current problems for the "Needs attention" pane, worst first.
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::attention::{CheckReport, Concern, Concerns};
-use shared::cluster::health::Health;
-use shared::cluster::mark::Mark;
-use shared::cluster::quorum::Quorum;
-use shared::cluster::wording;
-use shared::event::Pool;
-use shared::text::t;
+use shared_cluster::attention::{CheckReport, Concern, Concerns};
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_cluster::quorum::Quorum;
+use shared_cluster::wording;
+use shared_events::Pool;
+use shared_text::t;
 
 use super::Model;
 use super::table_state::TableState;

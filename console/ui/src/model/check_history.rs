@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::health::Health;
-use shared::time::WallTime;
+use shared_cluster::health::Health;
+use shared_time::WallTime;
 
 /// Cells of the displayed history, and the time that they cover.
 pub const CELLS: usize = 8;

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::health::{Health, is_flapping, maintenance_id};
-use shared::time::WallTime;
+use shared_cluster::health::{Health, is_flapping, maintenance_id};
+use shared_time::WallTime;
 
 use super::check_history::{CheckHistory, ObservationGaps, SPAN_US};
 use super::table_state::TableState;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use shared::time::WallTime;
+use shared_time::WallTime;
 
 use crate::connection::{AgentId, ConnectionError};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use shared::event::MemberStatus;
-use shared::time::WallTime;
+use shared_events::MemberStatus;
+use shared_time::WallTime;
 
 use super::{Agent, Model};
 use crate::connection::{AgentId, ConnectionError, ConnectionState};
@@ -76,7 +76,7 @@ fn listed(model: &Model, counts: impl Fn(&Agent) -> bool) -> Vec<ListedServer> {
     let mut hosts: BTreeMap<&String, &str> = members.map(|it| (&it.state.name, it.state.address.as_str())).collect();
     // The token may hide members.
     for peer in
-        model.raft.peers.iter().filter(|peer| model.members.find(shared::event::Pool::Lan, &peer.node).is_none())
+        model.raft.peers.iter().filter(|peer| model.members.find(shared_events::Pool::Lan, &peer.node).is_none())
     {
         if let Some((host, _)) = peer.address.rsplit_once(':').filter(|_| !peer.node.is_empty()) {
             hosts.insert(&peer.node, host.trim_matches(['[', ']']));

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::election::{Election, ElectionKey, ElectionLog};
-use shared::time::WallTime;
+use shared_cluster::election::{Election, ElectionKey, ElectionLog};
+use shared_time::WallTime;
 
 use super::table_state::TableState;
 

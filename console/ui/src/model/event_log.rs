@@ -5,10 +5,10 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::mark::Mark;
-use shared::event::Level;
-use shared::format;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_events::Level;
+use shared_text::format;
+use shared_time::WallTime;
 
 use super::list::ListState;
 use super::table_state::TableSettings;

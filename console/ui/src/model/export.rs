@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use serde_json::{Map, Number, Value as Json};
-use shared::format;
+use shared_text::format;
 
 use super::Model;
 use super::export_sheet::{self, Sheet};

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
-use shared::row_filter::{RowFilter, TEXT_MAX};
+use shared_text::row_filter::{RowFilter, TEXT_MAX};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filter {

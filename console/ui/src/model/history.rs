@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::raft::Peer;
-use shared::time::WallTime;
+use shared_cluster::raft::Peer;
+use shared_time::WallTime;
 
 use super::event_log::Kind;
 use super::{Model, screens};
@@ -145,7 +145,7 @@ impl History {
     }
 
     pub fn store_model(&mut self, model: Model) {
-        let rows = model.members.count(shared::event::Pool::Lan)
+        let rows = model.members.count(shared_events::Pool::Lan)
             + model.event_log.len()
             + model.checks.rows().len()
             + model.services.count()

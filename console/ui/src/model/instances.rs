@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::health::{Health, is_maintenance};
-use shared::time::WallTime;
+use shared_cluster::health::{Health, is_maintenance};
+use shared_time::WallTime;
 
 use super::checks::{CheckDefinition, Checks};
 use super::filter::Filter;

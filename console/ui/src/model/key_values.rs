@@ -4,13 +4,12 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use shared::api::kv::KvPair;
-use shared::cluster::locks::{self, LockChangeKind, LockLog};
-use shared::cluster::mark::Mark;
-use shared::format;
-use shared::key_value::ValueFormat;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_api::kv::KvPair;
+use shared_cluster::key_value::ValueFormat;
+use shared_cluster::locks::{self, LockChangeKind, LockLog};
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+use shared_time::WallTime;
 
 use super::table_state::TableState;
 use super::value_text;

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
-use shared::time::WallTime;
+use shared_time::WallTime;
 
 /// Contacts kept. Three servers report one each every second.
 const CONTACTS_MAX: usize = 256;

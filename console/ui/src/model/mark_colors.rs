@@ -1,7 +1,7 @@
 //! Colours that the configuration file sets for marks.
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::mark::Mark;
+use shared_cluster::mark::Mark;
 
 /// Colours that replace the theme's, as numbers of the 256 colours of terminals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

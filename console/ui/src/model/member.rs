@@ -1,11 +1,10 @@
 //! One member of a gossip pool, with the changes observed since the console started.
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::mark::Mark;
-use shared::cluster::{member, member_text};
-use shared::consul_server;
-use shared::event::{MemberState, MemberStatus, Pool};
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_cluster::{member, member_text};
+use shared_events::{MemberState, MemberStatus, Pool, consul_server};
+use shared_time::WallTime;
 
 /// Changes kept per member. The oldest are dropped first.
 const TURNS_MAX: usize = 40;

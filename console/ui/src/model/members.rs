@@ -4,10 +4,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::registration::Unregistered;
-use shared::consul_server::ConsulServer;
-use shared::event::{MemberState, MemberStatus, Pool};
-use shared::time::WallTime;
+use shared_cluster::registration::Unregistered;
+use shared_events::consul_server::ConsulServer;
+use shared_events::{MemberState, MemberStatus, Pool};
+use shared_time::WallTime;
 
 use super::list::ListState;
 pub use super::member::{Member, MemberChange, Suspicion};

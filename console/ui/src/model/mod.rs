@@ -42,18 +42,18 @@ pub mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use panes::{Layout, Pane, RowCounts};
 use serde::{Deserialize, Serialize};
-use shared::cluster::impact::Impact;
-use shared::cluster::mark::Mark;
-use shared::cluster::quorum::Verdict;
-use shared::cluster::server::ServerRow;
-use shared::event::{CertificateEnd, Event, Pool, Protection};
-use shared::time::WallTime;
+use services::{HealthCounts, Service};
+use shared_cluster::impact::Impact;
+use shared_cluster::mark::Mark;
+use shared_cluster::quorum::Verdict;
+use shared_cluster::server::ServerRow;
+use shared_events::{CertificateEnd, Event, Pool, Protection};
+use shared_time::WallTime;
 
 use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing, RetryJoin};
 use crate::msg::{Action, CatalogWatch, DemoFault, PollError, Screen, Seek, Source};
-use panes::{Layout, Pane, RowCounts};
-use services::{HealthCounts, Service};
 
 /// Start options; constant while the console runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use shared::api::coordinate::Coordinate;
-use shared::event::MemberStatus;
-use shared::time::WallTime;
+use shared_api::coordinate::Coordinate;
+use shared_events::MemberStatus;
+use shared_time::WallTime;
 
 use super::list::ListState;
 use super::members::Members;
@@ -147,7 +147,7 @@ impl Network {
     pub fn refresh(&mut self, members: &Members, now: WallTime, page: usize) {
         for (target, pair) in self.suspicions.values_mut().flatten() {
             let is_alive = || {
-                let member = members.find(shared::event::Pool::Lan, target);
+                let member = members.find(shared_events::Pool::Lan, target);
                 member.is_some_and(|member| member.state.status == MemberStatus::Alive)
             };
             if pair.open.is_some_and(|since| now.micros_since(since) > REFUTED_US) && is_alive() {

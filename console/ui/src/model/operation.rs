@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::mark::Mark;
-use shared::cluster::operation::OperationKind;
-use shared::event::MemberStatus;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::OperationKind;
+use shared_events::MemberStatus;
+use shared_text::t;
+use shared_time::WallTime;
 
 use crate::change_request::ChangeRequest;
 

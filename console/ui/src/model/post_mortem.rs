@@ -1,10 +1,9 @@
 //! A Markdown report about an election: its cause, its votes, how long it took, and what happened around it.
 
-use shared::cluster::election::{Election, Outcome};
-use shared::cluster::{election_text, wording};
-use shared::format;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::election::{Election, Outcome};
+use shared_cluster::{election_text, wording};
+use shared_text::{format, t};
+use shared_time::WallTime;
 
 use super::Model;
 use super::event_log::Kind;

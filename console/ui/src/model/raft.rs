@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::election::OutageDuration;
-use shared::cluster::quorum::LostVoters;
-use shared::cluster::raft::{Leader, LeaderInfo, ObservedRaft, Peer};
-use shared::time::WallTime;
+use shared_cluster::election::OutageDuration;
+use shared_cluster::quorum::LostVoters;
+use shared_cluster::raft::{Leader, LeaderInfo, ObservedRaft, Peer};
+use shared_time::WallTime;
 
 use super::elections::Elections;
 use super::leader_contact::LeaderContact;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
-use shared::time::WallTime;
+use shared_time::WallTime;
 
 /// Samples kept, one per second.
 const SAMPLES_MAX: usize = 120;

@@ -1,10 +1,10 @@
 //! Recovery from a lost quorum: the last known voters, the survivor with the most complete log, and a
 //! `raft/peers.json` for a new cluster. Pure; `view` draws it and `client` writes the file.
 
-use shared::cluster::quorum::{Quorum, Verdict};
-use shared::cluster::raft::ObservedRaft;
-use shared::cluster::server::ServerRow;
-use shared::time::WallTime;
+use shared_cluster::quorum::{Quorum, Verdict};
+use shared_cluster::raft::ObservedRaft;
+use shared_cluster::server::ServerRow;
+use shared_time::WallTime;
 
 use super::Model;
 
@@ -91,7 +91,7 @@ fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use shared::cluster::raft::ServerProgress;
+    use shared_cluster::raft::ServerProgress;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::health::Health;
+use shared_cluster::health::Health;
 
 use super::checks::Checks;
 use super::table_state::TableState;

@@ -4,9 +4,9 @@
 //! any other fault the guide waits until the operator has removed it.
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::quorum::Verdict;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::quorum::Verdict;
+use shared_text::t;
+use shared_time::WallTime;
 
 use super::{Model, dialog};
 use crate::msg::{DemoFault, FaultKind};

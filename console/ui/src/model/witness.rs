@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use shared::cluster::raft::Report;
-use shared::event::{EventId, RaftState};
-use shared::time::WallTime;
+use shared_cluster::raft::Report;
+use shared_events::{EventId, RaftState};
+use shared_time::WallTime;
 
 /// An agent that changes between "in use" and "observed" is connected again within this time.
 const HANDOVER_US: i64 = 1_000_000;

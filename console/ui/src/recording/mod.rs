@@ -15,17 +15,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use serde::{Deserialize, Serialize};
-use shared::http::Settings;
-use shared::time::WallTime;
-
-use crate::model::history::{Chapter, Step};
-use crate::msg::Seek;
-
 pub use reader::{OpenError, Recording};
 pub use recorder::{Recorder, record};
 pub use redact::Redactor;
+use serde::{Deserialize, Serialize};
+use shared_client::Settings;
+use shared_time::WallTime;
 pub use writer::{Limits, Writer};
+
+use crate::model::history::{Chapter, Step};
+use crate::msg::Seek;
 
 /// The format that this version writes, and the newest that it reads. New kinds of lines and new fields do not change
 /// it.

@@ -6,10 +6,10 @@
 use std::collections::{HashMap, HashSet};
 
 use serde_json::{Value, json};
-use shared::event::{
+use shared_events::{
     AgentEvent, Body, CheckEvent, ElectionEvent, Event, MemberEvent, Pool, RaftEvent, ReplicationEvent,
 };
-use shared::time::WallTime;
+use shared_time::WallTime;
 
 use crate::connection::{AgentId, Listing};
 use crate::msg::{Msg, Source, StreamFrame};

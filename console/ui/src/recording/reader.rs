@@ -9,7 +9,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use flate2::bufread::MultiGzDecoder;
-use shared::time::WallTime;
+use shared_time::WallTime;
 
 use super::{FORMAT, Header, HeaderLine, Index, IndexLine, PACKED_EXTENSION, segment_files};
 use crate::connection::{AgentId, ConnectionState};

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, eyre};
-use shared::http::Settings;
-use shared::time::WallTime;
+use shared_client::Settings;
+use shared_time::WallTime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
@@ -111,5 +111,5 @@ fn report_connection(agents: &[Settings], msg: &Msg) {
 
 /// Writes to standard error, which a service manager adds to its log.
 fn say(text: &str) {
-    let _ = writeln!(std::io::stderr(), "console: {}", shared::format::clean(text));
+    let _ = writeln!(std::io::stderr(), "console: {}", shared_text::format::clean(text));
 }

@@ -8,8 +8,8 @@ use std::borrow::Cow;
 
 use regex_lite::{Captures, Regex};
 use serde_json::Value;
-use shared::event::{Body, LockEvent, UserEvent};
-use shared::http::Settings;
+use shared_client::Settings;
+use shared_events::{Body, LockEvent, UserEvent};
 
 use crate::msg::Msg;
 
@@ -137,8 +137,8 @@ fn is_secret_name(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use shared::event::{Event, Origin, SessionIdentity};
-    use shared::time::WallTime;
+    use shared_events::{Event, Origin, SessionIdentity};
+    use shared_time::WallTime;
 
     use super::*;
     use crate::connection::AgentId;

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use shared::http::Settings;
-use shared::time::WallTime;
+use shared_client::Settings;
+use shared_time::WallTime;
 
 use super::picture::{Picture, Subject, subject};
 use super::{

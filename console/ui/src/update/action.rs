@@ -1,11 +1,10 @@
 //! Applies key actions to the model.
 
-use shared::cluster::mark::Mark;
-use shared::event::Level;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_events::Level;
+use shared_text::t;
 
-use super::panes;
-use super::{clipboard, compare, dialog, discovery, palette, recovery};
+use super::{clipboard, compare, dialog, discovery, palette, panes, recovery};
 use crate::connection::AgentId;
 use crate::model::export::{self, Format};
 use crate::model::lists::{self, List};

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
-use shared::api::health::HealthCheck;
-use shared::cluster::health::Health;
-use shared::cluster::mark::Mark;
-use shared::event::{CheckEvent, CheckState, Level, MemberStatus, Pool};
-use shared::text::t;
-use shared::time::WallTime;
+use shared_api::health::HealthCheck;
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_events::{CheckEvent, CheckState, Level, MemberStatus, Pool};
+use shared_text::t;
+use shared_time::WallTime;
 
 use crate::connection::{AgentKind, Destination};
 use crate::model::Model;
@@ -75,7 +75,7 @@ fn instance_check(check: HealthCheck) -> InstanceCheck {
 fn definition(definition: &Value) -> CheckDefinition {
     let text = |name: &str| definition.get(name).and_then(Value::as_str).unwrap_or_default();
     let ms = |name: &str| {
-        let span = shared::duration::parse(text(name)).ok().filter(|span| *span > Duration::ZERO)?;
+        let span = shared_go::duration::parse(text(name)).ok().filter(|span| *span > Duration::ZERO)?;
         u64::try_from(span.as_millis()).ok()
     };
     let target = ["HTTP", "TCP", "GRPC", "AliasService", "AliasNode"].into_iter().map(text).find(|it| !it.is_empty());

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use shared::cluster::mark::Mark;
-use shared::cluster::member::status_word;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_text::t;
+use shared_time::WallTime;
 
 use crate::connection::{AgentId, ConnectionError};
 use crate::model::compare::{Reported, View};
@@ -28,7 +28,7 @@ pub(super) fn choose(model: &mut Model) -> Vec<Effect> {
         model.compare.other = Some(agent);
         return Vec::new();
     }
-    let host = model.members.find(shared::event::Pool::Lan, &node).map(|member| member.state.address.clone());
+    let host = model.members.find(shared_events::Pool::Lan, &node).map(|member| member.state.address.clone());
     let Some(host) = host else { return Vec::new() };
     let text = t!("asking {node} at {host}", node, host);
     model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
@@ -98,7 +98,7 @@ fn simplify(model: &Model, view: AgentView) -> View {
         .into_iter()
         .filter_map(|member| Some((member.name, status_word(serf_status(member.status)?).to_owned())))
         .collect();
-    let voters = |servers: Vec<shared::api::operator::RaftServer>| {
+    let voters = |servers: Vec<shared_api::operator::RaftServer>| {
         servers.into_iter().filter(|server| server.voter).map(|server| server.node).collect()
     };
     View {

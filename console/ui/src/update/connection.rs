@@ -1,9 +1,9 @@
 //! Applies connection changes: which agent is active, and since when a connection is lost.
 
-use shared::cluster::mark::Mark;
-use shared::event::Level;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_events::Level;
+use shared_text::t;
+use shared_time::WallTime;
 
 use super::log_entries;
 use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};

@@ -1,19 +1,18 @@
 //! Rebuilds derived state: server rows, impacts, problems, timeline, sort orders and selections. Runs once per
 //! frame, so that a burst of messages costs one sort.
 
-use shared::cluster::impact;
-use shared::cluster::mark::Mark;
-use shared::cluster::raft::Leader;
-use shared::cluster::server::{self, LanMember, ServerRole, ServerRow};
-use shared::event::MemberStatus;
-use shared::text::t;
+use shared_cluster::impact;
+use shared_cluster::mark::Mark;
+use shared_cluster::raft::Leader;
+use shared_cluster::server::{self, LanMember, ServerRole, ServerRow};
+use shared_events::MemberStatus;
+use shared_text::t;
 
 use super::{catalog, compare, dialog, discovery, log_entries, operation, panes, tour};
-use crate::model::attention;
 use crate::model::list::SelectionMode;
 use crate::model::panes::{Layout, Pane};
 use crate::model::timeline::Phase;
-use crate::model::{Model, Overlay, screens};
+use crate::model::{Model, Overlay, attention, screens};
 use crate::msg::{Effect, Screen};
 
 /// Panes that are refreshed even while hidden, since other screens show their counts or rows. All others are sorted

@@ -1,10 +1,10 @@
 //! Adds the other servers of the member list to the agents of this console, and probes the Raft ports of those that
 //! stay out of reach.
 
-use shared::cluster::mark::Mark;
-use shared::cluster::raft::{Leader, Peer};
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_cluster::raft::{Leader, Peer};
+use shared_text::t;
+use shared_time::WallTime;
 
 use super::log_entries;
 use crate::connection::{AgentId, ConnectionError};
@@ -63,7 +63,7 @@ fn search(model: &mut Model) -> Vec<Effect> {
     for server in servers.into_iter().take(SERVERS_MAX) {
         let last = model.discovery.attempts.get(&server.node);
         // A server that has just joined or returned opens its HTTP port a moment later.
-        let member = model.members.find(shared::event::Pool::Lan, &server.node);
+        let member = model.members.find(shared_events::Pool::Lan, &server.node);
         let is_new = member.and_then(|it| it.since).is_some_and(|at| model.now.micros_since(at) < SEARCH_PAUSE_US.0);
         let pauses = if is_new { (SEARCH_PAUSE_US.1, SEARCH_PAUSE_US.1) } else { SEARCH_PAUSE_US };
         if last.is_none_or(|last| !last.is_running && is_due(model, last.at, pauses)) {

@@ -3,11 +3,11 @@
 //! HashiCorp's servers log only a timeout. The evidence is a refused connection or gossip, and may arrive after the
 //! election.
 
-use shared::cluster::election::Outcome;
-use shared::cluster::raft::Leader;
-use shared::event::{MemberStatus, Pool};
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::election::Outcome;
+use shared_cluster::raft::Leader;
+use shared_events::{MemberStatus, Pool};
+use shared_text::t;
+use shared_time::WallTime;
 
 use crate::connection::{ConnectionError, ConnectionState};
 use crate::model::Model;

@@ -1,15 +1,15 @@
 //! Applies the event stream of Quorate agents to the model.
 
-use shared::cluster::election::{Outcome, Vote};
-use shared::cluster::mark::Mark;
-use shared::cluster::raft::Peer;
-use shared::cluster::{election_text, event_text};
-use shared::event::{
+use shared_cluster::election::{Outcome, Vote};
+use shared_cluster::mark::Mark;
+use shared_cluster::raft::Peer;
+use shared_cluster::{election_text, event_text};
+use shared_events::{
     AgentEvent, Body, ElectionEvent, ElectionRecord, ElectionResult, Event, LogEvent, Pool, RaftEvent, RaftPeer,
     RaftState, ReplicationEvent,
 };
-use shared::text::t;
-use shared::time::WallTime;
+use shared_text::t;
+use shared_time::WallTime;
 
 use super::{catalog, leadership, log_entries, member, polled, raft_configuration, server_names};
 use crate::connection::{AgentId, Identity};
@@ -247,7 +247,7 @@ fn agent_event(model: &mut Model, agent: AgentId, at: WallTime, time: WallTime, 
         }
     }
     let Some((mark, text)) = event_text::agent(&event) else { return };
-    let level = shared::event::Level::Info;
+    let level = shared_events::Level::Info;
     model.event_log.push(NewEntry { at: time, node: node.into(), kind: Kind::Agent, level, mark, text });
 }
 

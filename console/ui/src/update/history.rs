@@ -4,10 +4,10 @@
 //! The console's own history comes first. Before it, and in a replay, moments come from a recording on disk, which is
 //! read in chapters.
 
-use shared::cluster::mark::Mark;
-use shared::cluster::raft::Leader;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_cluster::raft::Leader;
+use shared_text::t;
+use shared_time::WallTime;
 
 use crate::model::event_log::Kind;
 use crate::model::history::{Chapter, History, Moment, Step, StepFilter};

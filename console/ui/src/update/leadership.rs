@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use shared::cluster::election::{OutageDuration, Outcome};
-use shared::cluster::leadership::Leadership;
-use shared::cluster::raft::{Leader, LeaderInfo, Peer, Report};
-use shared::cluster::server;
-use shared::event::{EventId, MemberStatus, Pool, RaftState, VoteAnswer};
-use shared::time::WallTime;
+use shared_cluster::election::{OutageDuration, Outcome};
+use shared_cluster::leadership::Leadership;
+use shared_cluster::raft::{Leader, LeaderInfo, Peer, Report};
+use shared_cluster::server;
+use shared_events::{EventId, MemberStatus, Pool, RaftState, VoteAnswer};
+use shared_time::WallTime;
 
 use super::raft_configuration;
 use crate::connection::AgentId;

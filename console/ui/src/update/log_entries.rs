@@ -1,12 +1,12 @@
 //! Log entries and model changes that event stream, polling and log lines have in common.
 
-use shared::cluster::election::{Election, Outcome, Vote};
-use shared::cluster::mark::Mark;
-use shared::cluster::raft::Peer;
-use shared::cluster::{election_text, event_text};
-use shared::event::{Body, ElectionRecord, ElectionResult, Level, ServiceEvent, UserEvent};
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::election::{Election, Outcome, Vote};
+use shared_cluster::mark::Mark;
+use shared_cluster::raft::Peer;
+use shared_cluster::{election_text, event_text};
+use shared_events::{Body, ElectionRecord, ElectionResult, Level, ServiceEvent, UserEvent};
+use shared_text::t;
+use shared_time::WallTime;
 
 use crate::model::Model;
 use crate::model::event_log::{Kind, NewEntry};

@@ -2,8 +2,8 @@
 //!
 //! Supports Consul 1.8 to 2.1: `TIME [LEVEL]  logger: message: key=value …`.
 
-use shared::event::Level;
-use shared::time::WallTime;
+use shared_events::Level;
+use shared_time::WallTime;
 
 /// A parsed line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

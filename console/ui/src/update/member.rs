@@ -1,12 +1,12 @@
 //! Member changes from events, polling and log lines. Each is written to the event log and to the member's own
 //! history in the same words.
 
-use shared::cluster::mark::Mark;
-use shared::cluster::member::{self, status_word};
-use shared::cluster::member_text::{self, MemberChangeText, pool_suffix};
-use shared::event::{MemberEvent, MemberReport, MemberState, MemberStatus, Pool, Provenance};
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::{self, status_word};
+use shared_cluster::member_text::{self, MemberChangeText, pool_suffix};
+use shared_events::{MemberEvent, MemberReport, MemberState, MemberStatus, Pool, Provenance};
+use shared_text::t;
+use shared_time::WallTime;
 
 use super::{leadership, log_entries};
 use crate::model::Model;

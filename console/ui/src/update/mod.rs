@@ -33,17 +33,16 @@ mod server_names;
 mod server_stats;
 mod tour;
 
-use shared::cluster::mark::Mark;
-use shared::cluster::server;
-use shared::text::t;
-use shared::time::WallTime;
+pub use derived::refresh_derived;
+pub use history::sought;
+use shared_cluster::mark::Mark;
+use shared_cluster::server;
+use shared_text::t;
+use shared_time::WallTime;
 
 use crate::connection::AgentId;
 use crate::model::{Model, Recording, StatusMessage};
 use crate::msg::{Action, Effect, Msg, PaletteKey, TimeStep};
-
-pub use derived::refresh_derived;
-pub use history::sought;
 
 /// The only way to change the model. Never fails.
 pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {

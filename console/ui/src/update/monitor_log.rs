@@ -2,11 +2,11 @@
 //!
 //! A log covers only its own agent. Of agents that are not in use, only elections, suspicions and problems are taken.
 
-use shared::cluster::mark::Mark;
-use shared::cluster::member::status_word;
-use shared::event::{Level, MemberStatus, Pool};
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_events::{Level, MemberStatus, Pool};
+use shared_text::t;
+use shared_time::WallTime;
 
 use super::log_elections::Reporter;
 use super::log_parser::{self, Fact, Line};

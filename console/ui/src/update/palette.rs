@@ -1,9 +1,9 @@
 //! The command palette: edits its text, and runs the selected command as its key would.
 
-use shared::cluster::member::status_word;
-use shared::cluster::operation::OperationKind;
-use shared::event::Pool;
-use shared::text::t;
+use shared_cluster::member::status_word;
+use shared_cluster::operation::OperationKind;
+use shared_events::Pool;
+use shared_text::t;
 
 use super::{dialog as dialogs, refresh_derived, update};
 use crate::keymap::commands::{self, Command, Run, STATUSES};

@@ -1,8 +1,8 @@
 //! Adds the events from before the console connected to the event log. They change no state.
 
-use shared::cluster::event_text;
-use shared::cluster::mark::Mark;
-use shared::event::{Body, ElectionEvent, Event, Level, LogEvent};
+use shared_cluster::event_text;
+use shared_cluster::mark::Mark;
+use shared_events::{Body, ElectionEvent, Event, Level, LogEvent};
 
 use crate::model::event_log::{EventLog, Kind, NewEntry};
 use crate::model::{Model, PastEvents};

@@ -3,8 +3,7 @@
 //! With bracketed paste it arrives as one message. Without, it arrives as a burst of keys, from which actions with
 //! consequences are refused.
 
-use shared::format;
-use shared::text::t;
+use shared_text::{format, t};
 
 use super::dialog;
 use crate::model::panes::Layout;

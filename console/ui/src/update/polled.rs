@@ -1,13 +1,13 @@
 //! Applies responses of Consul's HTTP API to the model.
 
-use shared::api::agent::AgentMember;
-use shared::api::coordinate::CoordinateEntry;
-use shared::api::operator::{OperatorHealth, ServerHealth};
-use shared::cluster::mark::Mark;
-use shared::cluster::raft::{LeaderInfo, Peer, ServerProgress};
-use shared::event::{MemberState, MemberStatus, Pool};
-use shared::text::t;
-use shared::time::WallTime;
+use shared_api::agent::AgentMember;
+use shared_api::coordinate::CoordinateEntry;
+use shared_api::operator::{OperatorHealth, ServerHealth};
+use shared_cluster::mark::Mark;
+use shared_cluster::raft::{LeaderInfo, Peer, ServerProgress};
+use shared_events::{MemberState, MemberStatus, Pool};
+use shared_text::t;
+use shared_time::WallTime;
 
 use super::server_names::{leader_at, member_at};
 use super::server_stats::go_millis;
@@ -40,7 +40,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         Polled::Peers(addresses) => peers(model, addresses),
         Polled::RaftConfiguration(configuration) => {
             let leader_id = configuration.servers.iter().find(|server| server.leader).map(|server| server.id.clone());
-            let peer = |server: shared::api::operator::RaftServer| Peer {
+            let peer = |server: shared_api::operator::RaftServer| Peer {
                 id: server.id,
                 node: server.node,
                 address: server.address,

@@ -2,11 +2,11 @@
 //!
 //! Autopilot removes them by itself. The quorum then looks complete again, although fewer servers may fail than before.
 
-use shared::cluster::operation::OperationKind;
-use shared::cluster::quorum::LostVoters;
-use shared::cluster::raft::Peer;
-use shared::cluster::server::ServerRole;
-use shared::time::WallTime;
+use shared_cluster::operation::OperationKind;
+use shared_cluster::quorum::LostVoters;
+use shared_cluster::raft::Peer;
+use shared_cluster::server::ServerRole;
+use shared_time::WallTime;
 
 use crate::model::Model;
 

@@ -1,9 +1,9 @@
 //! Saves the `peers.json` of the recovery pane.
 
-use shared::cluster::mark::Mark;
-use shared::event::Level;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_events::Level;
+use shared_text::t;
+use shared_time::WallTime;
 
 use crate::model::event_log::{Kind, NewEntry};
 use crate::model::recovery::{FILE, Plan};

@@ -1,9 +1,9 @@
 //! Names servers that an agent identifies by Raft ID or address. An agent sends the ID of a server that is not in its
 //! Raft configuration.
 
-use shared::cluster::raft::LeaderInfo;
-use shared::cluster::server::LanMember;
-use shared::event::{ElectionEvent, ElectionRecord};
+use shared_cluster::raft::LeaderInfo;
+use shared_cluster::server::LanMember;
+use shared_events::{ElectionEvent, ElectionRecord};
 
 use crate::model::Model;
 use crate::model::members::Member;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use shared::cluster::election::Outcome;
-use shared::cluster::raft::{LeaderInfo, Peer};
-use shared::event::Role;
-use shared::time::WallTime;
+use shared_cluster::election::Outcome;
+use shared_cluster::raft::{LeaderInfo, Peer};
+use shared_events::Role;
+use shared_time::WallTime;
 
 use super::{leadership, log_entries, server_names};
 use crate::connection::{AgentId, AgentKind};
@@ -75,7 +75,7 @@ pub(super) fn other(model: &mut Model, agent: AgentId, at: WallTime, stats: &Sta
 
 /// Converts a Go duration to milliseconds. `None` for negative values and `never`.
 pub(super) fn go_millis(text: &str) -> Option<u64> {
-    u64::try_from(shared::duration::parse(text).ok()?.as_millis()).ok()
+    u64::try_from(shared_go::duration::parse(text).ok()?.as_millis()).ok()
 }
 
 /// Time since the server's last contact with its leader. Consul: a leader reports `0`, and the others a unit, too.

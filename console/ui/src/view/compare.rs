@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::format;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
 
 use super::{Scene, placeholder};
 use crate::model::compare::{Finding, View};

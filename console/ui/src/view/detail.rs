@@ -2,12 +2,10 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::election_text;
-use shared::cluster::member::status_word;
-use shared::cluster::wording;
-use shared::event::{MemberStatus, Pool};
-use shared::format;
-use shared::text::{t, translate};
+use shared_cluster::member::status_word;
+use shared_cluster::{election_text, wording};
+use shared_events::{MemberStatus, Pool};
+use shared_text::{format, t, translate};
 
 use super::popup::{Popup, WIDTH_MAX};
 use super::{Scene, instances, labels};
@@ -106,7 +104,7 @@ fn member_details(scene: Scene<'_>, member: &Member) -> (String, Details) {
         detail(t!("status"), t!("{status} for {age}", status, age)),
         detail(t!("type"), member.kind()),
         detail("agent", member.program().unwrap_or_else(|| "?".to_owned())),
-        detail("gossip", shared::addr::host_port(&state.address, state.port)),
+        detail("gossip", shared_go::addr::host_port(&state.address, state.port)),
     ];
     if model.members.late.names.contains(&state.name) {
         details.push(detail("catalog", t!("has not registered with the servers")));
@@ -191,7 +189,7 @@ fn problem(scene: Scene<'_>) -> (String, Details) {
         detail("", problem.text.clone()),
         detail(t!("for"), labels::age(scene, problem.since)),
     ];
-    let member = problem.member.as_ref().and_then(|name| model.members.find(shared::event::Pool::Lan, name));
+    let member = problem.member.as_ref().and_then(|name| model.members.find(shared_events::Pool::Lan, name));
     if let Some(member) = member {
         details.push(detail("", ""));
         details.extend(member_details(scene, member).1);

@@ -4,16 +4,15 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::change_request::join_addresses;
-use shared::cluster::consequences::{self, Lead, Sentence};
-use shared::cluster::impact::QuorumImpact;
-use shared::cluster::mark::Mark;
-use shared::cluster::member::status_word;
-use shared::cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
-use shared::cluster::quorum::Quorum;
-use shared::event::{MemberStatus, Pool};
-use shared::format;
-use shared::text::t;
+use shared_cluster::change_request::join_addresses;
+use shared_cluster::consequences::{self, Lead, Sentence};
+use shared_cluster::impact::QuorumImpact;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
+use shared_cluster::quorum::Quorum;
+use shared_events::{MemberStatus, Pool};
+use shared_text::{format, t};
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};

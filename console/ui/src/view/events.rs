@@ -2,10 +2,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::event::Level;
-use shared::format;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_events::Level;
+use shared_text::{format, t};
 
 use super::{Scene, filter_line, labels, list, placeholder};
 use crate::connection::AgentKind;

@@ -2,9 +2,8 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::format;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
 
 use super::Scene;
 use crate::model::lists::{self, List};

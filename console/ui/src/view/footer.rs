@@ -2,10 +2,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::format;
-use shared::text::{t, translate};
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t, translate};
+use shared_time::WallTime;
 
 use super::{Scene, filter_line};
 use crate::connection::AgentKind;

@@ -2,10 +2,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::event::Pool;
-use shared::format;
-use shared::text::{t, translate};
+use shared_cluster::mark::Mark;
+use shared_events::Pool;
+use shared_text::{format, t, translate};
 
 use super::Scene;
 use crate::connection::{AgentKind, ConnectionState};
@@ -91,7 +90,7 @@ fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let (model, theme) = (scene.model, scene.theme);
     let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
     let Some(agent) = model.agent() else { return Vec::new() };
-    let age = |since: Option<shared::time::WallTime>| {
+    let age = |since: Option<shared_time::WallTime>| {
         since.map_or("?".to_owned(), |since| format::age_whole(model.now.micros_since(since)))
     };
     if let Some(moment) = model.moment {

@@ -2,8 +2,8 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::text::{t, translate};
+use shared_cluster::mark::Mark;
+use shared_text::{t, translate};
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};

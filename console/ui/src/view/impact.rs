@@ -3,10 +3,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::impact;
-use shared::cluster::mark::Mark;
-use shared::cluster::wording;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_cluster::{impact, wording};
+use shared_text::t;
 
 use super::Scene;
 use super::popup::Popup;

@@ -3,11 +3,10 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use shared::cluster::health::{Health, is_maintenance};
-use shared::cluster::mark::Mark;
-use shared::cluster::wording;
-use shared::format;
-use shared::text::t;
+use shared_cluster::health::{Health, is_maintenance};
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
+use shared_text::{format, t};
 
 use super::{Scene, labels, list, placeholder};
 use crate::keymap::TABLE;
@@ -152,7 +151,7 @@ fn policy(scene: Scene<'_>, instance: &Instance, check: &InstanceCheck) -> Strin
     if !check.kind.is_empty() && ttl_ms.is_none() {
         parts.push(check.kind.clone());
     }
-    let span = |ms: u64| shared::duration::format(std::time::Duration::from_millis(ms));
+    let span = |ms: u64| shared_go::duration::format(std::time::Duration::from_millis(ms));
     parts.extend(interval_ms.map(|ms| t!("every {span}", span = span(ms))));
     parts.extend(ttl_ms.map(|ms| format!("ttl {}", span(ms))));
     parts.extend(timeout_ms.map(|ms| t!("timeout {span}", span = span(ms))));

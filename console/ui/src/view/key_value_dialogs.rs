@@ -1,9 +1,8 @@
 //! The dialogs that create, write and delete keys.
 
-use shared::cluster::mark::Mark;
-use shared::cluster::operation::OperationKind;
-use shared::format;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::OperationKind;
+use shared_text::{format, t};
 
 use super::dialog::{DialogView, Line};
 use crate::model::dialog::Field;

@@ -2,8 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::format;
-use shared::text::t;
+use shared_text::{format, t};
 
 use super::{Scene, filter_line, placeholder};
 use crate::model::key_values::NAMES_MAX;

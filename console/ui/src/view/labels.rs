@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use shared::format;
-use shared::time::WallTime;
+use shared_text::format;
+use shared_time::WallTime;
 
 use super::Scene;
 use crate::text_width;

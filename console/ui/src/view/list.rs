@@ -6,10 +6,9 @@ use std::ops::Range;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Modifier, Style};
-use shared::cluster::mark::Mark;
-use shared::cluster::wording;
-use shared::format;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
+use shared_text::{format, t};
 
 use super::{Scene, labels, placeholder};
 use crate::model::lists::column::Emphasis;

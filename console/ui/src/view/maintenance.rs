@@ -1,8 +1,8 @@
 //! The maintenance dialog, for a service instance or a whole node.
 
-use shared::cluster::consequences;
-use shared::cluster::mark::Mark;
-use shared::text::t;
+use shared_cluster::consequences;
+use shared_cluster::mark::Mark;
+use shared_text::t;
 
 use super::dialog::{DialogView, Line};
 use crate::model::dialog::Field;

@@ -2,9 +2,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::member::status_word;
-use shared::event::{MemberStatus, Pool};
-use shared::text::t;
+use shared_cluster::member::status_word;
+use shared_events::{MemberStatus, Pool};
+use shared_text::t;
 
 use super::{Scene, filter_line, list, placeholder};
 use crate::model::panes::Pane;

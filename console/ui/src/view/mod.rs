@@ -43,6 +43,7 @@ mod verdict;
 
 use std::cell::Cell;
 
+use click::Places;
 use ratatui::Frame;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -52,7 +53,6 @@ use crate::model::{Model, Overlay};
 use crate::msg::{Action, Screen};
 use crate::theme::Theme;
 use crate::widget::row;
-use click::Places;
 
 /// Draws the whole terminal. The model must be settled. Returns how many lines of the popup are out of sight, which
 /// depends on how its text wraps.

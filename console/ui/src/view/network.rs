@@ -4,9 +4,8 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::format;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
 
 use super::{Scene, labels, placeholder};
 use crate::model::network::{Culprit, Network};
@@ -77,7 +76,7 @@ impl<'a> Matrix<'a> {
         let list = &network.list;
         let node = |at: usize| network.nodes.get(at).map_or("", String::as_str);
         let mark = |at: usize| {
-            let member = scene.model.members.find(shared::event::Pool::Lan, node(at))?;
+            let member = scene.model.members.find(shared_events::Pool::Lan, node(at))?;
             Some(Mark::from(member.state.status))
         };
         let rows = (list.top, network.nodes.len(), list.selected_index().filter(|_| focused));

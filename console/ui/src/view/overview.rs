@@ -2,11 +2,11 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::health::Health;
-use shared::cluster::impact::CrashResult;
-use shared::cluster::mark::Mark;
-use shared::cluster::wording;
-use shared::text::t;
+use shared_cluster::health::Health;
+use shared_cluster::impact::CrashResult;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
+use shared_text::t;
 
 use super::{Scene, events, list, placeholder, raft};
 use crate::model::panes::{self, Layout, Pane};

@@ -2,7 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::text::t;
+use shared_text::t;
 
 use super::Scene;
 use crate::msg::{PollError, Source};

@@ -2,10 +2,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::cluster::wording;
-use shared::format;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
+use shared_text::{format, t};
 
 use super::timeline::{TimelineView, Window};
 use super::{Scene, labels, list, placeholder};

@@ -1,10 +1,9 @@
 //! The dialogs that transfer the leadership and remove a server from Raft.
 
-use shared::cluster::consequences;
-use shared::cluster::election::OutageDuration;
-use shared::cluster::mark::Mark;
-use shared::format;
-use shared::text::t;
+use shared_cluster::consequences;
+use shared_cluster::election::OutageDuration;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
 
 use super::dialog::{DialogView, Line};
 use crate::model::dialog::raft_servers;

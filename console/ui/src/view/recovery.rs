@@ -3,11 +3,10 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::cluster::server::ServerRow;
-use shared::cluster::wording;
-use shared::format;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_cluster::server::ServerRow;
+use shared_cluster::wording;
+use shared_text::{format, t};
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};

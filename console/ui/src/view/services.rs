@@ -2,10 +2,10 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::health::Health;
-use shared::cluster::mark::Mark;
-use shared::cluster::wording;
-use shared::text::t;
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
+use shared_text::t;
 
 use super::{Scene, filter_line, instances, placeholder};
 use crate::model::panes::{self, Layout, Pane};

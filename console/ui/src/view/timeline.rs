@@ -2,10 +2,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::format;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+use shared_time::WallTime;
 
 use crate::model::timeline::{Interval, Phase, Span, Timeline, phase_at};
 use crate::text_width;

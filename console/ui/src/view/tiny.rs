@@ -2,11 +2,10 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::mark::Mark;
-use shared::cluster::member::status_word;
-use shared::event::{Level, MemberStatus};
-use shared::format;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_events::{Level, MemberStatus};
+use shared_text::{format, t};
 
 use super::{Scene, verdict};
 use crate::model::Overlay;

@@ -2,11 +2,10 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared::cluster::health::Health;
-use shared::cluster::mark::Mark;
-use shared::cluster::verdict_line::{Facts, Form, Join, point_of_view, verdict_line};
-use shared::format;
-use shared::text::{fill, t};
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_cluster::verdict_line::{Facts, Form, Join, point_of_view, verdict_line};
+use shared_text::{fill, format, t};
 
 use super::Scene;
 use crate::connection::{ConnectionError, ConnectionState};

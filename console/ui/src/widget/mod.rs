@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use shared::format;
+use shared_text::format;
 
 use crate::text_width;
 

@@ -6,8 +6,8 @@ use std::ops::Range;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use shared::cluster::mark::Mark;
-use shared::format;
+use shared_cluster::mark::Mark;
+use shared_text::format;
 
 use super::{put, row};
 use crate::text_width;

@@ -1,10 +1,9 @@
 //! Dialogs that create, write and delete keys. All of them check the key's index, so that nobody overwrites the change
 //! of somebody else.
 
-use shared::cluster::operation::OperationKind;
-use shared::format;
-use shared::key_value::name_error;
-use shared::text::t;
+use shared_cluster::key_value::name_error;
+use shared_cluster::operation::OperationKind;
+use shared_text::{format, t};
 
 use super::Dialog;
 use crate::change_request::ChangeRequest;

@@ -1,10 +1,10 @@
 //! The maintenance mode dialog: which node or service instance it changes, whether that is in maintenance mode, and why
 //! a change is impossible.
 
-use shared::cluster::member::status_word;
-use shared::cluster::operation::OperationKind;
-use shared::event::Pool;
-use shared::text::t;
+use shared_cluster::member::status_word;
+use shared_cluster::operation::OperationKind;
+use shared_events::Pool;
+use shared_text::t;
 
 use super::{Dialog, selected_member};
 use crate::model::Model;

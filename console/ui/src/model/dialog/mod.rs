@@ -5,14 +5,15 @@ pub mod key_values;
 pub mod maintenance;
 pub mod raft_servers;
 
+use maintenance::ServiceInstance;
 use serde::{Deserialize, Serialize};
-use shared::cluster::change_request::join_addresses;
-use shared::cluster::impact::{self, QuorumImpact};
-use shared::cluster::member::status_word;
-use shared::cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
-use shared::event::{MemberStatus, Pool};
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::change_request::join_addresses;
+use shared_cluster::impact::{self, QuorumImpact};
+use shared_cluster::member::status_word;
+use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
+use shared_events::{MemberStatus, Pool};
+use shared_text::t;
+use shared_time::WallTime;
 
 use super::Model;
 use super::operation::Operation;
@@ -20,7 +21,6 @@ use super::panes::Pane;
 use crate::change_request::{AddressProbe, ChangeRequest, ProbeResult};
 use crate::connection::{Destination, Identity};
 use crate::msg::Screen;
-use maintenance::ServiceInstance;
 
 /// Maximum length of a text field in bytes; longer input is ignored.
 const TEXT_MAX: usize = 200;
@@ -396,7 +396,7 @@ pub fn node_agent_address(model: &Model, node: &str) -> (String, Option<Identity
     let authority = rest.split('/').next().unwrap_or(rest);
     let port = authority.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok()).unwrap_or(8500);
     let host = model.members.find(Pool::Lan, node).map(|member| member.state.address.as_str()).unwrap_or_default();
-    (format!("{scheme}{}", shared::addr::host_port(host, port)), None)
+    (format!("{scheme}{}", shared_go::addr::host_port(host, port)), None)
 }
 
 /// Why an operation is unavailable for this member, if it is.

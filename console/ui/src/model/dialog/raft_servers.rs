@@ -1,11 +1,11 @@
 //! Leadership transfer and peer removal: the selected server, possible new leaders, and reasons against the
 //! operation.
 
-use shared::cluster::member::status_word;
-use shared::cluster::operation::OperationKind;
-use shared::cluster::server::{ServerRole, ServerRow};
-use shared::event::Pool;
-use shared::text::t;
+use shared_cluster::member::status_word;
+use shared_cluster::operation::OperationKind;
+use shared_cluster::server::{ServerRole, ServerRow};
+use shared_events::Pool;
+use shared_text::t;
 
 use super::{Dialog, selected_member};
 use crate::connection::AgentKind;

@@ -1,8 +1,8 @@
 //! Columns of the health checks, and of the problems that need attention.
 
-use shared::cluster::attention::Concern;
-use shared::cluster::mark::Mark;
-use shared::cluster::wording;
+use shared_cluster::attention::Concern;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
 
 use super::{Column, Rows, Value};
 use crate::model::Model;

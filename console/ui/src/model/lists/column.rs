@@ -8,10 +8,10 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::net::IpAddr;
 
-use shared::cluster::health::Health;
-use shared::cluster::mark::Mark;
-use shared::format;
-use shared::time::WallTime;
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_text::format;
+use shared_time::WallTime;
 
 use crate::model::Model;
 use crate::model::panes::Layout;

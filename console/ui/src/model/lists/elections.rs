@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use shared::cluster::election::{Election, ElectionKey, OutageDuration};
-use shared::cluster::mark::Mark;
-use shared::cluster::wording;
+use shared_cluster::election::{Election, ElectionKey, OutageDuration};
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
 
 use super::{Column, Rows, Value};
 use crate::model::Model;

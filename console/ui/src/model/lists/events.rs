@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use shared::cluster::mark::Mark;
-use shared::event::Level;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_events::Level;
+use shared_time::WallTime;
 
 use super::{Column, Heading, List, SortKey, Value};
 use crate::model::Model;
@@ -146,7 +146,7 @@ fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> 
     let (now, offset) = (now.micros(), i64::from(utc_offset_s) * SECOND);
     if !text.contains(':') {
         let unit = text.chars().next_back().filter(|unit| "smh".contains(*unit) && text.len() > 1)?;
-        let ago = shared::duration::parse(text).ok().filter(|_| unit.is_ascii())?;
+        let ago = shared_go::duration::parse(text).ok().filter(|_| unit.is_ascii())?;
         return Some(WallTime::from_micros(now - i64::try_from(ago.as_micros()).ok()?));
     }
     let parts: Vec<i64> =

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use shared::cluster::mark::Mark;
-use shared::cluster::wording;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
 
 use super::{Column, Rows, Value};
 use crate::model::Model;

@@ -1,6 +1,6 @@
 //! Columns of a folder of the key-value store.
 
-use shared::cluster::mark::Mark;
+use shared_cluster::mark::Mark;
 
 use super::{Column, Rows};
 use crate::model::Model;

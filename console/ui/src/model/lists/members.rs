@@ -3,13 +3,13 @@
 use std::cmp::Ordering;
 use std::convert::identity;
 
-use shared::cluster::mark::Mark;
-use shared::cluster::member::status_word;
-use shared::cluster::registration::is_expected;
-use shared::cluster::server::ServerRow;
-use shared::cluster::wording;
-use shared::event::{MemberStatus, Pool};
-use shared::text::fill;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_cluster::registration::is_expected;
+use shared_cluster::server::ServerRow;
+use shared_cluster::wording;
+use shared_events::{MemberStatus, Pool};
+use shared_text::fill;
 
 use super::{Column, Rows, Value};
 use crate::model::Model;

@@ -17,7 +17,8 @@ use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use shared::cluster::mark::Mark;
+pub use column::{Column, Heading, SortKey, Value};
+use shared_cluster::mark::Mark;
 
 use super::Model;
 use super::list::SelectionMode;
@@ -25,7 +26,6 @@ use super::panes::Pane;
 use super::search_texts::SearchTexts;
 use super::table_state::{TableSettings, TableState};
 use crate::msg::Motion;
-pub use column::{Column, Heading, SortKey, Value};
 
 /// The list of a pane, if it has one.
 pub fn of(pane: Pane) -> Option<&'static dyn List> {

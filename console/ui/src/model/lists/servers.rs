@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
-use shared::cluster::impact::{CrashResult, Impact};
-use shared::cluster::mark::Mark;
-use shared::cluster::raft::ServerProgress;
-use shared::cluster::server::{ServerRole, ServerRow};
-use shared::cluster::wording;
+use shared_cluster::impact::{CrashResult, Impact};
+use shared_cluster::mark::Mark;
+use shared_cluster::raft::ServerProgress;
+use shared_cluster::server::{ServerRole, ServerRow};
+use shared_cluster::wording;
 
 use super::{Column, Rows, Value};
 use crate::model::Model;

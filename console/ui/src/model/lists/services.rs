@@ -2,9 +2,9 @@
 
 use std::cmp::Ordering;
 
-use shared::cluster::health::Health;
-use shared::cluster::mark::Mark;
-use shared::cluster::wording;
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
 
 use super::{Column, Rows, Value};
 use crate::model::Model;

@@ -1,9 +1,9 @@
 //! Creates, edits and deletes keys: the way from the key press through the editor to the dialog that confirms the write.
 
-use shared::cluster::mark::Mark;
-use shared::cluster::operation::OperationKind;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::OperationKind;
+use shared_text::t;
+use shared_time::WallTime;
 
 use super::{reject, show};
 use crate::model::dialog::{Dialog, key_values};

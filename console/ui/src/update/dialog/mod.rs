@@ -3,11 +3,11 @@
 
 pub(super) mod key_values;
 
-use shared::cluster::mark::Mark;
-use shared::cluster::operation::{Confirmation, OperationKind};
-use shared::event::{Level, Pool};
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{Confirmation, OperationKind};
+use shared_events::{Level, Pool};
+use shared_text::t;
+use shared_time::WallTime;
 
 use super::{operation, panes};
 use crate::change_request::{AddressProbe, ProbeResult};

@@ -1,7 +1,7 @@
 //! Ends of key changes. The response says whether the key was changed.
 
-use shared::cluster::mark::Mark;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_text::t;
 
 use crate::change_request::{ChangeRequest, Response};
 use crate::model::Model;

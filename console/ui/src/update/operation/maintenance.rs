@@ -1,8 +1,7 @@
 //! Progress of a change of maintenance mode.
 
-use shared::cluster::mark::Mark;
-use shared::format;
-use shared::text::t;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
 
 use super::FOLLOW_US;
 use crate::change_request::ChangeRequest;

@@ -7,13 +7,12 @@ mod key_values;
 mod maintenance;
 mod raft_servers;
 
-use shared::cluster::mark::Mark;
-use shared::cluster::member::status_word;
-use shared::cluster::operation::OperationKind;
-use shared::event::{Level, MemberStatus, Pool};
-use shared::format;
-use shared::text::t;
-use shared::time::WallTime;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_cluster::operation::OperationKind;
+use shared_events::{Level, MemberStatus, Pool};
+use shared_text::{format, t};
+use shared_time::WallTime;
 
 use crate::change_request::{ChangeRequest, Response};
 use crate::connection::{ConnectionState, Destination};

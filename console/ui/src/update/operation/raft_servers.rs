@@ -1,11 +1,10 @@
 //! Progress of leadership transfers and peer removals.
 
-use shared::cluster::election::{Election, OutageDuration, Outcome};
-use shared::cluster::mark::Mark;
-use shared::cluster::quorum::Quorum;
-use shared::event::{MemberStatus, Pool};
-use shared::format;
-use shared::text::t;
+use shared_cluster::election::{Election, OutageDuration, Outcome};
+use shared_cluster::mark::Mark;
+use shared_cluster::quorum::Quorum;
+use shared_events::{MemberStatus, Pool};
+use shared_text::{format, t};
 
 use super::{FOLLOW_US, asked, leader};
 use crate::change_request::ChangeRequest;

@@ -1,6 +1,6 @@
 //! Key handling of the Members screen's pane.
 
-use shared::cluster::member::status_word;
+use shared_cluster::member::status_word;
 
 use super::PaneHandler;
 

@@ -1,0 +1,299 @@
+//! Converts the state to the records of an archive, in the order in which Consul writes them.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_store::Store;
+use agent_store::command::SessionBehavior;
+use agent_store::query::{
+    AclPolicy, AclQuery, AclRoleRow, AclTokenRow, Answer, AutopilotEntry, Check, KvEntry, Node, NodeHealth,
+    PreparedQuery, Query, Service, Session,
+};
+use bytes::Bytes;
+
+use super::record::{self, Key, KeyEntry, Registration, TableIndex, Texts};
+use super::state_file::{Record, StateWriter, kind};
+use super::{access_control, settings};
+
+/// The tables whose indexes an archive has. After a restore, Consul's answers for them change.
+const TABLES: [&str; 7] = ["checks", "kvs", "nodes", "prepared-queries", "services", "sessions", "tombstones"];
+
+/// The same for access control, if there is any.
+const ACL_TABLES: [&str; 3] = ["acl-policies", "acl-roles", "acl-tokens"];
+
+/// The records of a view of the state. They share its memory.
+pub struct Export {
+    last_index: u64,
+    nodes: Vec<NodeHealth>,
+    sessions: Vec<Arc<Session>>,
+    keys: Vec<Arc<KvEntry>>,
+    prepared_queries: Vec<Arc<PreparedQuery>>,
+    autopilot: Option<Arc<AutopilotEntry>>,
+    acl_tokens: Vec<AclTokenRow>,
+    acl_policies: Vec<Arc<AclPolicy>>,
+    acl_roles: Vec<AclRoleRow>,
+    acl_bootstrap_index: u64,
+    unused: Vec<(u8, Bytes)>,
+}
+
+impl Export {
+    pub fn new(view: &Store) -> Self {
+        let mut export = Self {
+            last_index: 0,
+            nodes: Vec::new(),
+            sessions: Vec::new(),
+            keys: Vec::new(),
+            prepared_queries: Vec::new(),
+            autopilot: None,
+            acl_tokens: Vec::new(),
+            acl_policies: Vec::new(),
+            acl_roles: Vec::new(),
+            acl_bootstrap_index: view.acl_bootstrap_index(),
+            unused: view.unused_records().cloned().collect(),
+        };
+        let queries = [
+            Query::NodeHealth { node: None },
+            Query::Sessions,
+            Query::KvList { prefix: String::new() },
+            Query::PreparedQueries,
+            Query::Autopilot,
+            Query::Acl(AclQuery::Tokens { policy: None, role: None }),
+            Query::Acl(AclQuery::Policies),
+            Query::Acl(AclQuery::Roles { policy: None }),
+        ];
+        for query in queries {
+            let (index, answer) = view.query(&query);
+            export.last_index = export.last_index.max(index);
+            match answer {
+                Answer::NodeHealth(nodes) => export.nodes = nodes,
+                Answer::Sessions(sessions) => export.sessions = sessions,
+                Answer::KvPairs(keys) => export.keys = keys,
+                Answer::PreparedQueries(queries) => export.prepared_queries = queries,
+                Answer::Autopilot(entry) => export.autopilot = entry,
+                Answer::AclTokens(tokens) => export.acl_tokens = tokens,
+                Answer::AclPolicies(policies) => export.acl_policies = policies,
+                Answer::AclRoles(roles) => export.acl_roles = roles,
+                other => unreachable!("the answer to {query:?} is {other:?}"),
+            }
+        }
+        export
+    }
+
+    /// The index of the last change.
+    pub fn last_index(&self) -> u64 {
+        self.last_index
+    }
+
+    /// Writes `state.bin`, which is the same each time.
+    pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut out = StateWriter::new(out, self.last_index)?;
+        for NodeHealth { node, services, checks } in &self.nodes {
+            out.write(&registration(node, None, None))?;
+            for service in services {
+                out.write(&registration(node, Some(from_service(service)), None))?;
+            }
+            for check in checks {
+                out.write(&registration(node, None, Some(from_check(check))))?;
+            }
+        }
+        let unused = |is_index: bool| {
+            let records = self.unused.iter().filter(move |(kind, _)| (*kind == kind::TABLE_INDEX) == is_index);
+            records.map(|(kind, value)| Record::Other(*kind, value.clone()))
+        };
+        for session in &self.sessions {
+            out.write(&Record::Session(from_session(session)))?;
+        }
+        for entry in &self.keys {
+            out.write(&Record::Key(from_key(entry)))?;
+        }
+        for query in &self.prepared_queries {
+            out.write(&Record::PreparedQuery(Box::new(from_prepared_query(query))))?;
+        }
+        if let Some(entry) = &self.autopilot {
+            out.write(&Record::Autopilot(from_autopilot(entry)))?;
+        }
+        for token in &self.acl_tokens {
+            out.write(&Record::AclToken(Box::new(access_control::from_token(token))))?;
+        }
+        for policy in &self.acl_policies {
+            out.write(&Record::AclPolicy(access_control::from_policy(policy)))?;
+        }
+        for role in &self.acl_roles {
+            out.write(&Record::AclRole(access_control::from_role(role)))?;
+        }
+        // The indexes come last, because reading other records changes them.
+        for record in unused(false) {
+            out.write(&record)?;
+        }
+        for table in TABLES {
+            out.write(&Record::TableIndex(TableIndex { key: table.to_owned(), value: self.last_index }))?;
+        }
+        if !self.acl_policies.is_empty() || !self.acl_tokens.is_empty() {
+            for table in ACL_TABLES {
+                out.write(&Record::TableIndex(TableIndex { key: table.to_owned(), value: self.last_index }))?;
+            }
+        }
+        if self.acl_bootstrap_index > 0 {
+            let key = access_control::BOOTSTRAP_INDEX.to_owned();
+            out.write(&Record::TableIndex(TableIndex { key, value: self.acl_bootstrap_index }))?;
+        }
+        for record in unused(true) {
+            out.write(&record)?;
+        }
+        Ok(())
+    }
+}
+
+fn registration(node: &Node, service: Option<record::Service>, check: Option<record::Check>) -> Record {
+    let fields = &node.fields;
+    Record::Registration(Box::new(Registration {
+        address: fields.address.clone(),
+        check,
+        create_index: node.create_index,
+        datacenter: fields.datacenter.clone(),
+        id: fields.id.clone(),
+        modify_index: node.modify_index,
+        node: fields.name.clone(),
+        node_meta: none_if_empty(&fields.meta),
+        service,
+        tagged_addresses: none_if_empty(&fields.tagged_addresses),
+        ..Registration::default()
+    }))
+}
+
+fn none_if_empty(texts: &BTreeMap<String, String>) -> Texts {
+    (!texts.is_empty()).then(|| texts.clone())
+}
+
+pub fn from_service(service: &Service) -> record::Service {
+    let fields = &service.fields;
+    let address = |(tag, (address, port)): (&String, &(String, u16))| {
+        (tag.clone(), record::ServiceAddress { address: address.clone(), port: i64::from(*port) })
+    };
+    record::Service {
+        address: fields.address.clone(),
+        connect: settings::to_archived(&fields.connect),
+        create_index: service.create_index,
+        enable_tag_override: fields.enable_tag_override,
+        id: fields.id.clone(),
+        kind: fields.kind.clone(),
+        locally_registered_as_sidecar: false,
+        meta: if fields.has_empty_meta { Some(BTreeMap::new()) } else { none_if_empty(&fields.meta) },
+        modify_index: service.modify_index,
+        port: i64::from(fields.port),
+        proxy: settings::to_archived(&fields.proxy),
+        service: fields.name.clone(),
+        // Consul: agents register an empty map, not none.
+        tagged_addresses: Some(fields.tagged_addresses.iter().map(address).collect()),
+        tags: (fields.has_empty_tags || !fields.tags.is_empty()).then(|| fields.tags.clone()),
+        weights: Some(record::Weights { passing: fields.weights.0.into(), warning: fields.weights.1.into() }),
+    }
+}
+
+pub fn from_check(check: &Check) -> record::Check {
+    let fields = &check.fields;
+    record::Check {
+        check_id: fields.id.clone(),
+        create_index: check.create_index,
+        definition: settings::to_archived(&fields.definition),
+        modify_index: check.modify_index,
+        name: fields.name.clone(),
+        node: check.node.clone(),
+        notes: fields.notes.clone(),
+        output: fields.output.clone(),
+        service_id: fields.service_id.clone(),
+        service_name: check.service_name.clone(),
+        service_tags: (!check.service_tags.is_empty()).then(|| check.service_tags.clone()),
+        status: fields.status.as_str().to_owned(),
+        kind: fields.kind.clone(),
+    }
+}
+
+pub fn from_session(session: &Session) -> record::Session {
+    let fields = &session.fields;
+    let service_check = |check: &agent_store::command::ServiceCheck| record::ServiceCheck {
+        id: check.id.clone(),
+        namespace: check.namespace.clone(),
+    };
+    let behavior = match fields.behavior {
+        SessionBehavior::Release => "release",
+        SessionBehavior::Delete => "delete",
+    };
+    record::Session {
+        behavior: behavior.to_owned(),
+        checks: fields.checks.clone(),
+        create_index: session.create_index,
+        id: fields.id.to_string(),
+        lock_delay: nanos(fields.lock_delay),
+        modify_index: session.modify_index,
+        name: fields.name.clone(),
+        node: fields.node.clone(),
+        node_checks: fields.node_checks.clone(),
+        service_checks: fields.service_checks.as_ref().map(|checks| checks.iter().map(service_check).collect()),
+        ttl: fields.ttl.clone(),
+    }
+}
+
+pub fn from_key(entry: &KvEntry) -> KeyEntry {
+    KeyEntry {
+        create_index: entry.create_index,
+        flags: entry.flags,
+        key: Key(Bytes::copy_from_slice(entry.key.as_bytes())),
+        lock_index: entry.lock_index,
+        modify_index: entry.modify_index,
+        session: entry.session.map(|session| session.to_string()).unwrap_or_default(),
+        value: (!entry.value.is_empty()).then(|| entry.value.clone()),
+    }
+}
+
+pub fn from_prepared_query(query: &PreparedQuery) -> record::PreparedQuery {
+    let fields = &query.fields;
+    let (template, service) = (&fields.template, &fields.service);
+    record::PreparedQuery {
+        create_index: query.create_index,
+        dns: record::QueryDns { ttl: fields.dns_ttl.clone() },
+        id: fields.id.to_string(),
+        modify_index: query.modify_index,
+        name: fields.name.clone(),
+        service: record::QueryService {
+            connect: service.connect,
+            failover: record::QueryFailover { datacenters: service.datacenters.clone(), nearest_n: service.nearest_n },
+            ignore_check_ids: service.ignore_check_ids.clone(),
+            near: service.near.clone(),
+            node_meta: service.node_meta.clone(),
+            only_passing: service.only_passing,
+            service: service.service.clone(),
+            service_meta: service.service_meta.clone(),
+            tags: service.tags.clone(),
+        },
+        session: fields.session.map(|session| session.to_string()).unwrap_or_default(),
+        template: record::QueryTemplate {
+            regexp: template.regexp.clone(),
+            remove_empty_tags: template.remove_empty_tags,
+            kind: template.kind.clone(),
+        },
+        token: fields.token.clone(),
+    }
+}
+
+pub fn from_autopilot(entry: &AutopilotEntry) -> record::Autopilot {
+    let fields = &entry.fields;
+    record::Autopilot {
+        cleanup_dead_servers: fields.cleanup_dead_servers,
+        create_index: entry.create_index,
+        disable_upgrade_migration: fields.disable_upgrade_migration,
+        last_contact_threshold: nanos(fields.last_contact_threshold),
+        max_trailing_logs: fields.max_trailing_logs,
+        min_quorum: fields.min_quorum,
+        modify_index: entry.modify_index,
+        redundancy_zone_tag: fields.redundancy_zone_tag.clone(),
+        server_stabilization_time: nanos(fields.server_stabilization_time),
+        upgrade_version_tag: fields.upgrade_version_tag.clone(),
+    }
+}
+
+fn nanos(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
+}

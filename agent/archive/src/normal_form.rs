@@ -1,0 +1,151 @@
+//! PURE: Consul's JSON of the settings that the agent stores for clients without using them: the proxy of a service in
+//! the mesh, and the definition of a check that an external monitor runs.
+//!
+//! Fields are in the order of Consul's declarations, without those that Go's `omitempty` leaves out. Clients compare
+//! this JSON, so it has to be the same whichever way the settings came.
+
+use std::time::Duration;
+
+use serde_json::{Map, Value, json};
+
+type Fields = Map<String, Value>;
+
+/// Settings of a proxy. Upstreams without a type get `upstream_type`. An empty `Config` and empty `Upstreams` are kept,
+/// because HashiCorp's clients tell them from absent ones; [`hide_empty`] removes them for Consul's JSON.
+pub fn proxy(given: &Fields, upstream_type: &str) -> Value {
+    let names = ["DestinationServiceName", "DestinationServiceID", "LocalServiceAddress", "LocalServicePort"];
+    let mut proxy = set_fields(given, &names);
+    if let Some(config) = given.get("Config").filter(|config| config.is_object()) {
+        proxy.insert("Config".to_owned(), sorted(config));
+    }
+    if given.get("Upstreams").is_some_and(Value::is_array) {
+        let upstreams = objects(given, "Upstreams").map(|given| upstream(given, upstream_type)).collect();
+        proxy.insert("Upstreams".to_owned(), upstreams);
+    }
+    proxy.insert("MeshGateway".to_owned(), gateway(given));
+    let nothing = Fields::new();
+    let expose = given.get("Expose").and_then(Value::as_object).unwrap_or(&nothing);
+    let mut exposed = set_fields(expose, &["Checks"]);
+    let names = ["ListenerPort", "Path", "LocalPathPort", "Protocol", "ParsedFromCheck"];
+    let zeros = json!({"ListenerPort": 0, "Path": "", "LocalPathPort": 0, "Protocol": "", "ParsedFromCheck": false});
+    let path = |given: &Fields| -> Value {
+        let field = |name: &str| given.get(name).filter(|value| !value.is_null()).unwrap_or(&zeros[name]).clone();
+        names.iter().map(|name| ((*name).to_owned(), field(name))).collect::<Fields>().into()
+    };
+    let paths: Vec<Value> = objects(expose, "Paths").map(path).collect();
+    if !paths.is_empty() {
+        exposed.insert("Paths".to_owned(), paths.into());
+    }
+    proxy.insert("Expose".to_owned(), exposed.into());
+    proxy.into()
+}
+
+/// Removes the fields of a proxy that [`proxy`] keeps although they are empty.
+pub fn hide_empty(proxy: &mut Value) {
+    if let Value::Object(fields) = proxy {
+        fields.retain(|name, value| !(matches!(&**name, "Config" | "Upstreams") && is_empty(value)));
+    }
+}
+
+/// The settings of a service outside the mesh.
+pub fn default_proxy() -> Value {
+    json!({"MeshGateway": {}, "Expose": {}})
+}
+
+fn upstream(given: &Fields, default_type: &str) -> Value {
+    let text = |name: &str| given.get(name).and_then(Value::as_str).unwrap_or_default();
+    let mut upstream = Map::new();
+    let kind = Some(text("DestinationType")).filter(|kind| !kind.is_empty());
+    upstream.insert("DestinationType".to_owned(), kind.unwrap_or(default_type).into());
+    upstream.extend(set_fields(given, &["DestinationNamespace"]));
+    upstream.insert("DestinationName".to_owned(), text("DestinationName").into());
+    upstream.insert("Datacenter".to_owned(), text("Datacenter").into());
+    upstream.extend(set_fields(given, &["LocalBindAddress"]));
+    let port = given.get("LocalBindPort").and_then(Value::as_i64).unwrap_or(0);
+    upstream.insert("LocalBindPort".to_owned(), port.into());
+    upstream.insert("Config".to_owned(), given.get("Config").map_or(Value::Null, sorted));
+    upstream.insert("MeshGateway".to_owned(), gateway(given));
+    upstream.into()
+}
+
+fn gateway(given: &Fields) -> Value {
+    let gateway = given.get("MeshGateway").and_then(Value::as_object);
+    gateway.map(|gateway| set_fields(gateway, &["Mode"])).unwrap_or_default().into()
+}
+
+fn objects<'a>(given: &'a Fields, name: &str) -> impl Iterator<Item = &'a Fields> {
+    given.get(name).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
+}
+
+/// Fields of a check's definition. Durations are given in nanoseconds.
+const DEFINITION: [&str; 18] = [
+    "Interval",
+    "OutputMaxSize",
+    "Timeout",
+    "DeregisterCriticalServiceAfter",
+    "HTTP",
+    "TLSSkipVerify",
+    "Header",
+    "Method",
+    "Body",
+    "TCP",
+    "ScriptArgs",
+    "DockerContainerID",
+    "Shell",
+    "GRPC",
+    "GRPCUseTLS",
+    "AliasNode",
+    "AliasService",
+    "TTL",
+];
+/// Its durations that Consul shows as a text such as `10s`.
+pub const SHOWN_DURATIONS: [&str; 3] = ["Interval", "Timeout", "DeregisterCriticalServiceAfter"];
+
+/// The definition of a check.
+pub fn check_definition(given: &Fields) -> Fields {
+    let mut fields = set_fields(given, &DEFINITION);
+    for name in SHOWN_DURATIONS {
+        if let Some(value) = fields.get_mut(name)
+            && let Some(nanos) = value.as_i64()
+        {
+            *value = duration(nanos).into();
+        }
+    }
+    fields
+}
+
+fn duration(nanos: i64) -> String {
+    let magnitude = shared_go::duration::format(Duration::from_nanos(nanos.unsigned_abs()));
+    if nanos < 0 { format!("-{magnitude}") } else { magnitude }
+}
+
+/// Copies the named fields in this order, without those that Go's `omitempty` leaves out.
+fn set_fields(given: &Fields, names: &[&str]) -> Fields {
+    let set = names.iter().filter_map(|name| Some(((*name).to_owned(), given.get(*name).filter(|v| !is_empty(v))?)));
+    set.map(|(name, value)| (name, sorted(value))).collect()
+}
+
+/// Whether a value is one that Go's `omitempty` leaves out.
+pub fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(on) => !on,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(list) => list.is_empty(),
+        Value::Object(map) => map.is_empty(),
+    }
+}
+
+/// Go writes maps in the order of their keys.
+fn sorted(value: &Value) -> Value {
+    match value {
+        Value::Object(map) => {
+            let mut pairs: Vec<_> = map.iter().map(|(name, value)| (name.clone(), sorted(value))).collect();
+            pairs.sort_by(|(a, _), (b, _)| a.cmp(b));
+            pairs.into_iter().collect::<Fields>().into()
+        }
+        Value::Array(list) => list.iter().map(sorted).collect(),
+        other => other.clone(),
+    }
+}

@@ -1,0 +1,255 @@
+//! A genuine archive is restored into the state, and the state saved as an archive with the same records.
+
+use std::collections::BTreeMap;
+
+use agent_store::Store;
+use agent_store::command::{self, AclCommand, Command, KvCommand, Outcome, RestoreCommand};
+use agent_store::query::{AclQuery, Answer, Query};
+use agent_store::restore::PieceWriter;
+use shared_api::registration::UNREGISTERED_META;
+use shared_time::WallTime;
+use uuid::Uuid;
+
+use super::record::{AclToken, Registration};
+use super::state_file::{Record, StateReader, kind};
+use super::tests::{GENUINE, STATE_BYTES_MAX, records};
+use super::{Contents, Export, Metadata, adoption, convert, read, write};
+
+struct Server {
+    store: Store,
+    index: u64,
+}
+
+impl Server {
+    fn apply(&mut self, command: Command) -> Outcome {
+        self.index += 1;
+        self.store.apply(self.index, WallTime::from_micros(self.index.cast_signed()), command).0
+    }
+
+    fn restore(&mut self, archive: &[u8]) -> Contents {
+        let id = Uuid::from_u128(self.index.into());
+        let convert_all = |known: &Contents, pieces: &mut Vec<bytes::Bytes>| {
+            read(archive, STATE_BYTES_MAX, |input| {
+                convert(input, known, |piece| {
+                    pieces.push(piece);
+                    Ok(())
+                })
+            })
+        };
+        let (metadata, known) = convert_all(&Contents::default(), &mut Vec::new()).expect("valid");
+        metadata.check_restorable(known.size).expect("restorable");
+        let mut pieces = Vec::new();
+        convert_all(&known, &mut pieces).expect("valid");
+        assert_eq!(self.apply(Command::Restore(RestoreCommand::BeginFormat { id, format: 3 })), Outcome::Done);
+        let mut checksum = crc32fast::Hasher::new();
+        for (number, records) in (0..).zip(&pieces) {
+            checksum.update(records);
+            let piece = RestoreCommand::Piece { id, number, records: records.clone() };
+            assert_eq!(self.apply(Command::Restore(piece)), Outcome::Done);
+        }
+        let (pieces, checksum) = (u32::try_from(pieces.len()).expect("few"), checksum.finalize());
+        let commit = RestoreCommand::Commit { id, pieces, checksum, last_index: known.last_index };
+        assert_eq!(self.apply(Command::Restore(commit)), Outcome::Done);
+        known
+    }
+
+    fn save(&self) -> Vec<u8> {
+        let export = Export::new(&self.store);
+        let at = WallTime::from_micros(0);
+        let metadata = Metadata::new(1, export.last_index(), at, Vec::new());
+        let mut archive = Vec::new();
+        write(&mut archive, metadata, at, |out| export.write(out)).expect("memory");
+        archive
+    }
+}
+
+fn restored() -> (Server, Contents) {
+    let mut server = Server { store: Store::default(), index: 5 };
+    let contents = server.restore(GENUINE);
+    (server, contents)
+}
+
+/// The compared part of a record: not the fields that Consul leaves out, and no map whose order is random.
+fn comparable(record: &Record) -> Option<String> {
+    match record {
+        Record::Registration(registration) => {
+            let Registration { service, check, .. } = &**registration;
+            let mut text =
+                format!("{} {:?} {:?}", registration.node, registration.node_meta, registration.tagged_addresses);
+            if let Some(service) = service {
+                let proxy = super::settings::proxy(&service.proxy);
+                text += &format!(" {} {:?} {:?} {} {proxy}", service.id, service.tags, service.meta, service.port);
+            }
+            if let Some(check) = check {
+                let definition = super::settings::check_definition(&check.definition);
+                text += &format!(" {} {} {} {definition}", check.check_id, check.status, check.service_name);
+            }
+            Some(text)
+        }
+        // Consul has nanoseconds, and a type for the old API that is part of the hash.
+        Record::AclToken(token) => {
+            let token = AclToken {
+                create_time: bytes::Bytes::new(),
+                hash: bytes::Bytes::new(),
+                kind: String::new(),
+                ..(**token).clone()
+            };
+            Some(format!("{token:?}"))
+        }
+        Record::Tombstone(_) | Record::TableIndex(_) | Record::Other(29, _) => None,
+        other => Some(format!("{other:?}")),
+    }
+}
+
+#[test]
+fn an_archive_of_consul_is_restored_and_saved_with_the_same_records() {
+    let (server, contents) = restored();
+    assert_eq!((contents.unused.access_control, contents.unused.service_mesh, contents.unused.keys), (0, 2, 1));
+    let sorted = |archive: &[u8]| {
+        let mut all: Vec<_> = records(archive).expect("valid").1.iter().filter_map(comparable).collect();
+        all.sort();
+        all
+    };
+    let (before, after) = (sorted(GENUINE), sorted(&server.save()));
+    assert_eq!(before, after);
+}
+
+#[test]
+fn the_restored_state_answers_and_a_snapshot_of_it_is_equal() {
+    let (server, _) = restored();
+    let Answer::KvPairs(keys) = server.store.query(&Query::KvList { prefix: String::new() }).1 else { panic!("keys") };
+    let keys: BTreeMap<_, _> = keys.iter().map(|entry| (&*entry.key, entry)).collect();
+    assert_eq!(keys.keys().copied().collect::<Vec<_>>(), ["a", "empty", "lock"]);
+    let Answer::Sessions(sessions) = server.store.query(&Query::Sessions).1 else { panic!("sessions") };
+    assert_eq!(keys["lock"].session, Some(sessions[0].fields.id));
+    let Answer::PreparedQueries(queries) = server.store.query(&Query::PreparedQueries).1 else { panic!("queries") };
+    assert_eq!(queries.len(), 2);
+    let mut dump = Vec::new();
+    server.store.dump(&mut dump).expect("memory");
+    assert_eq!(Store::load(&*dump).expect("valid"), server.store);
+}
+
+#[test]
+fn a_restored_node_is_unregistered_until_its_agent_writes_it() {
+    let unregistered = |store: &Store| {
+        let meta = [(UNREGISTERED_META.to_owned(), String::new())].into();
+        let (index, answer) = store.query(&Query::OnNodes { meta, of: Box::new(Query::Nodes) });
+        let Answer::Nodes(nodes) = answer else { panic!("nodes") };
+        (index, nodes)
+    };
+    let for_agent = |store: &Store, name: &str| match store.query(&Query::NodeHealth { node: Some(name.to_owned()) }).1
+    {
+        Answer::NodeHealth(mut found) => found.remove(0).node,
+        _ => panic!("a node"),
+    };
+    let (mut server, _) = restored();
+    let (index, all) = unregistered(&server.store);
+    let node = all.iter().find(|node| for_agent(&server.store, &node.fields.name) != **node).expect("an agent");
+    let register =
+        |skip_node_update| command::Registration { node: node.fields.clone(), skip_node_update, ..Default::default() };
+    server.apply(register(true).into());
+    assert_eq!(unregistered(&server.store), (index, all.clone()), "a write as the leader's");
+    server.apply(register(false).into());
+    let (later, rest) = unregistered(&server.store);
+    assert!(later > index && rest.len() == all.len() - 1 && !rest.contains(node));
+    assert_eq!(for_agent(&server.store, &node.fields.name), *node);
+    assert_eq!(server.store.query(&Query::Nodes).1, Answer::Nodes(all));
+    server.restore(GENUINE);
+    assert_eq!(unregistered(&server.store).1, rest, "a restore into a running cluster");
+}
+
+#[test]
+fn later_writes_have_higher_indexes_than_the_archive() {
+    let (mut server, contents) = restored();
+    assert!(contents.last_index > server.index, "the archive comes from a longer log");
+    let (restored_at, _) = server.store.query(&Query::KvGet { key: "a".to_owned() });
+    assert!(restored_at > contents.last_index, "a waiting query sees the restore");
+    server.apply(Command::Kv(KvCommand::Set { key: "a".to_owned(), value: "new".into(), flags: 0 }));
+    let (index, answer) = server.store.query(&Query::KvGet { key: "a".to_owned() });
+    assert!(index > restored_at);
+    assert!(matches!(answer, Answer::KvPair(Some(entry)) if entry.modify_index == index));
+    // An archive with lower indexes does not set them back.
+    server.restore(GENUINE);
+    assert!(server.store.query(&Query::KvGet { key: "a".to_owned() }).0 > index);
+}
+
+#[test]
+fn a_restore_takes_effect_whole_or_not_at_all() {
+    let mut server = Server { store: Store::default(), index: 5 };
+    server.apply(Command::Kv(KvCommand::Set { key: "own".to_owned(), value: "x".into(), flags: 0 }));
+    let before = server.store.query(&Query::KvList { prefix: String::new() });
+    let (first, second) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let restore = |command| Command::Restore(command);
+    let commit = |id, pieces| restore(RestoreCommand::Commit { id, pieces, checksum: 0, last_index: 9 });
+    let piece = |id, number| restore(RestoreCommand::Piece { id, number, records: bytes::Bytes::new() });
+    let refused = |outcome: Outcome| assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+    refused(server.apply(piece(first, 0)));
+    server.apply(restore(RestoreCommand::Begin { id: first }));
+    assert_eq!(server.apply(piece(first, 0)), Outcome::Done);
+    assert_eq!(server.apply(piece(first, 0)), Outcome::Done, "a repeated piece is ignored");
+    refused(server.apply(piece(first, 5)));
+    refused(server.apply(commit(first, 1)));
+    server.apply(restore(RestoreCommand::Begin { id: first }));
+    let garbage = RestoreCommand::Piece { id: first, number: 0, records: vec![9; 9].into() };
+    refused(server.apply(restore(garbage)));
+    server.apply(restore(RestoreCommand::Begin { id: first }));
+    server.apply(restore(RestoreCommand::Begin { id: second }));
+    refused(server.apply(piece(first, 0)));
+    refused(server.apply(commit(second, 1)));
+    assert_eq!(server.store.query(&Query::KvList { prefix: String::new() }), before);
+    server.apply(restore(RestoreCommand::Begin { id: second }));
+    assert_eq!(server.apply(commit(second, 0)), Outcome::Done);
+    assert_eq!(server.apply(commit(second, 0)), Outcome::Done, "a repeated commit changes nothing");
+    assert_eq!(server.store.query(&Query::KvList { prefix: String::new() }).1, Answer::KvPairs(Vec::new()));
+}
+
+/// Restores the access control of the archive as versions did that had none: as records without a use.
+fn restored_by_an_earlier_version() -> Server {
+    let mut pieces = PieceWriter::default();
+    let collected = read(GENUINE, STATE_BYTES_MAX, |input| {
+        let mut reader = StateReader::new(input)?;
+        while let Some(record) = reader.next_record()? {
+            let kind = match &record {
+                Record::AclToken(_) => kind::ACL_TOKEN,
+                Record::AclPolicy(_) => kind::ACL_POLICY,
+                Record::AclRole(_) => kind::ACL_ROLE,
+                Record::TableIndex(index) if index.key.starts_with("acl-") => kind::TABLE_INDEX,
+                Record::Other(kind, _) => *kind,
+                _ => continue,
+            };
+            pieces.unused(kind, &bytes::Bytes::copy_from_slice(reader.value()));
+        }
+        Ok(())
+    });
+    collected.expect("valid");
+    let (id, records) = (Uuid::from_u128(9), pieces.take());
+    let (checksum, mut server) = (crc32fast::hash(&records), Server { store: Store::default(), index: 5 });
+    for command in [
+        RestoreCommand::Begin { id },
+        RestoreCommand::Piece { id, number: 0, records },
+        RestoreCommand::Commit { id, pieces: 1, checksum, last_index: 26 },
+    ] {
+        assert_eq!(server.apply(Command::Restore(command)), Outcome::Done);
+    }
+    server
+}
+
+#[test]
+fn access_control_that_an_earlier_version_restored_takes_effect_once() {
+    let mut server = restored_by_an_earlier_version();
+    let tokens = |server: &Server| server.store.query(&Query::Acl(AclQuery::Tokens { policy: None, role: None })).1;
+    assert_eq!(tokens(&server), Answer::AclTokens(Vec::new()));
+    let unused = server.store.unused_records().count();
+    let adopted = adoption(&server.store).expect("access control");
+    assert_eq!((adopted.tokens.len(), adopted.policies.len(), adopted.roles.len()), (3, 2, 1));
+    let command = || Command::from(AclCommand::Adopt(adopted.clone()));
+    server.apply(command());
+    assert_eq!(tokens(&server), tokens(&restored().0), "as after a restore by this version");
+    assert_eq!(server.store.acl_bootstrap_index(), 5);
+    assert_eq!(server.store.unused_records().count(), unused - 10);
+    assert_eq!(adoption(&server.store), None);
+    // Two leaders may propose it.
+    let before = server.store.query(&Query::Acl(AclQuery::Policies));
+    server.apply(command());
+    assert_eq!(server.store.query(&Query::Acl(AclQuery::Policies)), before);
+}

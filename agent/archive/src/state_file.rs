@@ -1,0 +1,255 @@
+//! The file `state.bin`: a map with the last index, then records of one byte for the kind and one MessagePack value.
+//!
+//! [`StateReader`] first finds the end of each value, whatever its type, and decodes only the records that this version
+//! uses. The others stay bytes, which [`StateWriter`] writes back.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::record::{
+    AclPolicy, AclRole, AclToken, Autopilot, KeyEntry, PreparedQuery, Registration, Session, TableIndex,
+};
+
+/// The length of a record, which has one value of a key at most.
+const RECORD_BYTES_MAX: usize = 64 << 20;
+/// Lists and maps inside each other. Consul's own records have 8.
+const DEPTH_MAX: usize = 64;
+/// Records are small, and each call of gzip and of the checksums has a cost of its own.
+pub(super) const BUFFER_BYTES: usize = 64 << 10;
+
+/// Consul's numbers of the records that this version uses.
+pub(super) mod kind {
+    pub(crate) const REGISTRATION: u8 = 0;
+    pub(crate) const KEY: u8 = 2;
+    pub(crate) const SESSION: u8 = 3;
+    pub(crate) const TOMBSTONE: u8 = 5;
+    pub(crate) const PREPARED_QUERY: u8 = 7;
+    pub(crate) const AUTOPILOT: u8 = 9;
+    pub(crate) const TABLE_INDEX: u8 = 16;
+    pub(crate) const COORDINATES: u8 = 6;
+    /// Parts of large writes that were not complete.
+    pub(crate) const UNFINISHED_WRITES: u8 = 29;
+    pub(crate) const ACL_TOKEN: u8 = 17;
+    pub(crate) const ACL_POLICY: u8 = 19;
+    pub(crate) const ACL_ROLE: u8 = 23;
+    /// The same with binding rules, authentication methods and the tokens of earlier versions of Consul.
+    pub(crate) const ACCESS_CONTROL: [u8; 7] = [4, 11, ACL_TOKEN, ACL_POLICY, ACL_ROLE, 25, 27];
+    /// Intentions, certificates and config entries.
+    pub(crate) const SERVICE_MESH: [u8; 5] = [12, 13, 14, 15, 22];
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Record {
+    Registration(Box<Registration>),
+    Key(KeyEntry),
+    Session(Session),
+    Tombstone(KeyEntry),
+    PreparedQuery(Box<PreparedQuery>),
+    Autopilot(Autopilot),
+    TableIndex(TableIndex),
+    AclToken(Box<AclToken>),
+    AclPolicy(AclPolicy),
+    AclRole(AclRole),
+    /// A record of a kind that this version does not use, with its encoded value.
+    Other(u8, Bytes),
+}
+
+/// The state is no valid one. The text names the record.
+#[derive(Debug, thiserror::Error)]
+pub enum StateError {
+    #[error("record {number} (kind {kind}): {reason}")]
+    Record { number: u64, kind: u8, reason: String },
+    #[error("its first value: {0}")]
+    Header(String),
+    /// The receiver of the state does not want the rest.
+    #[error("the restore was cancelled")]
+    Cancelled,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Header {
+    last_index: u64,
+}
+
+pub struct StateReader<R> {
+    input: BufReader<R>,
+    last_index: u64,
+    /// The number of records so far.
+    number: u64,
+    kind: u8,
+    value: Vec<u8>,
+}
+
+impl<R: Read> StateReader<R> {
+    pub fn new(input: R) -> Result<Self, StateError> {
+        let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
+        let mut value = Vec::new();
+        read_value(&mut input, &mut value).map_err(|error| StateError::Header(error.to_string()))?;
+        let header: Header = decode(&value).map_err(StateError::Header)?;
+        Ok(Self { input, last_index: header.last_index, number: 0, kind: 0, value })
+    }
+
+    /// The index of the last write.
+    pub fn last_index(&self) -> u64 {
+        self.last_index
+    }
+
+    /// The encoded value of the last record.
+    pub fn value(&self) -> &[u8] {
+        &self.value
+    }
+
+    /// An error about the last record.
+    pub fn error(&self, reason: String) -> StateError {
+        StateError::Record { number: self.number, kind: self.kind, reason }
+    }
+
+    /// Reads the next record. None at the end.
+    pub fn next_record(&mut self) -> Result<Option<Record>, StateError> {
+        let mut kind = Vec::new();
+        self.number += 1;
+        self.input.by_ref().take(1).read_to_end(&mut kind).map_err(|failure| self.error(failure.to_string()))?;
+        let Some(kind) = kind.first() else { return Ok(None) };
+        self.kind = *kind;
+        self.value.clear();
+        read_value(&mut self.input, &mut self.value).map_err(|failure| self.error(failure.to_string()))?;
+        decode_record(self.kind, &self.value).map(Some).map_err(|reason| self.error(reason))
+    }
+}
+
+pub(super) fn decode_record(kind: u8, value: &[u8]) -> Result<Record, String> {
+    Ok(match kind {
+        kind::REGISTRATION => Record::Registration(decode(value)?),
+        kind::KEY => Record::Key(decode(value)?),
+        kind::SESSION => Record::Session(decode(value)?),
+        kind::TOMBSTONE => Record::Tombstone(decode(value)?),
+        kind::PREPARED_QUERY => Record::PreparedQuery(decode(value)?),
+        kind::AUTOPILOT => Record::Autopilot(decode(value)?),
+        kind::TABLE_INDEX => Record::TableIndex(decode(value)?),
+        kind::ACL_TOKEN => Record::AclToken(decode(value)?),
+        kind::ACL_POLICY => Record::AclPolicy(decode(value)?),
+        kind::ACL_ROLE => Record::AclRole(decode(value)?),
+        other => Record::Other(other, Bytes::copy_from_slice(value)),
+    })
+}
+
+fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
+    rmp_serde::from_slice(value).map_err(|error| error.to_string())
+}
+
+/// Appends the bytes of one value to `out`. Memory grows as bytes arrive, so that a forged length allocates nothing.
+fn read_value(input: &mut impl BufRead, out: &mut Vec<u8>) -> io::Result<()> {
+    // The values that are missing in each open list or map.
+    let mut open = vec![1_u64];
+    while let Some(missing) = open.last_mut() {
+        if *missing == 0 {
+            open.pop();
+            continue;
+        }
+        *missing -= 1;
+        let marker = u8::try_from(take(input, 1, out)?).map_err(io::Error::other)?;
+        let (mut content, mut items) = (0, 0);
+        match marker {
+            0x80..=0x8f => items = 2 * u64::from(marker & 0x0f),
+            0x90..=0x9f => items = u64::from(marker & 0x0f),
+            0xa0..=0xbf => content = u64::from(marker & 0x1f),
+            0xc4 | 0xd9 => content = take(input, 1, out)?,
+            0xc5 | 0xda => content = take(input, 2, out)?,
+            0xc6 | 0xdb => content = take(input, 4, out)?,
+            0xcc | 0xd0 => content = 1,
+            0xcd | 0xd1 => content = 2,
+            0xca | 0xce | 0xd2 => content = 4,
+            0xcb | 0xcf | 0xd3 => content = 8,
+            0xdc => items = take(input, 2, out)?,
+            0xdd => items = take(input, 4, out)?,
+            0xde => items = 2 * take(input, 2, out)?,
+            0xdf => items = 2 * take(input, 4, out)?,
+            0x00..=0x7f | 0xe0..=0xff | 0xc0 | 0xc2 | 0xc3 => {}
+            // Extensions, which Consul never writes.
+            0xc1 | 0xc7..=0xc9 | 0xd4..=0xd8 => {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, format!("unknown type {marker:#04x}")));
+            }
+        }
+        copy(input, content, out)?;
+        if items > 0 {
+            open.push(items);
+        }
+        if open.len() > DEPTH_MAX {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "lists and maps are nested too deeply"));
+        }
+    }
+    Ok(())
+}
+
+/// Copies a big-endian number of `width` bytes and returns it.
+fn take(input: &mut impl BufRead, width: u64, out: &mut Vec<u8>) -> io::Result<u64> {
+    let start = out.len();
+    copy(input, width, out)?;
+    Ok(out[start..].iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
+}
+
+fn copy(input: &mut impl BufRead, count: u64, out: &mut Vec<u8>) -> io::Result<()> {
+    if out.len() as u64 + count > RECORD_BYTES_MAX as u64 {
+        let text = format!("longer than {} MiB", RECORD_BYTES_MAX >> 20);
+        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+    }
+    let end = out.len() + count as usize;
+    while out.len() < end {
+        let buffered = input.fill_buf()?;
+        let len = buffered.len().min(end - out.len());
+        if len == 0 {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it ends too early"));
+        }
+        out.extend_from_slice(&buffered[..len]);
+        input.consume(len);
+    }
+    Ok(())
+}
+
+pub struct StateWriter<W> {
+    out: W,
+    buffer: Vec<u8>,
+}
+
+impl<W: Write> StateWriter<W> {
+    pub fn new(out: W, last_index: u64) -> io::Result<Self> {
+        let mut writer = Self { out, buffer: Vec::new() };
+        writer.encode(&Header { last_index })?;
+        Ok(writer)
+    }
+
+    pub fn write(&mut self, record: &Record) -> io::Result<()> {
+        match record {
+            Record::Registration(registration) => self.put(kind::REGISTRATION, registration),
+            Record::Key(entry) => self.put(kind::KEY, entry),
+            Record::Session(session) => self.put(kind::SESSION, session),
+            Record::Tombstone(entry) => self.put(kind::TOMBSTONE, entry),
+            Record::PreparedQuery(query) => self.put(kind::PREPARED_QUERY, query),
+            Record::Autopilot(autopilot) => self.put(kind::AUTOPILOT, autopilot),
+            Record::TableIndex(index) => self.put(kind::TABLE_INDEX, index),
+            Record::AclToken(token) => self.put(kind::ACL_TOKEN, token),
+            Record::AclPolicy(policy) => self.put(kind::ACL_POLICY, policy),
+            Record::AclRole(role) => self.put(kind::ACL_ROLE, role),
+            Record::Other(kind, value) => {
+                self.out.write_all(&[*kind])?;
+                self.out.write_all(value)
+            }
+        }
+    }
+
+    fn put(&mut self, kind: u8, value: &impl Serialize) -> io::Result<()> {
+        self.buffer.push(kind);
+        self.encode(value)
+    }
+
+    fn encode(&mut self, value: &impl Serialize) -> io::Result<()> {
+        rmp_serde::encode::write_named(&mut self.buffer, value).map_err(io::Error::other)?;
+        self.out.write_all(&self.buffer)?;
+        self.buffer.clear();
+        Ok(())
+    }
+}

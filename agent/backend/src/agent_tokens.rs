@@ -1,0 +1,246 @@
+//! The tokens that this agent itself uses: those of the configuration, replaced by requests.
+//!
+//! With `acl.enable_token_persistence`, those of requests are kept in `acl-tokens.json`, in Consul's form.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use agent_acl::AclTokens;
+use agent_runtime::atomic_file;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+const FILE: &str = "acl-tokens.json";
+/// Longer files are not read. A token is far shorter.
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenKind {
+    /// For the agent's own work.
+    Agent,
+    /// Known to this agent alone.
+    AgentMaster,
+    /// For requests without a token.
+    Default,
+    Dns,
+    Replication,
+}
+
+impl TokenKind {
+    const ALL: [Self; 5] = [Self::Agent, Self::AgentMaster, Self::Default, Self::Dns, Self::Replication];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Agent => "agent",
+            Self::AgentMaster => "agent_master",
+            Self::Default => "default",
+            Self::Dns => "dns",
+            Self::Replication => "replication",
+        }
+    }
+
+    /// The kind with this name, which may be the one before Consul 1.4.
+    pub fn parse(name: &str) -> Option<Self> {
+        let name = match name {
+            "acl_token" => "default",
+            old => old.strip_prefix("acl_").and_then(|name| name.strip_suffix("_token")).unwrap_or(old),
+        };
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
+    }
+}
+
+/// Clones share the same tokens. `Debug` shows none.
+#[derive(Clone, Debug)]
+pub struct AgentTokens(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    current: watch::Sender<Arc<AclTokens>>,
+    /// The tokens that requests have set. Locked while the file is written.
+    persisted: Mutex<Persisted>,
+    /// None: they are not kept.
+    file: Option<PathBuf>,
+}
+
+/// The contents of the file.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Persisted {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    agent: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    agent_master: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    default: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    dns: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    replication: String,
+}
+
+impl std::fmt::Debug for Persisted {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Persisted(hidden)")
+    }
+}
+
+impl Persisted {
+    fn of(&mut self, kind: TokenKind) -> &mut String {
+        match kind {
+            TokenKind::Agent => &mut self.agent,
+            TokenKind::AgentMaster => &mut self.agent_master,
+            TokenKind::Default => &mut self.default,
+            TokenKind::Dns => &mut self.dns,
+            TokenKind::Replication => &mut self.replication,
+        }
+    }
+}
+
+fn token_of(tokens: &mut AclTokens, kind: TokenKind) -> &mut String {
+    match kind {
+        TokenKind::Agent => &mut tokens.agent,
+        TokenKind::AgentMaster => &mut tokens.agent_master,
+        TokenKind::Default => &mut tokens.default,
+        TokenKind::Dns => &mut tokens.dns,
+        TokenKind::Replication => &mut tokens.replication,
+    }
+}
+
+impl AgentTokens {
+    /// Tokens that are not kept.
+    pub fn new(configured: &AclTokens) -> Self {
+        Self::with(configured.clone(), Persisted::default(), None)
+    }
+
+    /// Reads the tokens that earlier requests have set. They count before the configured ones. A file that cannot be
+    /// read is logged, and has no effect.
+    pub fn open(configured: &AclTokens, data_dir: &Path) -> Self {
+        let path = data_dir.join(FILE);
+        let mut persisted = read(&path).unwrap_or_else(|error| {
+            tracing::warn!(target: "agent", path = %path.display(), %error, "unable to load persisted tokens");
+            Persisted::default()
+        });
+        let tokens = combine(configured, &mut persisted);
+        Self::with(tokens, persisted, Some(path))
+    }
+
+    /// Takes over the tokens of a new configuration, unless kept ones count before them. Returns whether any changed.
+    pub fn reload(&self, configured: &AclTokens) -> bool {
+        let mut persisted = self.0.persisted.lock();
+        let tokens = match self.0.file {
+            Some(_) => combine(configured, &mut persisted),
+            None => configured.clone(),
+        };
+        self.0.current.send_if_modified(|current| {
+            let is_changed = **current != tokens;
+            *current = Arc::new(tokens);
+            is_changed
+        })
+    }
+
+    fn with(tokens: AclTokens, persisted: Persisted, file: Option<PathBuf>) -> Self {
+        let (current, _) = watch::channel(Arc::new(tokens));
+        Self(Arc::new(Inner { current, persisted: Mutex::new(persisted), file }))
+    }
+
+    pub fn current(&self) -> Arc<AclTokens> {
+        Arc::clone(&self.0.current.borrow())
+    }
+
+    /// Sees every change from now on.
+    pub fn subscribe(&self) -> watch::Receiver<Arc<AclTokens>> {
+        self.0.current.subscribe()
+    }
+
+    /// Sets a token, and unsets it with an empty text. It counts even if it cannot be kept. Blocks on the disk.
+    pub fn set(&self, kind: TokenKind, secret: &str) -> io::Result<()> {
+        let mut persisted = self.0.persisted.lock();
+        self.0.current.send_modify(|tokens| secret.clone_into(token_of(Arc::make_mut(tokens), kind)));
+        secret.clone_into(persisted.of(kind));
+        match &self.0.file {
+            Some(path) => atomic_file::replace(path, &serde_json::to_vec(&*persisted)?),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The configured tokens, replaced by those that are kept.
+fn combine(configured: &AclTokens, persisted: &mut Persisted) -> AclTokens {
+    let mut tokens = configured.clone();
+    for kind in TokenKind::ALL {
+        let (kept, configured) = (persisted.of(kind).clone(), token_of(&mut tokens, kind));
+        if kept.is_empty() {
+            continue;
+        }
+        if !configured.is_empty() {
+            let text = "token present in both the configuration and persisted token store, using the persisted token";
+            tracing::warn!(target: "agent", "{:?} {text}", kind.name());
+        }
+        *configured = kept;
+    }
+    tokens
+}
+
+fn read(path: &Path) -> io::Result<Persisted> {
+    match std::fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Persisted::default()),
+        Ok(found) if found.len() > FILE_BYTES_MAX => return Err(io::Error::other("the file is too long")),
+        _ => {}
+    }
+    // The position alone: the text of an error may have a part of a token.
+    serde_json::from_slice(&std::fs::read(path)?).map_err(|error| {
+        io::Error::other(format!("invalid JSON or type at line {}, column {}", error.line(), error.column()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn configured() -> AclTokens {
+        AclTokens { agent: "from-file".to_owned(), master: "m".to_owned(), ..AclTokens::default() }
+    }
+
+    #[test]
+    fn tokens_of_requests_outlive_a_restart_and_count_before_the_configuration() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let tokens = AgentTokens::open(&configured(), dir.path());
+        tokens.set(TokenKind::Agent, "by-request").expect("kept");
+        tokens.set(TokenKind::Default, "d").expect("kept");
+        let path = dir.path().join(FILE);
+        assert_eq!(std::fs::read_to_string(&path).expect("a file"), r#"{"agent":"by-request","default":"d"}"#);
+        assert_eq!(std::fs::metadata(&path).expect("a file").permissions().mode() & 0o777, 0o600);
+        let restarted = AgentTokens::open(&configured(), dir.path()).current();
+        assert_eq!((&*restarted.agent, &*restarted.default, &*restarted.master), ("by-request", "d", "m"));
+        let reloaded = AclTokens { agent_master: "new".to_owned(), ..configured() };
+        assert!(tokens.reload(&reloaded) && !tokens.reload(&reloaded));
+        assert_eq!((&*tokens.current().agent, &*tokens.current().agent_master), ("by-request", "new"));
+    }
+
+    #[test]
+    fn damaged_file_gives_no_token_and_no_error_text_with_one() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::write(dir.path().join(FILE), r#"{"agent":"s3cret","default":5}"#).expect("a file");
+        let error = read(&dir.path().join(FILE)).expect_err("damaged").to_string();
+        assert!(!error.contains("s3cret"), "{error}");
+        assert_eq!(AgentTokens::open(&configured(), dir.path()).current().agent, "from-file");
+    }
+
+    #[test]
+    fn kinds_have_old_names() {
+        for (name, expected) in [
+            ("agent", Some(TokenKind::Agent)),
+            ("acl_token", Some(TokenKind::Default)),
+            ("acl_agent_master_token", Some(TokenKind::AgentMaster)),
+            ("acl_replication_token", Some(TokenKind::Replication)),
+            ("master", None),
+            ("bogus", None),
+        ] {
+            assert_eq!(TokenKind::parse(name), expected, "{name}");
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! PURE: the operations of a transaction in Consul's form, and their results.
+
+use std::sync::Arc;
+
+use agent_archive::catalog_rows::Node;
+use agent_archive::record::{self, Key, KeyEntry};
+use agent_archive::{to_check as check_of, to_key, to_service as service_of};
+use agent_rpc::document::decode;
+use agent_store::command::{
+    CheckFields, Deregistration, NodeFields, Outcome, ServiceFields, TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult,
+};
+use agent_store::query::{Answer, Node as StoredNode};
+use serde::{Deserialize, Serialize};
+use shared_api::txn::TxnError as FailedOperation;
+
+use super::records::{key_operation, to_check, to_service};
+use crate::wire::Response;
+
+/// One of these is set.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Operation {
+    #[serde(rename = "KV", skip_serializing_if = "Option::is_none")]
+    kv: Option<KeyOperation>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<NodeOperation>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service: Option<ServiceOperation>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    check: Option<CheckOperation>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct KeyOperation {
+    verb: &'static str,
+    dir_ent: KeyEntry,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeOperation {
+    verb: &'static str,
+    node: Node,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ServiceOperation {
+    verb: &'static str,
+    node: String,
+    service: record::Service,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct CheckOperation {
+    verb: &'static str,
+    check: record::Check,
+}
+
+impl Operation {
+    fn key(verb: &'static str, dir_ent: KeyEntry) -> Self {
+        Self { kv: Some(KeyOperation { verb, dir_ent }), ..Self::default() }
+    }
+
+    fn node(verb: &'static str, fields: &NodeFields, index: Option<u64>) -> Self {
+        let modify_index = index.unwrap_or(0);
+        let node = Node::new(&StoredNode { fields: fields.clone(), create_index: 0, modify_index });
+        Self { node: Some(NodeOperation { verb, node }), ..Self::default() }
+    }
+
+    fn service(verb: &'static str, node: &str, fields: &ServiceFields, index: Option<u64>) -> Self {
+        let service = record::Service { modify_index: index.unwrap_or(0), ..to_service(fields) };
+        Self { service: Some(ServiceOperation { verb, node: node.to_owned(), service }), ..Self::default() }
+    }
+
+    fn check(verb: &'static str, node: &str, fields: &CheckFields, index: Option<u64>) -> Self {
+        let check = record::Check { modify_index: index.unwrap_or(0), ..to_check(node, fields) };
+        Self { check: Some(CheckOperation { verb, check }), ..Self::default() }
+    }
+}
+
+fn named_node(name: &str, id: &str) -> NodeFields {
+    NodeFields { name: name.to_owned(), id: id.to_owned(), ..NodeFields::default() }
+}
+
+/// Consul: a server refuses an ID without a name, and finds the service by the ID alone.
+fn service_with(id: &str) -> ServiceFields {
+    ServiceFields { id: id.to_owned(), name: id.to_owned(), ..ServiceFields::default() }
+}
+
+fn check_with(id: &str) -> CheckFields {
+    CheckFields { id: id.to_owned(), ..CheckFields::default() }
+}
+
+fn read(read: &TxnRead) -> Operation {
+    let entry = |key: &str| KeyEntry { key: Key(key.as_bytes().to_vec().into()), ..KeyEntry::default() };
+    match read {
+        TxnRead::Get { key } => Operation::key("get", entry(key)),
+        TxnRead::GetTree { prefix } => Operation::key("get-tree", entry(prefix)),
+        TxnRead::CheckIndex { key, index } => {
+            Operation::key("check-index", KeyEntry { modify_index: *index, ..entry(key) })
+        }
+        TxnRead::CheckSession { key, session } => {
+            Operation::key("check-session", KeyEntry { session: session.clone(), ..entry(key) })
+        }
+        TxnRead::CheckNotExists { key } => Operation::key("check-not-exists", entry(key)),
+        TxnRead::Node { id, name } => Operation::node("get", &named_node(name, id), None),
+        TxnRead::Service { node, id } => Operation::service("get", node, &service_with(id), None),
+        TxnRead::Check { node, id } => Operation::check("get", node, &check_with(id), None),
+        // A server refuses an operation without a verb. [`invalid_reads`] answers most of them before.
+        TxnRead::Invalid(_) => Operation::key("", entry("")),
+    }
+}
+
+pub(super) fn reads(reads: &[TxnRead]) -> Vec<Operation> {
+    reads.iter().map(read).collect()
+}
+
+pub(super) fn operations(operations: &[TxnOp]) -> Vec<Operation> {
+    operations.iter().map(operation).collect()
+}
+
+fn operation(operation: &TxnOp) -> Operation {
+    let set = |index: &Option<u64>| if index.is_some() { "cas" } else { "set" };
+    match operation {
+        TxnOp::Read(operation) => read(operation),
+        TxnOp::Kv(command) => {
+            let (verb, entry) = key_operation(command);
+            Operation::key(verb, entry)
+        }
+        TxnOp::Node { node, index } => Operation::node(set(index), node, *index),
+        TxnOp::Service { node, service, index } => Operation::service(set(index), node, service, *index),
+        TxnOp::Check { node, check, index } => Operation::check(set(index), node, check, *index),
+        TxnOp::Deregister { what, index } => {
+            let verb = if index.is_some() { "delete-cas" } else { "delete" };
+            match what {
+                Deregistration::Node { node } => Operation::node(verb, &named_node(node, ""), *index),
+                Deregistration::Service { node, service_id } => {
+                    Operation::service(verb, node, &service_with(service_id), *index)
+                }
+                Deregistration::Check { node, check_id } => Operation::check(verb, node, &check_with(check_id), *index),
+            }
+        }
+    }
+}
+
+/// The failures of operations that are invalid by themselves. None if there are none.
+pub(super) fn invalid(reads: impl Iterator<Item = Option<String>>) -> Option<TxnOutcome> {
+    let failed = |(op, what): (u32, Option<String>)| Some(TxnError { op, what: what? });
+    let errors: Vec<_> = (0..).zip(reads).filter_map(failed).collect();
+    (!errors.is_empty()).then_some(Err(errors))
+}
+
+fn reason(read: &TxnRead) -> Option<String> {
+    match read {
+        TxnRead::Invalid(reason) => Some(reason.clone()),
+        _ => None,
+    }
+}
+
+/// The response to reads of which some are invalid, for which a server is not asked.
+pub(super) fn invalid_reads(reads: &[TxnRead]) -> Option<Response> {
+    let answer = Answer::Txn(invalid(reads.iter().map(reason))?);
+    Some(Response::Read { index: 1, answer, known_leader: true, last_contact_ms: 0 })
+}
+
+/// The same for a transaction that writes.
+pub(super) fn invalid_operations(operations: &[TxnOp]) -> Option<Outcome> {
+    let reason = |operation: &TxnOp| match operation {
+        TxnOp::Read(read) => reason(read),
+        _ => None,
+    };
+    invalid(operations.iter().map(reason)).map(|outcome| Outcome::Txn(Box::new(outcome)))
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Reply {
+    results: Option<Vec<Row>>,
+    errors: Option<Vec<FailedOperation>>,
+    #[serde(default)]
+    known_leader: bool,
+    /// Nanoseconds.
+    #[serde(default)]
+    last_contact: i64,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Row {
+    #[serde(rename = "KV")]
+    kv: Option<KeyEntry>,
+    node: Option<Node>,
+    service: Option<record::Service>,
+    check: Option<record::Check>,
+}
+
+impl Row {
+    /// None for a key whose name is not UTF-8.
+    fn result(self) -> Result<Option<TxnResult>, String> {
+        Ok(match self {
+            Self { kv: Some(entry), .. } => to_key(entry)?.map(|entry| TxnResult::Kv(Arc::new(entry))),
+            Self { node: Some(node), .. } => Some(TxnResult::Node(node.into_stored())),
+            Self { service: Some(service), .. } => Some(TxnResult::Service(Arc::new(service_of(service, "")?))),
+            Self { check: Some(check), .. } => {
+                let node = check.node.clone();
+                Some(TxnResult::Check(Arc::new(check_of(check, &node))))
+            }
+            _ => None,
+        })
+    }
+}
+
+impl Reply {
+    fn outcome(self) -> Result<TxnOutcome, String> {
+        let error = |failed: FailedOperation| TxnError {
+            op: u32::try_from(failed.op_index).unwrap_or(u32::MAX),
+            what: failed.what,
+        };
+        match self.errors.filter(|errors| !errors.is_empty()) {
+            Some(errors) => Ok(Err(errors.into_iter().map(error).collect())),
+            None => {
+                let results = self.results.into_iter().flatten().filter_map(|row| row.result().transpose());
+                Ok(Ok(results.collect::<Result<_, _>>()?))
+            }
+        }
+    }
+}
+
+pub(super) fn outcome(document: &[u8]) -> Result<Outcome, String> {
+    decode::<Reply>(document)?.outcome().map(|outcome| Outcome::Txn(Box::new(outcome)))
+}
+
+pub(super) fn response(document: &[u8]) -> Result<Response, String> {
+    let reply: Reply = decode(document)?;
+    let known_leader = reply.known_leader;
+    let last_contact_ms = u64::try_from(reply.last_contact).unwrap_or(0) / 1_000_000;
+    Ok(Response::Read { index: 1, answer: Answer::Txn(reply.outcome()?), known_leader, last_contact_ms })
+}

@@ -1,0 +1,222 @@
+//! The identity behind the requests of a [`Backend`]: the agent itself, or a client with a token.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use agent_acl::{Authorizer, DefaultPolicy};
+use agent_store::Store;
+use agent_store::command::{PreparedQueryFields, Secret};
+use agent_store::query::{Answer, Query};
+use futures_util::FutureExt;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use super::access_control::AccessControl;
+use super::credentials::Credentials;
+use super::{Backend, Error};
+use crate::agent_tokens::AgentTokens;
+use crate::query_rules;
+
+#[derive(Clone)]
+pub(super) enum Identity {
+    /// The agent itself. On this server it may do everything; other servers judge it by the agent's token.
+    Agent,
+    /// The agent itself, with no more rights than its token has.
+    AgentToken,
+    /// A client without a token: the agent's `default` token counts, or else the anonymous one.
+    NoToken,
+    /// A client of DNS: the agent's `dns` token counts, or else the same as without a token.
+    Dns,
+    /// The secret of a token. Empty: the anonymous one.
+    Token(Arc<str>),
+    /// A token that executes the prepared query with this ID. If the query has a token of its own, that one reads the
+    /// service, and its secret stays on the servers. The caller's token then decides nothing, and `token` has the name
+    /// that was asked for instead, from which a server derives the service of a template.
+    Execution { query: Uuid, token: Arc<str> },
+}
+
+impl Identity {
+    /// The identity behind a request of another agent.
+    pub(super) fn sent(token: &str, executes: Option<Uuid>) -> Self {
+        match executes {
+            Some(query) => Self::Execution { query, token: token.into() },
+            None => Self::Token(token.into()),
+        }
+    }
+
+    /// The secret that other servers get. Empty: that of the anonymous token.
+    pub(super) fn secret(&self, access: &AccessControl) -> Arc<str> {
+        let tokens = || access.tokens().current();
+        match self {
+            Self::Agent | Self::AgentToken => tokens().for_agent().into(),
+            Self::NoToken => tokens().default.as_str().into(),
+            Self::Dns => tokens().for_dns().into(),
+            Self::Token(secret) | Self::Execution { token: secret, .. } => Arc::clone(secret),
+        }
+    }
+}
+
+/// An identity with what decides about its rights on this server.
+#[derive(Clone, Copy)]
+pub(super) struct Rights<'a>(Option<(&'a Identity, &'a AccessControl)>);
+
+impl Rights<'_> {
+    /// Everything is allowed.
+    pub(super) const ALL: Self = Self(None);
+
+    /// None: everything is allowed.
+    pub(super) fn authorizer(self, view: &Store) -> Result<Option<Arc<Authorizer>>, Error> {
+        let Some((identity, access)) = self.0 else { return Ok(None) };
+        access.resolve(view, &identity.secret(access))
+    }
+
+    /// The rights to read the answer to a query.
+    pub(super) fn reader(self, view: &Store, query: &Query) -> Result<Option<Arc<Authorizer>>, Error> {
+        match (self.lender(view, query), self.0) {
+            (Some(lender), Some((_, access))) => access.resolve(view, &lender.token),
+            _ => self.authorizer(view),
+        }
+    }
+
+    /// The prepared query whose token counts for `read`, as it is executed: it has a token, and `read` is a read of its
+    /// service.
+    pub(super) fn lender(self, view: &Store, read: &Query) -> Option<PreparedQueryFields> {
+        let (Identity::Execution { query: id, token: name }, _) = self.0? else { return None };
+        let Query::ServiceHealth { service, .. } = read else { return None };
+        let found = |query| match view.query(&query).1 {
+            Answer::PreparedQueries(mut found) => found.pop(),
+            _ => None,
+        };
+        let query = found(Query::PreparedQuery { id: *id }).filter(|query| !query.fields.token.is_empty())?;
+        let fields = &query.fields;
+        if !fields.is_template() {
+            return (fields.service.service == *service).then(|| fields.clone());
+        }
+        // Earlier versions send no name. These guesses find that of most templates.
+        let rest = fields.variable_part(service).unwrap_or(service);
+        let names = [name.to_string(), format!("{}{rest}", fields.name), rest.to_owned()];
+        let is_its = |name: &String| {
+            found(Query::ResolvePreparedQuery { id_or_name: name.clone() }).is_some_and(|found| found.fields.id == *id)
+        };
+        let mut rendered = names.into_iter().filter(is_its).filter_map(|name| query_rules::render(fields, &name).ok());
+        rendered.find(|rendered| rendered.service.service == *service)
+    }
+
+    /// Whether the first token belongs to another datacenter.
+    pub(super) fn is_secondary(self) -> bool {
+        self.0.and_then(|(_, access)| access.settings()).is_some_and(|settings| settings.is_secondary)
+    }
+
+    /// Whether listing keys needs an access of its own.
+    pub(super) fn needs_list(self) -> bool {
+        self.0.and_then(|(_, access)| access.settings()).is_some_and(|settings| settings.needs_list)
+    }
+}
+
+impl Backend {
+    pub(super) fn rights(&self) -> Rights<'_> {
+        match self.identity {
+            _ if self.access.settings().is_none() => Rights::ALL,
+            Identity::Agent => Rights::ALL,
+            Identity::AgentToken
+            | Identity::NoToken
+            | Identity::Dns
+            | Identity::Token(_)
+            | Identity::Execution { .. } => Rights(Some((&self.identity, &self.access))),
+        }
+    }
+
+    pub(super) fn credentials(&self) -> Credentials {
+        let is_required = self.access.settings().is_some();
+        let executes = match self.identity {
+            Identity::Execution { query, .. } => Some(query),
+            _ => None,
+        };
+        Credentials { secret: self.identity.secret(&self.access), executes, is_required }
+    }
+
+    /// The same backend with the rights of a token. Empty: those of a client without one.
+    pub fn with_token(&self, secret: &str) -> Self {
+        let identity = if secret.is_empty() { Identity::NoToken } else { Identity::Token(secret.into()) };
+        Self { identity, ..self.clone() }
+    }
+
+    /// The same backend with the rights of DNS queries.
+    pub fn for_dns(&self) -> Self {
+        Self { identity: Identity::Dns, ..self.clone() }
+    }
+
+    /// The same backend with the rights of a token that another agent sent. Empty: the anonymous one.
+    pub fn with_sent_token(&self, secret: &str) -> Self {
+        Self { identity: Identity::sent(secret, None), ..self.clone() }
+    }
+
+    /// The secret that counts, be it the agent's own. Empty: that of the anonymous token.
+    pub fn secret(&self) -> Arc<str> {
+        self.identity.secret(&self.access)
+    }
+
+    /// The same backend with the rights to read the service of a prepared query that the token executes under `name`.
+    pub fn executing(&self, query: &PreparedQueryFields, name: &str) -> Self {
+        let token = if query.token.is_empty() { self.secret() } else { name.into() };
+        Self { identity: Identity::Execution { query: query.id, token }, ..self.clone() }
+    }
+
+    /// The same backend with the rights of the agent's own token, for work that others asked for.
+    pub fn with_agent_token(&self) -> Self {
+        Self { identity: Identity::AgentToken, ..self.clone() }
+    }
+
+    /// The rights of the token on this agent. A client asks the servers, unless it remembers.
+    pub async fn authorizer(&self) -> Result<Arc<Authorizer>, Error> {
+        if self.access.settings().is_none() || matches!(self.identity, Identity::Agent) {
+            return Ok(self.access.unrestricted());
+        }
+        let secret = self.identity.secret(&self.access);
+        if let Some(of_agent) = self.access.of_agent(&secret) {
+            return Ok(of_agent);
+        }
+        match &self.local {
+            Some(server) => {
+                let authorizer = self.access.resolve(&server.store(), &secret)?;
+                Ok(authorizer.unwrap_or_else(|| self.access.unrestricted()))
+            }
+            None => self.access.resolve_by_servers(&self.servers, &self.options, &secret).boxed().await,
+        }
+    }
+
+    /// The public ID of the token, for the log. Empty if nobody knows the token.
+    pub async fn accessor(&self) -> String {
+        match self.authorizer().await {
+            Ok(_) => self.access.accessor(&self.secret()),
+            Err(_) => String::new(),
+        }
+    }
+
+    /// Has a client ask the servers for the events of sessions and locks that this token may read.
+    pub fn follow_events(&self) {
+        if self.local.is_none() && self.has_access_control() {
+            self.access.add_reader_token(&self.secret());
+        }
+    }
+
+    /// The latest tokens of [`Self::follow_events`].
+    pub fn reader_tokens(&self) -> watch::Receiver<VecDeque<Secret>> {
+        self.access.reader_tokens()
+    }
+
+    /// The tokens that this agent uses itself.
+    pub fn agent_tokens(&self) -> &AgentTokens {
+        self.access.tokens()
+    }
+
+    /// Whether access control is on and refuses what no rule names.
+    pub fn denies_by_default(&self) -> bool {
+        self.access.settings().is_some_and(|settings| settings.default_policy == DefaultPolicy::Deny)
+    }
+
+    /// Whether access control is on.
+    pub fn has_access_control(&self) -> bool {
+        self.access.settings().is_some()
+    }
+}

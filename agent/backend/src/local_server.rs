@@ -1,0 +1,562 @@
+//! Executes requests on this server: reads from its own store, writes through its Raft node.
+//!
+//! Only the leader executes writes and reads that are not stale; `route` makes sure of that.
+
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use agent_acl::Authorizer;
+use agent_raft::{ChangeError, Operation, Raft, WriteError};
+use agent_runtime::clock;
+use agent_store::command::{AclCommand, Command, KvCommand, Outcome, SessionCommand};
+use agent_store::query::{Answer, Query};
+use agent_store::{Store, TooLarge};
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use shared_api::operator::OperatorHealth;
+use shared_events::{RaftPeer, RaftState, Role};
+use shared_go::duration;
+use shared_time::{Moment, WallTime};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::authorization::{self, Decision, Reading};
+use super::identity::Rights;
+use super::latencies::Latencies;
+use super::route::{AttemptError, LocalRole};
+use super::session_timers::SessionTimers;
+use super::snapshot_export::Exports;
+use super::token_expiry::expire_by_wall_clock;
+use super::watches::WAITING_MAX;
+use super::wire::{self, Request, Response};
+use super::{
+    Completion, Consistency, Error, JITTER_FRACTION, LazyAnswer, Options, Peer, PeerSelector, RaftPeers, ReadOptions,
+    Reply, SharedWatch, Status, Watches, compatibility, filtering, session_ttl,
+};
+use crate::query_rules;
+
+/// Consul gives an append 30 seconds. Later its outcome is unknown here.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Clone)]
+pub(super) struct LocalServer {
+    raft: Raft,
+    state: watch::Receiver<RaftState>,
+    watches: Watches,
+    options: Options,
+    /// The last term that this server led in and in which it applied everything acknowledged before.
+    caught_up_term: Arc<AtomicU64>,
+    rng: Arc<Mutex<SmallRng>>,
+    /// The latest health report, and the term in which this server led when it was made.
+    health: Arc<watch::Sender<Option<(u64, OperatorHealth)>>>,
+    latencies: Latencies,
+    exports: Exports,
+    /// Permits another first token. Not set in tests.
+    pub(super) reset_file: OnceLock<PathBuf>,
+}
+
+fn millis(span: Duration) -> f64 {
+    span.as_secs_f64() * 1_000.0
+}
+
+impl LocalServer {
+    pub(super) fn new(raft: Raft, watches: Watches, options: Options) -> Self {
+        let state = raft.state();
+        let (health, _) = watch::channel(None);
+        Self {
+            raft,
+            state,
+            watches,
+            options,
+            caught_up_term: Arc::default(),
+            rng: Arc::new(Mutex::new(SmallRng::from_os_rng())),
+            health: Arc::new(health),
+            latencies: Latencies::new(),
+            exports: Exports::default(),
+            reset_file: OnceLock::new(),
+        }
+    }
+
+    /// Executes a request that `route` sent here, if its sender has the rights. `hold_until` is the deadline for a
+    /// leader.
+    pub(super) async fn execute(
+        &self,
+        request: &Request,
+        hold_until: Moment,
+        shared: Option<&Arc<dyn SharedWatch>>,
+        rights: Rights<'_>,
+    ) -> Result<Completion, AttemptError> {
+        if rights.is_secondary() && authorization::is_bootstrap(request) {
+            tracing::warn!(
+                target: "agent.server.acl",
+                "ACL bootstrap refused: primary_datacenter names another datacenter; set acl.tokens.initial_management"
+            );
+            // Consul: the text.
+            return Err(refused("ACL support disabled".to_owned()));
+        }
+        let rights = if authorization::is_public(request) { Rights::ALL } else { rights };
+        if let Request::Read { query, consistency, min_index, wait_ms }
+        | Request::ReadWithSessions { query, consistency, min_index, wait_ms } = request
+        {
+            let options = wire::options(*consistency, *min_index, *wait_ms);
+            if let Query::Txn(reads) = query {
+                let view = self.store();
+                rights.reader(&view, query).map_err(AttemptError::Permanent)?;
+                view.check_reads(reads).map_err(too_large)?;
+            }
+            if options.min_index > 0 {
+                self.check_waiting(query, rights)?;
+            }
+            self.until_readable(query, options, hold_until, shared).await?;
+            // Asked after the wait: a token may have lost its rights meanwhile.
+            return self.read(query, rights).map(Completion::Read);
+        }
+        let view = self.store();
+        let authorizer = rights.authorizer(&view).map_err(AttemptError::Permanent)?;
+        match authorizer.as_ref().map_or(Decision::Allowed, |token| authorization::decide(request, &view, token)) {
+            Decision::Allowed => {}
+            Decision::Denied => return Err(AttemptError::Permanent(Error::PermissionDenied)),
+            Decision::Refused(reason) => return Err(refused(reason)),
+            Decision::Outcome(outcome) => {
+                return Ok(Completion::Response(Response::Written { index: 0, outcome }));
+            }
+        }
+        // Boxed, so that the many blocking queries take no memory for these.
+        self.execute_allowed(request, hold_until, authorizer.as_deref()).boxed().await
+    }
+
+    async fn execute_allowed(
+        &self,
+        request: &Request,
+        hold_until: Moment,
+        authorizer: Option<&Authorizer>,
+    ) -> Result<Completion, AttemptError> {
+        match request {
+            // `execute` has answered these.
+            Request::Read { .. }
+            | Request::ReadWithSessions { .. }
+            | Request::WithToken { .. }
+            | Request::ExecuteQuery { .. } => Err(refused("the request is not a write".to_owned())),
+            Request::Write(command) => {
+                let written = match command {
+                    Command::Acl(acl) => match &**acl {
+                        AclCommand::Bootstrap { accessor, secret, .. } => {
+                            self.bootstrap(*accessor, secret.clone()).boxed().await?
+                        }
+                        _ => self.write(command.clone()).boxed().await?,
+                    },
+                    _ => self.write(command.clone()).boxed().await?,
+                };
+                Ok(Completion::Response(match (written, authorizer) {
+                    (Response::Written { index, outcome }, Some(token)) => {
+                        Response::Written { index, outcome: filtering::outcome(outcome, token) }
+                    }
+                    (written, _) => written,
+                }))
+            }
+            Request::RaftPeers { .. } => Ok(Completion::Response(self.raft_peers().into())),
+            Request::Operate(operation) => self.operate(*operation).boxed().await.map(Completion::Response),
+            Request::RemovePeer(peer) => self.remove_peer(peer).boxed().await.map(Completion::Response),
+            Request::Health => self.health(hold_until).boxed().await.map(Completion::Response),
+            Request::OpenSnapshot { stale } => {
+                let consistency = if *stale { Consistency::Stale } else { Consistency::Default };
+                self.open_snapshot(consistency, hold_until).boxed().await.map(Completion::Response)
+            }
+            Request::ReadSnapshot { id, number } => {
+                let chunk = self.exports.read(*id, *number).boxed().await;
+                chunk.map(|chunk| Completion::Response(Response::SnapshotChunk(chunk))).map_err(refused)
+            }
+            Request::RenewSession(id) => self.renew_session(*id, hold_until).boxed().await.map(Completion::Response),
+        }
+    }
+
+    /// Returns once this server may answer with the consistency asked for, and a blocking query has a newer index
+    /// or its wait is over.
+    async fn until_readable(
+        &self,
+        query: &Query,
+        options: ReadOptions,
+        hold_until: Moment,
+        shared: Option<&Arc<dyn SharedWatch>>,
+    ) -> Result<(), AttemptError> {
+        match options.consistency {
+            Consistency::Stale if !self.has_state() => {
+                self.until_state(hold_until).boxed().await.map_err(AttemptError::Permanent)?;
+            }
+            Consistency::Default | Consistency::Consistent if !self.is_caught_up(options.consistency) => {
+                self.barrier(hold_until).boxed().await?;
+            }
+            _ => {}
+        }
+        let is_newer = || {
+            let view = self.raft.store();
+            view.index(query) > options.min_index && !is_still_absent(&view, query, options.min_index)
+        };
+        if options.min_index == 0 || is_newer() {
+            return Ok(());
+        }
+        let watch = self.watches.watch(query.into());
+        let watch = watch.ok_or(AttemptError::Permanent(Error::TooManyWaiting(WAITING_MAX)))?;
+        let change = async {
+            loop {
+                // Subscribed before the state is read, so that no change between the two is missed.
+                let changed = watch.changed();
+                let followed = shared.filter(|shared| Arc::clone(shared).follows_another());
+                if is_newer() {
+                    shared.into_iter().for_each(|shared| shared.on_change());
+                    return;
+                }
+                match followed {
+                    Some(shared) => poll_fn(|cx| shared.poll_released(cx)).await,
+                    None => changed.await,
+                }
+            }
+        };
+        // A blocking query whose wait is over returns the current answer.
+        let _ = timeout(self.wait(options.wait), change).await;
+        Ok(())
+    }
+
+    async fn open_snapshot(&self, consistency: Consistency, hold_until: Moment) -> Result<Response, AttemptError> {
+        self.until_readable(&Query::Nodes, ReadOptions { consistency, ..ReadOptions::default() }, hold_until, None)
+            .await?;
+        let state = self.state.borrow().clone();
+        let (id, index) = self.exports.open(self.raft.store(), &state).await.map_err(refused)?;
+        let (known_leader, last_contact_ms) = self.contact();
+        Ok(Response::SnapshotOpened { server: self.id(), id, index, known_leader, last_contact_ms })
+    }
+
+    pub(super) fn exports(&self) -> &Exports {
+        &self.exports
+    }
+
+    pub(super) fn id(&self) -> Uuid {
+        self.raft.id()
+    }
+
+    async fn operate(&self, operation: Operation) -> Result<Response, AttemptError> {
+        let done = self.raft.operate(operation, self.options.rpc_hold_timeout).await;
+        done.map(Response::Operated).map_err(|error| match error {
+            ChangeError::NotLeader => AttemptError::NotApplied(Error::NotLeader),
+            ChangeError::Busy | ChangeError::Refused(_) => AttemptError::Permanent(Error::Refused(error.to_string())),
+            ChangeError::Unknown(reason) => AttemptError::Permanent(Error::OutcomeUnknown(reason)),
+        })
+    }
+
+    async fn remove_peer(&self, peer: &PeerSelector) -> Result<Response, AttemptError> {
+        let (field, wanted) = match peer {
+            PeerSelector::Id(id) => ("id", id),
+            PeerSelector::Address(address) => ("address", address),
+        };
+        let matches = |peer: &&RaftPeer| if field == "id" { peer.id == *wanted } else { peer.address == *wanted };
+        let id = self.state.borrow().peers.iter().find(matches).and_then(|peer| peer.id.parse::<uuid::Uuid>().ok());
+        match id {
+            Some(id) => self.operate(Operation::Remove(id.as_u128())).await,
+            None => {
+                let text = format!("{field} {wanted:?} was not found in the Raft configuration");
+                Err(AttemptError::Permanent(Error::Refused(text)))
+            }
+        }
+    }
+
+    pub(super) fn publish_health(&self, term: u64, health: OperatorHealth) {
+        let followers = health.servers.iter().filter(|server| !server.leader);
+        // Skips servers that do not answer: their `last_contact` is not a duration.
+        let contacts = followers.filter_map(|server| duration::parse(&server.last_contact).ok());
+        contacts.for_each(|contact| self.latencies.last_contact.record(millis(contact)));
+        self.health.send_replace(Some((term, health)));
+    }
+
+    /// The health report of the current term. Waits for the first one of a new leader.
+    async fn health(&self, hold_until: Moment) -> Result<Response, AttemptError> {
+        let term = self.state.borrow().term;
+        let mut reports = self.health.subscribe();
+        let current = reports.wait_for(|report| report.as_ref().is_some_and(|(of, _)| *of >= term));
+        let report = timeout(hold_until.since(clock::now()), current).await.ok().and_then(Result::ok);
+        let health = report.and_then(|report| report.as_ref().map(|(_, health)| health.clone()));
+        health.map(Response::Health).ok_or(AttemptError::NotApplied(Error::NoLeader))
+    }
+
+    /// Returns the session, whose TTL starts again. Writes nothing to the log.
+    async fn renew_session(&self, id: Uuid, hold_until: Moment) -> Result<Response, AttemptError> {
+        if !self.is_caught_up(Consistency::Default) {
+            self.barrier(hold_until).await?;
+        }
+        // A deposed leader that does not know it yet must not promise anything: its successor counts from its election.
+        if !self.raft.has_lease() {
+            return Err(AttemptError::NotApplied(Error::NotLeader));
+        }
+        let Answer::Sessions(mut found) = self.raft.store().query(&Query::Session { id }).1 else {
+            return Ok(Response::Session(None));
+        };
+        let session = found.pop().filter(|session| self.watches.session_timers().renew(session));
+        Ok(Response::Session(session))
+    }
+
+    pub(super) fn session_timers(&self) -> &SessionTimers {
+        self.watches.session_timers()
+    }
+
+    /// The newest format of a command that was applied here.
+    pub(super) fn state_format(&self) -> u32 {
+        self.raft.store().format()
+    }
+
+    /// Returns an error unless every server of the Raft configuration reads commands of this format.
+    pub(super) fn check_servers(&self, format: u32, format_of: impl Fn(&str) -> Option<u32>) -> Result<(), Error> {
+        let peers = &self.state.borrow().peers;
+        compatibility::check_servers(format, &self.raft.id().to_string(), peers, format_of)
+    }
+
+    pub(super) async fn write(&self, mut command: Command) -> Result<Response, AttemptError> {
+        let (start, latency) = (clock::now(), self.latencies.of(&command));
+        let key = match &command {
+            Command::Kv(KvCommand::Lock(fields)) => fields.key.clone(),
+            _ => String::new(),
+        };
+        if let Command::Session(SessionCommand::Create(session)) = &command
+            && let Some(reason) = session_ttl::fault(&session.ttl, self.options.session_ttl_min)
+        {
+            return Err(AttemptError::Permanent(Error::Refused(reason)));
+        }
+        self.store().check_command(&command).map_err(too_large)?;
+        if let Command::Acl(acl) = &mut command
+            && let AclCommand::CreateToken(draft) = &mut **acl
+        {
+            expire_by_wall_clock(draft, self.store().time(), clock::wall())
+                .map_err(|error| refused(error.to_string()))?;
+        }
+        match timeout(WRITE_TIME_MAX, self.raft.write(command)).await {
+            Ok(Ok((_, Outcome::Refused(reason)))) => Err(AttemptError::Permanent(Error::Refused(reason))),
+            Ok(Ok((index, outcome))) => {
+                latency.into_iter().for_each(|latency| latency.record(millis(clock::now().since(start))));
+                let outcome = match outcome {
+                    Outcome::LockDelayed { until } => {
+                        let expire_time = WallTime::from_micros(until);
+                        tracing::warn!(
+                            target: "agent.server.kvs", { key = %key, expire_time = %expire_time },
+                            "Rejecting lock of key due to lock-delay"
+                        );
+                        Outcome::Cas(false)
+                    }
+                    outcome => outcome,
+                };
+                Ok(Response::Written { index: self.raft.store().index_of_entry(index), outcome })
+            }
+            // Never appended, so a retry cannot apply it twice.
+            Ok(Err(WriteError::NotLeader)) => Err(AttemptError::NotApplied(Error::NotLeader)),
+            Ok(Err(WriteError::NoSpace(reason))) => Err(AttemptError::Permanent(Error::Refused(reason))),
+            Ok(Err(WriteError::Unknown(reason))) => Err(AttemptError::MaybeApplied(Error::OutcomeUnknown(reason))),
+            Err(_) => {
+                let reason = format!("no answer from Raft within {} s", WRITE_TIME_MAX.as_secs());
+                Err(AttemptError::MaybeApplied(Error::OutcomeUnknown(reason)))
+            }
+        }
+    }
+
+    pub(super) fn role(&self) -> LocalRole {
+        role(&self.state.borrow())
+    }
+
+    /// The address of a server in the Raft configuration.
+    pub(super) fn address_of(&self, id: &str) -> Option<SocketAddr> {
+        let state = self.state.borrow();
+        state.peers.iter().find(|peer| peer.id == id).and_then(|peer| peer.address.parse().ok())
+    }
+
+    /// Returns once this server's role is no longer `before`.
+    pub(super) async fn role_changed(&self, before: &LocalRole) {
+        let mut states = self.state.clone();
+        if states.wait_for(|state| role(state) != *before).await.is_err() {
+            // Raft has stopped: the role never changes again.
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Returns once a server other than `id` leads.
+    pub(super) async fn leader_replaced(&self, id: &str) {
+        let mut states = self.state.clone();
+        let is_other = |state: &RaftState| state.leader_id.as_deref().is_some_and(|leader| leader != id);
+        if states.wait_for(is_other).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    pub(super) fn status(&self) -> Status {
+        let raft = self.state.borrow().clone();
+        let leader = match &raft.leader_id {
+            Some(id) if knows_leader(&raft) => {
+                raft.peers.iter().find(|peer| peer.id == *id).map(|peer| peer.address.clone()).unwrap_or_default()
+            }
+            _ => String::new(),
+        };
+        let peers = raft.peers.iter().filter(|peer| peer.voter).map(|peer| peer.address.clone()).collect();
+        Status { raft: Some(raft), leader, peers }
+    }
+
+    fn raft_peers(&self) -> RaftPeers {
+        let Status { raft, leader, .. } = self.status();
+        let (peers, leader_id) = raft.map(|raft| (raft.peers, raft.leader_id)).unwrap_or_default();
+        let leader_id = leader_id.filter(|_| !leader.is_empty());
+        let peer = |peer: RaftPeer| Peer {
+            is_leader: leader_id.as_ref() == Some(&peer.id),
+            id: peer.id,
+            name: peer.node,
+            address: peer.address,
+            is_voter: peer.voter,
+        };
+        RaftPeers { peers: peers.into_iter().map(peer).collect(), leader }
+    }
+
+    pub(super) fn revalidate(&self, query: &Query, index: u64, rights: Rights<'_>) -> Option<u64> {
+        let is_same = self.has_state() && self.store().index(query) == index && self.reads_whole(query, rights);
+        is_same.then(|| self.contact().1)
+    }
+
+    /// Whether the token may read the whole answer, as the agent itself does.
+    pub(super) fn reads_whole(&self, query: &Query, rights: Rights<'_>) -> bool {
+        match rights.reader(&self.store(), query) {
+            Ok(None) => true,
+            Ok(Some(token)) => authorization::reading(query, &token, rights.needs_list()) == Reading::Whole,
+            Err(_) => false,
+        }
+    }
+
+    pub(super) fn store(&self) -> Arc<Store> {
+        self.raft.store()
+    }
+
+    /// Refuses a blocking query before it waits.
+    fn check_waiting(&self, query: &Query, rights: Rights<'_>) -> Result<(), AttemptError> {
+        match rights.reader(&self.store(), query).map_err(AttemptError::Permanent)? {
+            Some(token) if authorization::reading(query, &token, rights.needs_list()) == Reading::Denied => {
+                Err(AttemptError::Permanent(Error::PermissionDenied))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn read(&self, query: &Query, rights: Rights<'_>) -> Result<Reply<LazyAnswer>, AttemptError> {
+        let view = self.store();
+        let (known_leader, last_contact_ms) = self.contact();
+        let authorizer = rights.reader(&view, query).map_err(AttemptError::Permanent)?;
+        let part = match (&authorizer, rights.lender(&view, query)) {
+            (None, _) => None,
+            // A query lends its token for the instances that it selects.
+            (Some(token), Some(lender)) => {
+                let mut part = authorization::answer(&view, query, token);
+                if let Some((_, Answer::Health(instances))) = &mut part {
+                    query_rules::select(&lender.service, instances);
+                }
+                Some(part)
+            }
+            (Some(token), None) => match authorization::reading(query, token, rights.needs_list()) {
+                Reading::Whole => None,
+                Reading::Part => Some(authorization::answer(&view, query, token)),
+                Reading::Denied => Some(None),
+            },
+        };
+        let (index, answer) = match (part, view.catalog_index(query)) {
+            (Some(None), _) => return Err(AttemptError::Permanent(Error::PermissionDenied)),
+            (Some(Some((index, answer))), _) => (index, ready(query, answer)),
+            (None, Some(index)) => (index, LazyAnswer::Pending { view, query: query.clone() }),
+            (None, None) => {
+                let (index, answer) = view.query(query);
+                (index, ready(query, answer))
+            }
+        };
+        Ok(Reply { index, answer, known_leader, last_contact_ms })
+    }
+
+    /// Whether a leader is known, and otherwise the milliseconds since the last contact with one.
+    fn contact(&self) -> (bool, u64) {
+        if knows_leader(&self.state.borrow()) {
+            return (true, 0);
+        }
+        let silence = clock::now().since(self.raft.last_contact().unwrap_or_default());
+        (false, u64::try_from(silence.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// Whether this leader may answer a read of that consistency without a [`Self::barrier`].
+    fn is_caught_up(&self, consistency: Consistency) -> bool {
+        // A new leader may not have applied yet what an earlier one acknowledged.
+        let term = self.state.borrow().term;
+        consistency == Consistency::Default && self.caught_up_term.load(Ordering::Acquire) == term
+    }
+
+    /// Returns once this leader is confirmed by a quorum and has applied everything acknowledged before.
+    async fn barrier(&self, hold_until: Moment) -> Result<(), AttemptError> {
+        let term = self.state.borrow().term;
+        let start = clock::now();
+        match timeout(hold_until.since(start), self.raft.barrier()).await {
+            Ok(Ok(())) => {
+                self.latencies.consistent_read.record(millis(clock::now().since(start)));
+                self.caught_up_term.fetch_max(term, Ordering::AcqRel);
+                Ok(())
+            }
+            Ok(Err(_)) => Err(AttemptError::NotApplied(Error::NotLeader)),
+            Err(_) => Err(AttemptError::NotApplied(Error::NoLeader)),
+        }
+    }
+
+    // Consul: a server that never was part of a cluster answers no stale reads either.
+    fn has_state(&self) -> bool {
+        has_joined_cluster(&self.state.borrow())
+    }
+
+    async fn until_state(&self, hold_until: Moment) -> Result<(), Error> {
+        let mut states = self.state.clone();
+        let ready = timeout(hold_until.since(clock::now()), states.wait_for(has_joined_cluster)).await;
+        ready.map_err(|_| Error::NoLeader)?.map(|_| ()).map_err(|_| Error::NoLeader)
+    }
+
+    /// The wait of a blocking query with its jitter.
+    fn wait(&self, requested: Duration) -> Duration {
+        let wait = self.options.wait(requested);
+        let share: f64 = self.rng.lock().random();
+        wait + (wait / JITTER_FRACTION).mul_f64(share)
+    }
+}
+
+fn ready(query: &Query, mut answer: Answer) -> LazyAnswer {
+    filtering::drop_expired(query, &mut answer, clock::wall());
+    LazyAnswer::Ready(answer)
+}
+
+fn refused(reason: String) -> AttemptError {
+    AttemptError::Permanent(Error::Refused(reason))
+}
+
+fn too_large(error: TooLarge) -> AttemptError {
+    metrics::counter!("quorate.backend.too_large").increment(1);
+    refused(error.to_string())
+}
+
+fn role(state: &RaftState) -> LocalRole {
+    match (state.role, &state.leader_id) {
+        (Role::Leader, _) => LocalRole::Leader { confirmed: state.confirmed },
+        (_, leader) => LocalRole::Follower { leader: leader.clone() },
+    }
+}
+
+/// Consul: the answer for a node that does not exist has index 1. A query that waits from there on waits until the
+/// node exists.
+fn is_still_absent(view: &Store, query: &Query, min_index: u64) -> bool {
+    min_index == 1 && matches!(query, Query::Node { .. }) && matches!(view.query(query).1, Answer::Node(None))
+}
+
+fn has_joined_cluster(state: &RaftState) -> bool {
+    state.applied > 0 || knows_leader(state)
+}
+
+/// A leader that lost its quorum still has the role of one, so its own claim counts only when confirmed.
+fn knows_leader(state: &RaftState) -> bool {
+    state.leader_id.is_some() && (state.role != Role::Leader || state.confirmed)
+}

@@ -1,0 +1,147 @@
+//! PURE: turns a template into the query for one name.
+
+use agent_filter::regex;
+use agent_store::command::{PreparedQueryFields, QueriedService, QueryTemplate};
+use regex_lite::Regex;
+
+use super::interpolation::{self, Variables, interpolate};
+
+/// The only type of template.
+const NAME_PREFIX_MATCH: &str = "name_prefix_match";
+
+/// The longest name that a template is applied to. A regular expression takes time for each of its bytes.
+const NAME_BYTES_MAX: usize = 1_024;
+/// The most that all expressions of a template add to it.
+const EXPANSION_BYTES_MAX: usize = 64 << 10;
+
+/// The query that a template stands for when `name` is asked for.
+pub fn render(query: &PreparedQueryFields, name: &str) -> Result<PreparedQueryFields, String> {
+    let QueryTemplate { kind, regexp, remove_empty_tags } = &query.template;
+    if kind != NAME_PREFIX_MATCH {
+        return Err(format!("Bad Template.Type '{kind}'"));
+    }
+    if name.len() > NAME_BYTES_MAX {
+        return Err(format!("the name has {} bytes, the limit for templates is {NAME_BYTES_MAX}", name.len()));
+    }
+    let pattern = if regexp.is_empty() { None } else { Some(compile(regexp)?) };
+    let groups = pattern.as_ref().and_then(|pattern| pattern.captures(name));
+    let groups = groups.iter().flat_map(|groups| groups.iter()).map(|group| group.map_or("", |group| group.as_str()));
+    let variables = Variables {
+        full: name,
+        prefix: &query.name,
+        // Names are compared without regard to case, so that only the length of the prefix counts.
+        suffix: name.get(query.name.len()..).unwrap_or_default(),
+        groups: groups.collect(),
+    };
+    let (mut rendered, mut room) = (query.clone(), EXPANSION_BYTES_MAX);
+    for_each_text(&mut rendered.service, &mut |place, text| {
+        let result = interpolate(text, &variables, &mut room).map_err(|error| match &error {
+            interpolation::Error::TooLong => format!("{error} of {EXPANSION_BYTES_MAX} bytes in Service{place}"),
+            interpolation::Error::Syntax(_) => format!("Bad format '{text}' in Service{place}: {error}"),
+            interpolation::Error::Evaluation(..) => format!("Bad evaluation for '{text}' in Service{place}: {error}"),
+        });
+        *text = result?;
+        Ok(())
+    })?;
+    if *remove_empty_tags && let Some(tags) = &mut rendered.service.tags {
+        tags.retain(|tag| !tag.is_empty());
+    }
+    Ok(rendered)
+}
+
+fn compile(regexp: &str) -> Result<Regex, String> {
+    regex::compile_with_groups(regexp).map_err(|reason| format!("Bad Regexp: {reason}"))
+}
+
+/// Calls `change` for every text of the query that may have expressions, with its place.
+fn for_each_text(
+    service: &mut QueriedService,
+    change: &mut dyn FnMut(&str, &mut String) -> Result<(), String>,
+) -> Result<(), String> {
+    let QueriedService { service, datacenters, ignore_check_ids, near, tags, node_meta, service_meta, .. } = service;
+    change(".Service", service)?;
+    for (name, list) in [(".Failover.Datacenters", datacenters), (".IgnoreCheckIDs", ignore_check_ids)] {
+        for (at, text) in list.iter_mut().flatten().enumerate() {
+            change(&format!("{name}[{at}]"), text)?;
+        }
+    }
+    change(".Near", near)?;
+    for (at, text) in tags.iter_mut().flatten().enumerate() {
+        change(&format!(".Tags[{at}]"), text)?;
+    }
+    for (name, map) in [(".NodeMeta", node_meta), (".ServiceMeta", service_meta)] {
+        for (key, text) in map.iter_mut().flatten() {
+            change(&format!("{name}[{key}]"), text)?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn query(name: &str, service: &str) -> PreparedQueryFields {
+        let service = QueriedService { service: service.to_owned(), ..QueriedService::default() };
+        PreparedQueryFields { name: name.to_owned(), service, ..PreparedQueryFields::default() }
+    }
+
+    fn template(name: &str, regexp: &str, service: &str) -> PreparedQueryFields {
+        let template =
+            QueryTemplate { kind: NAME_PREFIX_MATCH.to_owned(), regexp: regexp.to_owned(), remove_empty_tags: false };
+        PreparedQueryFields { template, ..query(name, service) }
+    }
+
+    #[test]
+    fn template_is_applied_to_the_name() {
+        let check = |query: &PreparedQueryFields, name: &str, expected: &str| {
+            let rendered = render(query, name).map(|query| query.service.service);
+            assert_eq!(rendered, Ok(expected.to_owned()), "{name}");
+        };
+        let geo = template("geo-", "^geo-(.*?)-([^-]+?)$", "${match(1)}|${match(2)}|${name.prefix}|${name.suffix}");
+        check(&geo, "geo-web-main", "web|main|geo-|web-main");
+        check(&geo, "geo-web", "||geo-|web");
+        // Names are compared in any case, regular expressions are not.
+        check(&geo, "GEO-web-main", "||geo-|web-main");
+        check(&template("ab", "", "${match(0)}|${name.suffix}"), "ABé", "|é");
+    }
+
+    #[test]
+    fn every_text_of_the_service_may_have_expressions() {
+        let list = |texts: &[&str]| Some(texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>());
+        let meta = |value: &str| Some([("k".to_owned(), value.to_owned())].into());
+        let mut query = template("a-", "", "${name.suffix}");
+        query.template.remove_empty_tags = true;
+        query.service.datacenters = list(&["${name.suffix}"]);
+        query.service.ignore_check_ids = list(&["x${name.suffix}"]);
+        query.service.near = "${name.full}".to_owned();
+        query.service.tags = list(&["", "${match(1)}", "${name.prefix}"]);
+        query.service.node_meta = meta("${name.full}");
+        query.service.service_meta = meta("$${name.full}");
+        let expected = QueriedService {
+            service: "b".to_owned(),
+            datacenters: list(&["b"]),
+            ignore_check_ids: list(&["xb"]),
+            near: "a-b".to_owned(),
+            tags: list(&["a-"]),
+            node_meta: meta("a-b"),
+            service_meta: meta("${name.full}"),
+            ..QueriedService::default()
+        };
+        assert_eq!(render(&query, "a-b").map(|query| query.service), Ok(expected));
+    }
+
+    #[test]
+    fn the_expansion_of_a_template_is_limited() {
+        let name = "n".repeat(NAME_BYTES_MAX);
+        let mut query = template(&name, "", &"${name.full}".repeat(64));
+        assert!(render(&query, &name).is_ok());
+        query.service.tags = Some(vec!["${name.full}".to_owned()]);
+        let expected = "the expressions expand beyond the limit of 65536 bytes in Service.Tags[0]";
+        assert_eq!(render(&query, &name), Err(expected.to_owned()));
+        let expected = "the name has 1025 bytes, the limit for templates is 1024";
+        assert_eq!(render(&template("", "", "web"), &format!("{name}n")), Err(expected.to_owned()));
+        let expected = "Bad Regexp: error parsing regexp: more than 64 groups";
+        assert_eq!(render(&template("", &"()".repeat(65), "web"), "a"), Err(expected.to_owned()));
+    }
+}

@@ -1,0 +1,594 @@
+//! PURE: the wire format of requests between agents and of their responses.
+//!
+//! Encoded by position: new enum variants go to the end, and a changed struct is a new variant. The format number
+//! precedes each message (`rpc::payload`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_store::command::{Command, Outcome, Secret};
+use agent_store::query::{Answer, Query, Session, limit_nesting};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use shared_api::operator::OperatorHealth;
+use uuid::Uuid;
+
+use super::query_execution::{ExecutedQuery, QueryExecution};
+use super::{Consistency, Error, Operation, Peer, PeerSelector, RaftPeers, ReadOptions, Reply};
+
+/// The format number of [`Envelope`] and [`Response`].
+pub(super) const FORMAT: u8 = 1;
+
+/// Servers that read this format of the state also read [`Request::WithToken`].
+pub(super) const TOKEN_FORMAT: u32 = 3;
+
+/// Levels of [`Error::Remote`] that are sent. A request passes two agents at most.
+const HOPS_MAX: u8 = 3;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Envelope {
+    /// A server forwards the request to the one that it takes for the leader.
+    pub(super) from_server: bool,
+    pub(super) request: Request,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Request {
+    Read {
+        query: Query,
+        consistency: WireConsistency,
+        min_index: u64,
+        wait_ms: u64,
+    },
+    Write(Command),
+    /// The leader and the members of the Raft configuration, as the leader knows them. Stale: as any server does.
+    RaftPeers {
+        stale: bool,
+    },
+    /// A change of the Raft configuration, or a transfer of the leadership.
+    Operate(Operation),
+    /// Removes the server from the Raft configuration.
+    RemovePeer(PeerSelector),
+    /// Autopilot's health report, which the leader makes.
+    Health,
+    /// Starts the TTL of a session again, which the leader counts.
+    RenewSession(Uuid),
+    /// As `Read`, answered with `ReadWithSessions`. For queries of keys, to servers of format 2.
+    ReadWithSessions {
+        query: Query,
+        consistency: WireConsistency,
+        min_index: u64,
+        wait_ms: u64,
+    },
+    /// Starts to read the archive of the state. Stale: of any server.
+    OpenSnapshot {
+        stale: bool,
+    },
+    /// The next chunk of an archive, or the last one again. Only for the server that opened it.
+    ReadSnapshot {
+        id: Uuid,
+        number: u32,
+    },
+    /// A request with the rights of a token. Empty: the anonymous one. To servers of format 3.
+    WithToken {
+        token: Secret,
+        /// The prepared query that this is a part of.
+        executes: Option<Uuid>,
+        #[serde(deserialize_with = "limit_nesting")]
+        request: Box<Self>,
+    },
+    /// To HashiCorp's servers only.
+    ExecuteQuery {
+        query: Box<QueryExecution>,
+        consistency: WireConsistency,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum WireConsistency {
+    Default,
+    Consistent,
+    Stale,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Response {
+    Read {
+        index: u64,
+        answer: Answer,
+        known_leader: bool,
+        last_contact_ms: u64,
+    },
+    Written {
+        index: u64,
+        outcome: Outcome,
+    },
+    RaftPeers {
+        leader: String,
+        peers: Vec<WirePeer>,
+    },
+    Failed {
+        hops: u8,
+        error: WireError,
+    },
+    Operated(String),
+    Health(OperatorHealth),
+    /// None when the session does not exist.
+    Session(Option<Arc<Session>>),
+    /// As `Read`, with the sessions that hold the keys: by the position of the key in the answer.
+    ReadWithSessions {
+        index: u64,
+        answer: Answer,
+        known_leader: bool,
+        last_contact_ms: u64,
+        sessions: Vec<(u32, Uuid)>,
+    },
+    SnapshotOpened {
+        /// The ID of the server that has it.
+        server: Uuid,
+        id: Uuid,
+        index: u64,
+        known_leader: bool,
+        last_contact_ms: u64,
+    },
+    /// None at the end.
+    SnapshotChunk(Option<Bytes>),
+    /// None when the prepared query does not exist.
+    Executed(Option<Box<ExecutedQuery>>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct WirePeer {
+    id: String,
+    name: String,
+    address: String,
+    is_voter: bool,
+    is_leader: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum WireError {
+    NoLeader,
+    NoServers,
+    NotLeader,
+    OutcomeUnknown(String),
+    Refused(String),
+    TooManyWaiting(u64),
+    Unreachable(String),
+    PermissionDenied,
+    AclNotFound,
+}
+
+impl From<Consistency> for WireConsistency {
+    fn from(consistency: Consistency) -> Self {
+        match consistency {
+            Consistency::Default => Self::Default,
+            Consistency::Consistent => Self::Consistent,
+            Consistency::Stale => Self::Stale,
+        }
+    }
+}
+
+impl From<WireConsistency> for Consistency {
+    fn from(consistency: WireConsistency) -> Self {
+        match consistency {
+            WireConsistency::Default => Self::Default,
+            WireConsistency::Consistent => Self::Consistent,
+            WireConsistency::Stale => Self::Stale,
+        }
+    }
+}
+
+impl Request {
+    /// The format of the replicated state that a server must read to answer it.
+    pub(super) fn format(&self) -> u32 {
+        match self {
+            Self::Write(command) => command.format(),
+            Self::Read { query, .. } => query.format(),
+            Self::RenewSession(_)
+            | Self::ReadWithSessions { .. }
+            | Self::OpenSnapshot { .. }
+            | Self::ReadSnapshot { .. } => 2,
+            Self::WithToken { .. } => TOKEN_FORMAT,
+            Self::RaftPeers { .. }
+            | Self::Operate(_)
+            | Self::RemovePeer(_)
+            | Self::Health
+            | Self::ExecuteQuery { .. } => 1,
+        }
+    }
+
+    /// Whether the response depends on the newest format that the server reads. That of a key has its lock since
+    /// format 2.
+    pub(super) fn depends_on_format(&self) -> bool {
+        self.format() > 1 || matches!(self, Self::Read { query: Query::KvGet { .. } | Query::KvList { .. }, .. })
+    }
+
+    /// The request in the form for a server that reads this format of the state.
+    pub(super) fn for_server(self, format: u32) -> Self {
+        match self {
+            Self::Read {
+                query: query @ (Query::KvGet { .. } | Query::KvList { .. }),
+                consistency,
+                min_index,
+                wait_ms,
+            } if format >= 2 => Self::ReadWithSessions { query, consistency, min_index, wait_ms },
+            request => request,
+        }
+    }
+
+    pub(super) fn with_token(self, token: &str, executes: Option<Uuid>) -> Self {
+        Self::WithToken { token: token.into(), executes, request: Box::new(self) }
+    }
+
+    /// The request without its token, and that with the prepared query. Earlier versions send none.
+    pub(super) fn split_token(self) -> (Self, Option<(Secret, Option<Uuid>)>) {
+        match self {
+            Self::WithToken { token, executes, request } => (*request, Some((token, executes))),
+            request => (request, None),
+        }
+    }
+
+    /// The request to execute, and whether its sender wants [`Response::with_sessions`].
+    pub(super) fn accept(self) -> (Self, bool) {
+        match self {
+            Self::ReadWithSessions { query, consistency, min_index, wait_ms } => {
+                (Self::Read { query, consistency, min_index, wait_ms }, true)
+            }
+            request => (request, false),
+        }
+    }
+
+    pub(super) fn read(query: Query, options: ReadOptions) -> Self {
+        Self::Read {
+            query,
+            consistency: options.consistency.into(),
+            min_index: options.min_index,
+            wait_ms: u64::try_from(options.wait.as_millis()).unwrap_or(u64::MAX),
+        }
+    }
+}
+
+pub(super) fn options(consistency: WireConsistency, min_index: u64, wait_ms: u64) -> ReadOptions {
+    ReadOptions { consistency: consistency.into(), min_index, wait: Duration::from_millis(wait_ms) }
+}
+
+impl Response {
+    /// Replaces errors that earlier versions do not know by their text.
+    pub(super) fn for_earlier_versions(self) -> Self {
+        match self {
+            Self::Failed { hops, error: WireError::PermissionDenied } => {
+                Self::Failed { hops, error: WireError::Refused(Error::PermissionDenied.to_string()) }
+            }
+            Self::Failed { hops, error: WireError::AclNotFound } => {
+                Self::Failed { hops, error: WireError::Refused(Error::AclNotFound.to_string()) }
+            }
+            response => response,
+        }
+    }
+
+    /// Adds the sessions of keys, which earlier versions do not know.
+    pub(super) fn with_sessions(self) -> Self {
+        let Self::Read { index, answer, known_leader, last_contact_ms } = self else { return self };
+        let entries = match &answer {
+            Answer::KvPair(entry) => entry.as_slice(),
+            Answer::KvPairs(entries) => entries,
+            _ => &[],
+        };
+        let sessions = (0..).zip(entries).filter_map(|(at, entry)| Some((at, entry.session?))).collect();
+        Self::ReadWithSessions { index, answer, known_leader, last_contact_ms, sessions }
+    }
+
+    /// Puts the sessions into the keys.
+    pub(super) fn merge_sessions(self) -> Self {
+        let Self::ReadWithSessions { index, mut answer, known_leader, last_contact_ms, sessions } = self else {
+            return self;
+        };
+        let entries = match &mut answer {
+            Answer::KvPair(entry) => entry.as_mut_slice(),
+            Answer::KvPairs(entries) => entries,
+            _ => &mut [],
+        };
+        for (at, session) in sessions {
+            if let Some(entry) = entries.get_mut(at as usize) {
+                Arc::make_mut(entry).session = Some(session);
+            }
+        }
+        Self::Read { index, answer, known_leader, last_contact_ms }
+    }
+}
+
+impl From<Reply> for Response {
+    fn from(reply: Reply) -> Self {
+        let Reply { index, answer, known_leader, last_contact_ms } = reply;
+        Self::Read { index, answer, known_leader, last_contact_ms }
+    }
+}
+
+impl From<RaftPeers> for Response {
+    fn from(RaftPeers { leader, peers }: RaftPeers) -> Self {
+        let peer =
+            |Peer { id, name, address, is_voter, is_leader }| WirePeer { id, name, address, is_voter, is_leader };
+        Self::RaftPeers { leader, peers: peers.into_iter().map(peer).collect() }
+    }
+}
+
+pub(super) fn raft_peers(leader: String, peers: Vec<WirePeer>) -> RaftPeers {
+    let peer = |WirePeer { id, name, address, is_voter, is_leader }| Peer { id, name, address, is_voter, is_leader };
+    RaftPeers { leader, peers: peers.into_iter().map(peer).collect() }
+}
+
+impl From<Error> for Response {
+    fn from(error: Error) -> Self {
+        let mut hops = 0_u8;
+        let mut error = error;
+        while let Error::Remote(inner) = error {
+            hops = hops.saturating_add(1);
+            error = *inner;
+        }
+        let error = match error {
+            Error::NoLeader => WireError::NoLeader,
+            Error::NoServers => WireError::NoServers,
+            Error::NotLeader => WireError::NotLeader,
+            Error::OutcomeUnknown(text) => WireError::OutcomeUnknown(text),
+            Error::Refused(text) => WireError::Refused(text),
+            Error::TooManyWaiting(limit) => WireError::TooManyWaiting(u64::try_from(limit).unwrap_or(u64::MAX)),
+            Error::PermissionDenied => WireError::PermissionDenied,
+            Error::AclNotFound => WireError::AclNotFound,
+            // The loop above unwrapped every `Remote`. Only clients have a limit, and they answer no requests.
+            Error::Unreachable(_) | Error::RateExceeded | Error::Remote(_) => WireError::Unreachable(error.to_string()),
+        };
+        Self::Failed { hops: hops.min(HOPS_MAX), error }
+    }
+}
+
+/// The error of another agent, wrapped once for each agent that it passed.
+pub(super) fn remote_error(hops: u8, error: WireError) -> Error {
+    let error = match error {
+        WireError::NoLeader => Error::NoLeader,
+        WireError::NoServers => Error::NoServers,
+        WireError::NotLeader => Error::NotLeader,
+        WireError::OutcomeUnknown(text) => Error::OutcomeUnknown(text),
+        WireError::Refused(text) => Error::Refused(text),
+        WireError::TooManyWaiting(limit) => Error::TooManyWaiting(usize::try_from(limit).unwrap_or(usize::MAX)),
+        WireError::Unreachable(text) => Error::Unreachable(text),
+        WireError::PermissionDenied => Error::PermissionDenied,
+        WireError::AclNotFound => Error::AclNotFound,
+    };
+    (0..=hops.min(HOPS_MAX)).fold(error, |error, _| Error::Remote(Box::new(error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_rpc::payload::{decode, encode};
+    use agent_store::command::{
+        AutopilotFields, CheckFields, CheckStatus, KvCommand, NodeFields, ServiceFields, SessionFields, TxnRead,
+    };
+    use agent_store::query::{AutopilotEntry, Check, InstanceHealth, KvEntry, Node, NodeHealth, NodeServices, Service};
+    use shared_api::operator::ServerHealth;
+
+    use super::*;
+
+    fn hex(bytes: &[u8]) -> String {
+        bytes.iter().map(|b| format!("{b:02x}")).collect()
+    }
+
+    #[track_caller]
+    fn check_request(request: Request, golden: &str) {
+        let envelope = Envelope { from_server: true, request };
+        let bytes = encode(FORMAT, &envelope);
+        assert_eq!(hex(&bytes), golden, "{envelope:?}");
+        assert_eq!(decode::<Envelope>(FORMAT, &bytes), Ok(envelope));
+    }
+
+    #[track_caller]
+    fn check_response(response: &Response, golden: &str) {
+        let bytes = encode(FORMAT, response);
+        assert_eq!(hex(&bytes), golden, "{response:?}");
+        assert_eq!(decode::<Response>(FORMAT, &bytes).as_ref(), Ok(response));
+    }
+
+    fn read(query: Query) -> Request {
+        Request::Read { query, consistency: WireConsistency::Stale, min_index: 300, wait_ms: 5 }
+    }
+
+    #[test]
+    fn requests_of_the_first_format_decode() {
+        let text = |s: &str| s.to_owned();
+        let full = Command::Kv(KvCommand::Set { key: text("k"), value: vec![1].into(), flags: 2 });
+        check_request(read(Query::Nodes), "0101000002ac0205");
+        check_request(read(Query::Node { node: text("n") }), "01010001016e02ac0205");
+        check_request(read(Query::Services), "0101000202ac0205");
+        check_request(
+            read(Query::ServiceNodes { service: text("s"), tag: Some(text("t")) }),
+            "01010003017301017402ac0205",
+        );
+        check_request(read(Query::NodeChecks { node: text("n") }), "01010004016e02ac0205");
+        check_request(read(Query::ServiceChecks { service: text("s") }), "01010005017302ac0205");
+        check_request(read(Query::StateChecks { state: Some(CheckStatus::Critical) }), "01010006010202ac0205");
+        check_request(
+            read(Query::ServiceHealth { service: text("s"), tag: None, passing_only: true }),
+            "010100070173000102ac0205",
+        );
+        check_request(read(Query::NodeHealth { node: None }), "010100080002ac0205");
+        check_request(read(Query::KvGet { key: text("k") }), "01010009016b02ac0205");
+        check_request(read(Query::KvList { prefix: text("k") }), "0101000a016b02ac0205");
+        check_request(read(Query::KvKeys { prefix: text("k"), separator: text("/") }), "0101000b016b012f02ac0205");
+        let meta = [(text("a"), text("b"))].into();
+        check_request(read(Query::OnNodes { meta, of: Box::new(Query::Nodes) }), "0101000d01016101620002ac0205");
+        check_request(Request::Write(full), "0101010200016b010102");
+        check_request(Request::RaftPeers { stale: true }, "01010201");
+        check_request(Request::Operate(Operation::Remove(300)), "01010300ac02");
+        check_request(Request::Operate(Operation::Transfer(None)), "0101030100");
+        check_request(read(Query::Autopilot), "0101000c02ac0205");
+        check_request(Request::RemovePeer(PeerSelector::Id(text("i"))), "010104000169");
+        check_request(Request::RemovePeer(PeerSelector::Address(text("a"))), "010104010161");
+        check_request(Request::Health, "010105");
+        check_request(read(Query::AtAddress { address: [10, 0, 0, 1].into() }), "0101000e000a00000102ac0205");
+    }
+
+    #[test]
+    fn responses_of_the_first_format_decode() {
+        let text = |s: &str| s.to_owned();
+        let node = Arc::new(Node {
+            fields: NodeFields { name: text("n"), address: text("1"), ..NodeFields::default() },
+            create_index: 1,
+            modify_index: 2,
+        });
+        let service = Arc::new(Service {
+            node: text("n"),
+            fields: ServiceFields { id: text("i"), name: text("s"), port: 80, weights: (1, 1), ..Default::default() },
+            create_index: 3,
+            modify_index: 4,
+        });
+        let check = Arc::new(Check {
+            node: text("n"),
+            fields: CheckFields { id: text("c"), status: CheckStatus::Passing, ..CheckFields::default() },
+            service_name: text("s"),
+            service_tags: vec![text("t")],
+            create_index: 5,
+            modify_index: 6,
+        });
+        let pair = Arc::new(KvEntry {
+            key: text("k"),
+            value: bytes::Bytes::from_static(b"v"),
+            flags: 1,
+            lock_index: 2,
+            create_index: 3,
+            modify_index: 4,
+            session: None,
+        });
+        let read = |answer| Response::Read { index: 7, answer, known_leader: true, last_contact_ms: 300 };
+        let services = vec![service.clone()];
+        let checks = vec![check];
+        check_response(&read(Answer::Nodes(vec![node.clone()])), "0100070001016e000131000000010201ac02");
+        check_response(
+            &read(Answer::Node(Some(NodeServices { node: node.clone(), services: services.clone() }))),
+            "0100070101016e000131000000010201016e016901730000000050010100030401ac02",
+        );
+        check_response(&read(Answer::Services([(text("s"), vec![text("t")])].into())), "0100070201017301017401ac02");
+        check_response(
+            &read(Answer::ServiceNodes(vec![(node.clone(), service.clone())])),
+            "0100070301016e0001310000000102016e016901730000000050010100030401ac02",
+        );
+        check_response(&read(Answer::Checks(checks.clone())), "0100070401016e01630000000000000173010174050601ac02");
+        let health = InstanceHealth { node: node.clone(), service, checks: checks.clone() };
+        check_response(
+            &read(Answer::Health(vec![health])),
+            "0100070501016e0001310000000102016e016901730000000050010100030401016e01630000000000000173010174050601ac02",
+        );
+        check_response(
+            &read(Answer::NodeHealth(vec![NodeHealth { node, services, checks }])),
+            "0100070601016e000131000000010201016e016901730000000050010100030401016e01630000000000000173010174050601ac02",
+        );
+        check_response(&read(Answer::KvPair(Some(pair.clone()))), "0100070701016b01760102030401ac02");
+        check_response(&read(Answer::KvPairs(vec![pair])), "0100070801016b01760102030401ac02");
+        check_response(&read(Answer::KvKeys(vec![text("k")])), "0100070901016b01ac02");
+        check_response(&Response::Written { index: 300, outcome: Outcome::Cas(true) }, "0101ac020101");
+        let peer = WirePeer { id: text("i"), name: text("n"), address: text("a"), is_voter: true, is_leader: false };
+        check_response(&Response::RaftPeers { leader: text("a"), peers: vec![peer] }, "01020161010169016e01610100");
+        let failed = |error| Response::Failed { hops: 1, error };
+        check_response(&failed(WireError::NoLeader), "01030100");
+        check_response(&failed(WireError::NoServers), "01030101");
+        check_response(&failed(WireError::NotLeader), "01030102");
+        check_response(&failed(WireError::OutcomeUnknown(text("x"))), "010301030178");
+        check_response(&failed(WireError::Refused(text("x"))), "010301040178");
+        check_response(&failed(WireError::TooManyWaiting(300)), "01030105ac02");
+        check_response(&failed(WireError::Unreachable(text("x"))), "010301060178");
+    }
+
+    #[test]
+    fn later_responses_decode() {
+        let text = |s: &str| s.to_owned();
+        let fields = AutopilotFields { cleanup_dead_servers: true, max_trailing_logs: 250, ..Default::default() };
+        let entry = AutopilotEntry { fields, create_index: 4, modify_index: 5 };
+        let answer = Answer::Autopilot(Some(Arc::new(entry)));
+        check_response(
+            &Response::Read { index: 7, answer, known_leader: true, last_contact_ms: 0 },
+            "0100070a01010000fa0100000000000004050100",
+        );
+        let server = ServerHealth {
+            id: text("i"),
+            name: text("n"),
+            address: text("a"),
+            serf_status: text("alive"),
+            version: text("1.8.7"),
+            leader: true,
+            last_contact: text("0s"),
+            last_term: 2,
+            last_index: 300,
+            healthy: true,
+            voter: true,
+            stable_since: text("x"),
+        };
+        let health = OperatorHealth { healthy: false, failure_tolerance: 1, servers: vec![server] };
+        check_response(
+            &Response::Health(health),
+            "01050001010169016e016105616c69766505312e382e370102307302ac0201010178",
+        );
+    }
+
+    #[test]
+    fn messages_with_sessions_decode() {
+        let id = Uuid::from_u128(0x1234);
+        let golden_id = "1000000000000000000000000000001234";
+        check_request(Request::RenewSession(id), &format!("010106{golden_id}"));
+        let query = Query::KvGet { key: "k".to_owned() };
+        let with_sessions = read(query.clone()).for_server(2);
+        check_request(with_sessions.clone(), "01010709016b02ac0205");
+        assert_eq!(
+            (with_sessions.accept(), read(query.clone()).for_server(1)),
+            ((read(query.clone()), true), read(query))
+        );
+        check_request(read(Query::Sessions), "0101000f02ac0205");
+        check_request(read(Query::Session { id }), &format!("01010010{golden_id}02ac0205"));
+        check_request(read(Query::NodeSessions { node: "n".to_owned() }), "01010011016e02ac0205");
+        check_request(read(Query::Txn(vec![TxnRead::Get { key: "k".to_owned() }])), "010100120101016b02ac0205");
+        check_request(read(Query::PreparedQueries), "0101001302ac0205");
+        check_request(read(Query::PreparedQuery { id }), &format!("01010014{golden_id}02ac0205"));
+        let resolve = Query::ResolvePreparedQuery { id_or_name: "q".to_owned() };
+        check_request(read(resolve), "01010015017102ac0205");
+        let entry = |key: &str, session| Arc::new(KvEntry { key: key.to_owned(), session, ..KvEntry::default() });
+        let answer = Answer::KvPairs(vec![entry("a", None), entry("b", Some(id))]);
+        let response = Response::Read { index: 7, answer, known_leader: true, last_contact_ms: 0 };
+        let sent = encode(FORMAT, &response.clone().with_sessions());
+        assert_eq!(hex(&sent), format!("01070708020161000000000001620000000000010001 01{golden_id}").replace(' ', ""));
+        let received = decode::<Response>(FORMAT, &sent).expect("decodes");
+        assert_eq!(received.merge_sessions(), response);
+        let session = Session { fields: SessionFields { id, ..Default::default() }, create_index: 1, modify_index: 2 };
+        check_response(
+            &Response::Session(Some(Arc::new(session))),
+            &format!("010601{golden_id}0000000000000000000102"),
+        );
+    }
+
+    #[test]
+    fn messages_with_tokens_decode() {
+        let request = Request::Health.with_token("s3", None);
+        assert!(!format!("{request:?}").contains("s3"), "{request:?}");
+        check_request(request.clone(), "01010a0273330005");
+        assert_eq!(request.split_token(), (Request::Health, Some(("s3".into(), None))));
+        let failed = |error| Response::Failed { hops: 0, error };
+        check_response(&failed(WireError::PermissionDenied), "01030007");
+        check_response(&failed(WireError::AclNotFound), "01030008");
+        let earlier = failed(WireError::AclNotFound).for_earlier_versions();
+        assert_eq!(earlier, failed(WireError::Refused("ACL not found".to_owned())));
+    }
+
+    #[test]
+    fn a_remote_error_names_each_agent_that_it_passed() {
+        let sent = |error: Error| match Response::from(error) {
+            Response::Failed { hops, error } => remote_error(hops, error),
+            other => panic!("not a failure: {other:?}"),
+        };
+        let once = sent(Error::NoLeader);
+        assert_eq!(once.to_string(), "rpc error making call: No cluster leader");
+        let twice = sent(once);
+        assert_eq!(twice.to_string(), "rpc error making call: rpc error making call: No cluster leader");
+        assert!(matches!(twice.origin(), Error::NoLeader));
+        for error in [Error::Refused("no".to_owned()), Error::OutcomeUnknown("x".to_owned()), Error::TooManyWaiting(7)]
+        {
+            assert_eq!(sent(error.clone()).origin().to_string(), error.to_string());
+        }
+    }
+}

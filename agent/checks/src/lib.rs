@@ -1,0 +1,185 @@
+//! Health checks: runs each check at its interval and reports its status.
+//!
+//! `spec` is the definition of a check, `runner` has one task for each, `probes` connect to the target, and `status`
+//! derives the check's status from the results. The root connects reports to `local`, which starts and stops the
+//! checks. Only alias checks read the catalog.
+
+mod probes;
+mod runner;
+pub mod status;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use agent_backend::Backend;
+use agent_config::check_definition::{Check, Probe};
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use agent_store::command::CheckStatus;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+pub use self::probes::alias::NodeChecks;
+use self::probes::clients::Clients;
+use self::status::{TtlTimer, truncate};
+
+/// Receives the results: the check's ID, its status and its output.
+pub type Report = Box<dyn Fn(&str, CheckStatus, String) + Send + Sync>;
+
+pub struct Settings {
+    /// Bytes of output that are kept of each result.
+    pub output_max: usize,
+    /// The limit of open files for scripts, if it is not that of this process.
+    pub script_descriptors: Option<u64>,
+    /// Where Docker's API is, as in the environment variable `DOCKER_HOST`.
+    pub docker_host: Option<String>,
+    /// For aliases of services on other nodes.
+    pub backend: Backend,
+    /// For aliases of services on this node.
+    pub local: LocalChecks,
+    pub report: Report,
+}
+
+/// The services and checks of this node.
+#[derive(Clone)]
+pub struct LocalChecks {
+    /// Counts changes.
+    pub changes: watch::Receiver<u64>,
+    pub read: Arc<dyn Fn() -> NodeChecks + Send + Sync>,
+}
+
+/// A handle of the running checks; clones share them.
+#[derive(Clone)]
+pub struct Checks(Arc<Inner>);
+
+struct Inner {
+    settings: Settings,
+    clients: Clients,
+    tasks: Tasks,
+    running: Mutex<RunningChecks>,
+}
+
+#[derive(Default)]
+struct RunningChecks {
+    /// By their IDs.
+    checks: BTreeMap<String, Running>,
+    /// Counts starts, for [`Running::run`].
+    started: u64,
+}
+
+struct Running {
+    /// Distinguishes a check from earlier ones with its ID.
+    run: u64,
+    stop: CancellationToken,
+    kind: &'static str,
+    output_max: usize,
+    /// For TTL checks.
+    ttl: Option<watch::Sender<TtlTimer>>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.stop.cancel();
+    }
+}
+
+/// Connects the task of a check to its entry in [`RunningChecks`].
+struct CheckTask {
+    inner: Arc<Inner>,
+    id: String,
+    run: u64,
+    output_max: usize,
+}
+
+impl Checks {
+    pub fn new(settings: Settings, tasks: &Tasks) -> Self {
+        let running = Mutex::new(RunningChecks::default());
+        Self(Arc::new(Inner { settings, clients: Clients::default(), tasks: tasks.clone(), running }))
+    }
+
+    /// Starts a check, in place of the one with its ID.
+    pub fn start(&self, check: &Check) {
+        let probe = check.probe();
+        if probe == Probe::Fixed {
+            return self.stop(&check.id);
+        }
+        let stop = self.0.tasks.token().child_token();
+        let output_max = check.output_max(self.0.settings.output_max);
+        let timer = match probe {
+            Probe::Ttl { ttl } => Some(watch::Sender::new(TtlTimer::new(ttl, clock::now()))),
+            _ => None,
+        };
+        let expiry = timer.as_ref().map(watch::Sender::subscribe);
+        let mut running = self.0.running();
+        running.started += 1;
+        let run = running.started;
+        let entry = Running { run, stop: stop.clone(), kind: check.kind(), output_max, ttl: timer };
+        running.checks.insert(check.id.clone(), entry);
+        drop(running);
+        let task = CheckTask { inner: Arc::clone(&self.0), id: check.id.clone(), run, output_max };
+        let check = check.clone();
+        self.0.tasks.spawn("check", async move {
+            stop.run_until_cancelled(runner::run(check, probe, expiry, task)).await;
+        });
+    }
+
+    pub fn stop(&self, id: &str) {
+        self.0.running().checks.remove(id);
+    }
+
+    /// Renews a TTL check and returns the output, truncated to its limit. `None` if there is no TTL check with this ID.
+    pub fn renew(&self, id: &str, status: CheckStatus, output: String) -> Option<String> {
+        let running = self.0.running();
+        let entry = running.checks.get(id)?;
+        let timer = entry.ttl.as_ref()?;
+        let output = truncate(output, entry.output_max);
+        tracing::debug!(target: "agent", check = %id, status = status.as_str(), "Check status updated");
+        timer.send_modify(|timer| timer.renew(clock::now(), &output));
+        (self.0.settings.report)(id, status, output.clone());
+        Some(output)
+    }
+
+    /// The number of running checks of each kind.
+    pub fn counts(&self) -> BTreeMap<&'static str, usize> {
+        let mut counts = BTreeMap::new();
+        for running in self.0.running().checks.values() {
+            *counts.entry(running.kind).or_default() += 1;
+        }
+        counts
+    }
+}
+
+impl Inner {
+    fn running(&self) -> MutexGuard<'_, RunningChecks> {
+        self.running.lock()
+    }
+}
+
+impl CheckTask {
+    /// Reports a result unless the check was stopped or replaced. Holds the lock that stopping takes, so that no result
+    /// arrives afterwards.
+    fn report(&self, status: CheckStatus, output: String) {
+        let running = self.inner.running();
+        if running.checks.get(&self.id).is_some_and(|entry| entry.run == self.run) {
+            (self.inner.settings.report)(&self.id, status, output);
+        }
+    }
+
+    /// Turns a TTL check critical if its time is over.
+    fn expire(&self) {
+        let running = self.inner.running();
+        let Some(entry) = running.checks.get(&self.id).filter(|entry| entry.run == self.run) else { return };
+        let mut expired = None;
+        if let Some(timer) = &entry.ttl {
+            timer.send_if_modified(|timer| {
+                expired = timer.expire(clock::now());
+                expired.is_some()
+            });
+        }
+        if let Some(output) = expired {
+            tracing::warn!(target: "agent", check = %self.id, "Check missed TTL, is now critical");
+            (self.inner.settings.report)(&self.id, CheckStatus::Critical, output);
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! HTTP checks: one request as Consul sends it. 2xx passes, 429 warns, anything else is critical.
+//!
+//! The client is written for checks alone. It accepts every response that Go's client accepts, because a service may be
+//! healthy and yet no proper HTTP server.
+
+mod output;
+mod response;
+#[cfg(test)]
+mod tests;
+mod url;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use agent_config::check_definition::Http;
+use agent_store::command::CheckStatus;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::time::timeout;
+
+use self::output::Output;
+use self::response::{Head, read_body, read_head};
+use self::url::Url;
+use super::clients::{Clients, Stream};
+use super::connect;
+
+/// Go: its limit.
+const REDIRECTS_MAX: usize = 10;
+/// Not copied from the definition of the check: `encode` writes them itself or, as Go does, omits them.
+const OWN_HEADERS: [&str; 5] = ["Content-Length", "Host", "Trailer", "Transfer-Encoding", "User-Agent"];
+/// Not sent to another host after a redirect.
+const SECRET_HEADERS: [&str; 4] = ["authorization", "cookie", "cookie2", "www-authenticate"];
+
+pub(crate) async fn run(clients: &Clients, check: &Http, limit: Duration, output_max: usize) -> (CheckStatus, String) {
+    let critical = |problem: String| (CheckStatus::Critical, problem);
+    let mut request = match Request::new(check) {
+        Ok(request) => request,
+        Err(problem) => return critical(problem),
+    };
+    let mut response = None;
+    let ended = timeout(limit, request.follow(clients, output_max, &mut response)).await;
+    // The status code counts even if the body is incomplete or too slow.
+    if let Some((head, output)) = response {
+        let status = match head.code {
+            200..=299 => CheckStatus::Passing,
+            429 => CheckStatus::Warning,
+            _ => CheckStatus::Critical,
+        };
+        return (
+            status,
+            format!("HTTP {} {}: {} Output: {}", check.method, check.url, head.status, output.into_text()),
+        );
+    }
+    let problem = match ended {
+        Ok(Err(problem)) => problem,
+        _ => "context deadline exceeded (Client.Timeout exceeded while awaiting headers)".to_owned(),
+    };
+    critical(format!("{} {:?}: {problem}", capitalised(&check.method), request.url.to_string()))
+}
+
+/// The next request: that of the check, or the one after a redirect.
+struct Request<'a> {
+    check: &'a Http,
+    method: String,
+    url: Url,
+    headers: BTreeMap<String, Vec<String>>,
+    body: &'a str,
+    /// `host:port` of the check itself.
+    origin: String,
+}
+
+/// Head and body, once the head has arrived.
+pub(super) type Response = Option<(Head, Output)>;
+
+impl<'a> Request<'a> {
+    fn new(check: &'a Http) -> Result<Self, String> {
+        if !is_token(&check.method) {
+            return Err(format!("net/http: invalid method {:?}", check.method));
+        }
+        let url = Url::parse(&check.url).map_err(|problem| format!("parse {:?}: {problem}", check.url))?;
+        let (method, headers, origin) = (check.method.clone(), check.header.clone(), url.address());
+        Ok(Self { check, method, url, headers, body: &check.body, origin })
+    }
+
+    /// Sends the request and follows redirects. Sets `response` once its head has arrived.
+    async fn follow(&mut self, clients: &Clients, output_max: usize, response: &mut Response) -> Result<(), String> {
+        for _ in 0..REDIRECTS_MAX {
+            self.send(clients, output_max, response).await?;
+            let Some((head, _)) = response.take_if(|(head, _)| head.is_redirect()) else { return Ok(()) };
+            let location = head.header("location").filter(|location| !location.is_empty());
+            let location = location.ok_or_else(|| format!("{} response missing Location header", head.code))?;
+            self.redirect(location, head.code >= 307)?;
+        }
+        Err(format!("stopped after {REDIRECTS_MAX} redirects"))
+    }
+
+    fn redirect(&mut self, location: &str, keeps_method: bool) -> Result<(), String> {
+        let to = self.url.join(location).map_err(|problem| {
+            format!("failed to parse Location header {location:?}: parse {location:?}: {problem}")
+        })?;
+        let from = std::mem::replace(&mut self.url, to);
+        if !keeps_method {
+            self.body = "";
+            if self.method != "GET" && self.method != "HEAD" {
+                "GET".clone_into(&mut self.method);
+            }
+        }
+        if location.contains("://") {
+            self.headers.remove("Host");
+        }
+        let address = self.url.address();
+        if address != self.origin && !address.ends_with(&format!(".{}", self.origin)) {
+            self.headers.retain(|name, _| !SECRET_HEADERS.iter().any(|secret| secret.eq_ignore_ascii_case(name)));
+        }
+        if from.scheme == "https" && self.url.scheme == "http" {
+            self.headers.remove("Referer");
+        } else {
+            self.headers.insert("Referer".to_owned(), vec![from.without_user().to_string()]);
+        }
+        Ok(())
+    }
+
+    async fn send(&self, clients: &Clients, output_max: usize, response: &mut Response) -> Result<(), String> {
+        let is_tls = match self.url.scheme.as_str() {
+            "http" => false,
+            "https" => true,
+            other => return Err(format!("unsupported protocol scheme {other:?}")),
+        };
+        if self.url.host.is_empty() {
+            return Err("http: no Host in request URL".to_owned());
+        }
+        let (request, address) = (self.encode()?, self.url.address());
+        let stream: Box<dyn Stream> = match is_tls {
+            true => clients.connect_tls(&address, self.url.server_name()?, self.check.tls_skip_verify).await?,
+            false => Box::new(connect::open(&address).await?),
+        };
+        exchange(stream, &request, &self.method, output_max, response).await
+    }
+
+    /// Head and body, with the headers in Go's order. Consul: header names are case-sensitive here.
+    fn encode(&self) -> Result<Vec<u8>, String> {
+        let own = |name: &str| {
+            let value = self.headers.get(name).and_then(|values| values.first());
+            value.map(|value| value.trim()).filter(|value| !value.is_empty())
+        };
+        let host = own("Host").map_or_else(|| self.url.host_header(), str::to_owned);
+        let mut head = format!("{} {} HTTP/1.1\r\nHost: {host}\r\n", self.method, self.url.target());
+        let mut add = |name: &str, value: &str| head.extend([name, ": ", value, "\r\n"]);
+        add("User-Agent", own("User-Agent").unwrap_or("Consul Health Check"));
+        if !self.body.is_empty() || ["POST", "PUT"].contains(&self.method.as_str()) {
+            add("Content-Length", &self.body.len().to_string());
+        }
+        let mut headers = self.headers.clone();
+        let mut set = |name: &str, value: String| drop(headers.insert(name.to_owned(), vec![value]));
+        if own("Accept").is_none() {
+            set("Accept", "text/plain, text/*, */*".to_owned());
+        }
+        if let (Some(user), None) = (self.url.credentials(), own("Authorization")) {
+            set("Authorization", format!("Basic {}", BASE64_STANDARD.encode(user)));
+        }
+        for (name, values) in &headers {
+            if !is_token(name) {
+                return Err(format!("net/http: invalid header field name {name:?}"));
+            }
+            for value in values {
+                if value.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t') {
+                    return Err(format!("net/http: invalid header field value {value:?} for key {name}"));
+                }
+                if !OWN_HEADERS.contains(&name.as_str()) {
+                    add(name, value.trim());
+                }
+            }
+        }
+        if own("Accept-Encoding").is_none() && own("Range").is_none() && self.method != "HEAD" {
+            add("Accept-Encoding", "gzip");
+        }
+        add("Connection", "close");
+        Ok([head.as_bytes(), b"\r\n", self.body.as_bytes()].concat())
+    }
+}
+
+/// Sends and reads concurrently, because some servers respond before they have read the request.
+pub(super) async fn exchange(
+    stream: Box<dyn Stream>,
+    request: &[u8],
+    method: &str,
+    output_max: usize,
+    response: &mut Response,
+) -> Result<(), String> {
+    let (read, mut write) = tokio::io::split(stream);
+    let mut read = BufReader::new(read);
+    let send = async {
+        // After a failure, reading returns the error or a response that was sent early.
+        let _ = write.write_all(request).await;
+        let _ = write.flush().await;
+        std::future::pending().await
+    };
+    let receive = async {
+        let head = read_head(method, &mut read).await?;
+        let output = Output::new(output_max, head.header("content-encoding"));
+        let (head, output) = response.insert((head, output));
+        if !head.is_redirect() {
+            read_body(head, &mut read, output).await;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        received = receive => received,
+        () = send => Ok(()),
+    }
+}
+
+/// Whether `text` is a token of RFC 9110, as names of methods and headers are.
+fn is_token(text: &str) -> bool {
+    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    !text.is_empty() && text.bytes().all(is_part)
+}
+
+/// Go: the form of the method in its errors.
+fn capitalised(method: &str) -> String {
+    let (first, rest) = method.split_at(method.chars().next().map_or(0, char::len_utf8));
+    format!("{}{}", first.to_uppercase(), rest.to_lowercase())
+}

@@ -1,0 +1,144 @@
+//! The task of one check: probes the target at intervals and reports the results that pass the thresholds. Spawned and
+//! stopped by [`Checks`](super::Checks).
+
+use std::time::Duration;
+
+use agent_backend::Backend;
+use agent_config::check_definition::{Check, Probe};
+use agent_runtime::clock;
+use agent_store::command::CheckStatus;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tracing::{debug, warn};
+
+use super::CheckTask;
+use super::probes::docker::Docker;
+use super::probes::{alias, connect, grpc, http, script};
+use super::status::{Decision, Thresholds, TtlTimer};
+
+/// The pause of a remote alias after a failed read, plus up to as much again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The least time between two results of an alias, however often its service changes.
+const ALIAS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+pub(super) async fn run(check: Check, probe: Probe, timer: Option<watch::Receiver<TtlTimer>>, task: CheckTask) {
+    match (&probe, timer) {
+        (Probe::Ttl { .. }, Some(timer)) => await_expiry(timer, &task).await,
+        (Probe::Alias { node, service }, _) if node.is_empty() => follow_local_alias(service, &task).await,
+        (Probe::Alias { node, service }, _) => {
+            let backend = task.inner.settings.backend.with_token(check.token.as_str());
+            follow_remote_alias(node, service, &backend, &task).await;
+        }
+        _ => probe_periodically(&check, &probe, &task).await,
+    }
+}
+
+async fn probe_periodically(check: &Check, probe: &Probe, task: &CheckTask) {
+    let mut thresholds = Thresholds::new(check.success_before_passing, check.failures_before_critical);
+    // Consul: a random first delay, so that checks that start together do not run together.
+    let mut pause = check.interval().mul_f64(SmallRng::from_os_rng().random());
+    loop {
+        sleep(pause).await;
+        let (status, output) = run_probe(check, probe, task).await;
+        let decision = thresholds.decide(status);
+        log_decision(&check.id, status, decision);
+        if decision == Decision::Report {
+            task.report(status, output);
+        }
+        pause = check.interval();
+    }
+}
+
+async fn run_probe(check: &Check, probe: &Probe, task: &CheckTask) -> (CheckStatus, String) {
+    let (limit, clients) = (check.timeout(), &task.inner.clients);
+    match probe {
+        Probe::Script { args } => {
+            script::run(&check.id, args, task.inner.settings.script_descriptors, limit, task.output_max).await
+        }
+        Probe::Docker { container, args } => {
+            let docker = Docker { host: task.inner.settings.docker_host.as_deref(), container };
+            docker.run(&check.id, args, limit, task.output_max).await
+        }
+        Probe::Http(check) => http::run(clients, check, limit, task.output_max).await,
+        Probe::Tcp { address } => connect::tcp(address, limit).await,
+        Probe::Udp { address } => connect::udp(address, limit).await,
+        Probe::Grpc { target, tls, tls_skip_verify } => grpc::run(clients, target, *tls, *tls_skip_verify, limit).await,
+        Probe::Ttl { .. } | Probe::Alias { .. } | Probe::Fixed => std::future::pending().await,
+    }
+}
+
+/// Consul: its log lines.
+fn log_decision(id: &str, status: CheckStatus, decision: Decision) {
+    let name = status.as_str();
+    match (decision, status) {
+        (Decision::Report, CheckStatus::Critical) => warn!(target: "agent", check = %id, "Check is now critical"),
+        (Decision::Report, _) => debug!(target: "agent", check = %id, status = name, "Check status updated"),
+        (Decision::NotYetPassing { count, threshold }, _) => {
+            warn!(target: "agent", check = %id, status = name, success_count = count, success_threshold = threshold,
+                "Check passed but has not reached success threshold");
+        }
+        (Decision::NotYetCritical { count, threshold }, _) => {
+            warn!(target: "agent", check = %id, status = name, failure_count = count, failure_threshold = threshold,
+                "Check failed but has not reached failure threshold");
+        }
+    }
+}
+
+async fn await_expiry(mut timer: watch::Receiver<TtlTimer>, task: &CheckTask) {
+    loop {
+        let due = timer.borrow_and_update().due();
+        let renewed = match due {
+            Some(due) => tokio::time::timeout(due.since(clock::now()), timer.changed()).await,
+            None => Ok(timer.changed().await),
+        };
+        match renewed {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => return,
+            Err(_) => task.expire(),
+        }
+    }
+}
+
+async fn follow_local_alias(service: &str, task: &CheckTask) {
+    let local = &task.inner.settings.local;
+    let mut changes = local.changes.clone();
+    let mut last = None;
+    loop {
+        changes.borrow_and_update();
+        let result = alias::status(&task.id, "", service, &(local.read)());
+        if last.as_ref() != Some(&result) {
+            last = Some(result.clone());
+            task.report(result.0, result.1);
+        }
+        if changes.changed().await.is_err() {
+            return;
+        }
+        sleep(ALIAS_INTERVAL_MIN).await;
+    }
+}
+
+async fn follow_remote_alias(node: &str, service: &str, backend: &Backend, task: &CheckTask) {
+    let mut rng = SmallRng::from_os_rng();
+    let (mut index, mut last) = (0, None);
+    loop {
+        match alias::read_node(backend, node, index).await {
+            Ok((new_index, checks)) => {
+                index = new_index;
+                let result = alias::status(&task.id, node, service, &checks);
+                if last.as_ref() != Some(&result) {
+                    last = Some(result.clone());
+                    task.report(result.0, result.1);
+                }
+                sleep(ALIAS_INTERVAL_MIN).await;
+            }
+            Err(problem) => {
+                debug!(target: "agent", check = %task.id, error = %problem, "failed to read the aliased service, trying again");
+                index = 0;
+                sleep(RETRY_INTERVAL + RETRY_INTERVAL.mul_f64(rng.random())).await;
+            }
+        }
+    }
+}

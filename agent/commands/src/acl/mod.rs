@@ -1,0 +1,155 @@
+//! The group `acl`: the first token, the tokens of an agent, and old rules. `token`, `policy` and `role` have the rest.
+
+mod output;
+mod policy;
+mod role;
+mod selection;
+mod token;
+mod token_update;
+
+use agent_acl::translate;
+use serde_json::{Value, json};
+use shared_go::flags::{Flag, Kind};
+
+use self::output::{Format, token_text};
+use super::{Call, Command, Entry, Group, Output, Target, argument, failure};
+
+pub(super) const GROUP: Group = Group {
+    path: "acl",
+    synopsis: "Manages access control",
+    arguments: "[options] [args]",
+    description: "  Manages tokens, and the policies and roles that decide what they may do.\n\n  \
+            Create the first token, and then one that may read all keys:\n\n      \
+            $ {program} acl bootstrap\n\n      \
+            $ {program} acl policy create -name readers -rules @rules.hcl\n\n      \
+            $ {program} acl token create -policy-name readers",
+    commands: &[
+        Entry::Command(&AUTH_METHOD),
+        Entry::Command(&BINDING_RULE),
+        Entry::Command(&BOOTSTRAP),
+        Entry::Group(&policy::GROUP),
+        Entry::Group(&role::GROUP),
+        Entry::Command(&SET_AGENT_TOKEN),
+        Entry::Group(&token::GROUP),
+        Entry::Command(&TRANSLATE_RULES),
+    ],
+};
+
+const AUTH_METHOD: Command = Command {
+    path: "acl auth-method",
+    synopsis: "Is not supported",
+    arguments: "",
+    description: "  Authentication methods are not supported. Create tokens instead.",
+    flags: &[],
+    target: Target::Offline,
+    run: |_| Box::pin(async { Output::failure("Authentication methods are not supported: create tokens instead") }),
+};
+
+const BINDING_RULE: Command = Command {
+    path: "acl binding-rule",
+    synopsis: "Is not supported",
+    arguments: "",
+    description: "  Binding rules belong to authentication methods, which are not supported.",
+    flags: &[],
+    target: Target::Offline,
+    run: |_| Box::pin(async { Output::failure("Binding rules are not supported: create tokens instead") }),
+};
+
+const BOOTSTRAP: Command = Command {
+    path: "acl bootstrap",
+    synopsis: "Creates the first token of a cluster",
+    arguments: "[options]",
+    description: "  Creates the first token, which may do everything, and prints it. This works\n  \
+            once. If all tokens are lost, write the reset index of the error into the\n  \
+            file acl-bootstrap-reset in the data directory of the leader, and repeat the\n  \
+            command.",
+    flags: &[output::FORMAT],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(bootstrap(call).await) }),
+};
+
+const SET_AGENT_TOKEN: Command = Command {
+    path: "acl set-agent-token",
+    synopsis: "Sets a token that an agent uses itself",
+    arguments: "[options] TYPE TOKEN",
+    description: "  Sets a token that the agent uses itself:\n\n    \
+            default        for requests without a token, and for services without one\n    \
+            agent          to register its node and the checks of the node\n    \
+            dns            for DNS queries\n    \
+            master         known to this agent alone, and valid without any server\n    \
+            replication    has no effect, since there is no other datacenter\n\n  \
+            The agent forgets it with its process unless acl.enable_token_persistence\n  is set.",
+    flags: &[],
+    target: Target::Agent,
+    run: |call| Box::pin(async move { Output::from_result(set_agent_token(call).await) }),
+};
+
+const TRANSLATE_RULES: Command = Command {
+    path: "acl translate-rules",
+    synopsis: "Translates rules of before Consul 1.4",
+    arguments: "TRANSLATE",
+    description: "  Translates rules of before Consul 1.4, in which every name was a prefix. The\n  \
+            argument has the rules, @FILE names a file, and - stands for standard input.\n\n      \
+            $ {program} acl translate-rules 'key \"\" { policy = \"write\" }'",
+    flags: &[],
+    target: Target::Offline,
+    run: |call| Box::pin(async move { Output::from_result(translate_rules(call)) }),
+};
+
+async fn bootstrap(call: &Call) -> Result<Output, Output> {
+    let format = Format::of(call)?;
+    let request = call.client()?.put("/v1/acl/bootstrap").json::<Value>().await;
+    let token = request.map_err(failure("Failed ACL bootstrapping"))?;
+    format.print(call, token, &output::TOKEN, token_text)
+}
+
+async fn set_agent_token(call: &Call) -> Result<Output, Output> {
+    let (kind, token) = match call.flags.rest() {
+        [] => return Err(Output::failure("Error! Missing TYPE and TOKEN arguments")),
+        [_] => return Err(Output::failure("Error! Missing TOKEN argument")),
+        [kind, token] => (&**kind, token),
+        more => {
+            return Err(Output::failure(format!("Error! Too many arguments: expected 2 got {}", more.len())));
+        }
+    };
+    let name = match kind {
+        "master" => "agent_master",
+        "default" | "agent" | "dns" | "replication" => kind,
+        _ => return Err(Output::failure("Unknown token type")),
+    };
+    let client = call.client()?;
+    let request = client.put(&format!("/v1/agent/token/{name}")).json_body(&json!({ "Token": token }));
+    request.send().await.map_err(failure(&format!("Failed to set ACL token {kind:?}")))?;
+    Ok(Output::success(format!("ACL token {kind:?} set successfully\n")))
+}
+
+fn translate_rules(call: &Call) -> Result<Output, Output> {
+    let rules = match call.flags.rest() {
+        [] => return Err(Output::failure("Error! Missing TRANSLATE argument")),
+        [rules] => argument::load(rules).map_err(|error| Output::failure(format!("Error! {error}")))?,
+        more => {
+            return Err(Output::failure(format!("Error! Too many arguments: expected 1 got {}", more.len())));
+        }
+    };
+    let translated = translate(&String::from_utf8_lossy(&rules));
+    let failed = |error| Output::failure(format!("Error translating rules: Failed to parse rules: {error}"));
+    Ok(Output::success(translated.map_err(failed)? + "\n"))
+}
+
+/// The flags of tokens and roles that name their contents.
+const POLICY_ID: Flag =
+    Flag::new("policy-id", Kind::List, "ID of a policy, or its unique beginning. Can be given several times.");
+const POLICY_NAME: Flag = Flag::new("policy-name", Kind::List, "Name of a policy. Can be given several times.");
+const ROLE_ID: Flag =
+    Flag::new("role-id", Kind::List, "ID of a role, or its unique beginning. Can be given several times.");
+const ROLE_NAME: Flag = Flag::new("role-name", Kind::List, "Name of a role. Can be given several times.");
+const SERVICE_IDENTITY: Flag = Flag::new(
+    "service-identity",
+    Kind::List,
+    "Grants what instances of a service need: SERVICE or SERVICE:DATACENTER1,DATACENTER2. Can be given several times.",
+);
+const NODE_IDENTITY: Flag = Flag::new(
+    "node-identity",
+    Kind::List,
+    "Grants what the agent of a node needs: NODE:DATACENTER. Can be given several times.",
+);

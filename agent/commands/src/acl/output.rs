@@ -1,0 +1,267 @@
+//! PURE: tokens, policies and roles as Consul's commands print them: as text, or as JSON in the order of its client.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+use shared_api::acl::{Link, NodeIdentity, Policy, PolicyStub, Role, ServiceIdentity, Token};
+use shared_go::flags::{Flag, Kind};
+use shared_go::json;
+
+use crate::{Call, Output};
+
+pub(super) const FORMAT: Flag = Flag::new("format", Kind::String, "Output format: pretty or json.").default("pretty");
+pub(super) const META: Flag = Flag::new("meta", Kind::Bool, "Also show the hash and the indexes.");
+
+/// The names of an object's fields in the order of Consul's client.
+pub(super) type Order = [(&'static str, IfMissing)];
+
+/// Printed for a field that the agent has left out.
+#[derive(Clone, Copy)]
+pub(super) enum IfMissing {
+    Nothing,
+    Null,
+    False,
+}
+
+const fn key(name: &'static str) -> (&'static str, IfMissing) {
+    (name, IfMissing::Nothing)
+}
+
+pub(super) const TOKEN: [(&str, IfMissing); 14] = [
+    key("CreateIndex"),
+    key("ModifyIndex"),
+    key("AccessorID"),
+    key("SecretID"),
+    key("Description"),
+    key("Policies"),
+    key("Roles"),
+    key("ServiceIdentities"),
+    key("NodeIdentities"),
+    key("Local"),
+    key("ExpirationTime"),
+    key("CreateTime"),
+    key("Hash"),
+    key("Legacy"),
+];
+
+/// A token in a list. None is of before Consul 1.4.
+pub(super) const LISTED_TOKEN: [(&str, IfMissing); 14] = {
+    let mut fields = TOKEN;
+    fields[13] = ("Legacy", IfMissing::False);
+    fields
+};
+
+pub(super) const POLICY: [(&str, IfMissing); 8] = [
+    key("ID"),
+    key("Name"),
+    key("Description"),
+    key("Rules"),
+    ("Datacenters", IfMissing::Null),
+    key("Hash"),
+    key("CreateIndex"),
+    key("ModifyIndex"),
+];
+
+pub(super) const ROLE: [(&str, IfMissing); 9] = [
+    key("ID"),
+    key("Name"),
+    key("Description"),
+    key("Policies"),
+    key("ServiceIdentities"),
+    key("NodeIdentities"),
+    key("Hash"),
+    key("CreateIndex"),
+    key("ModifyIndex"),
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Format {
+    Pretty,
+    Json,
+}
+
+impl Format {
+    /// The value of `-format`.
+    pub(super) fn of(call: &Call) -> Result<Self, Output> {
+        match call.flags.text("format") {
+            "pretty" => Ok(Self::Pretty),
+            "json" => Ok(Self::Json),
+            other => Err(Output::failure(format!("Unknown format: {other}"))),
+        }
+    }
+
+    /// Prints an answer of the agent, or a list of them.
+    pub(super) fn print<T: DeserializeOwned>(
+        self,
+        call: &Call,
+        answer: Value,
+        order: &Order,
+        text: fn(&T, bool) -> String,
+    ) -> Result<Output, Output> {
+        let failed = |error: serde_json::Error| Output::failure(format!("Failed to decode the answer: {error}"));
+        if self == Self::Json {
+            return json::encode(&ordered(answer, order), true).map(Output::success).map_err(failed);
+        }
+        let decoded = serde_json::from_value(answer).map_err(failed)?;
+        Ok(Output::success(text(&decoded, call.flags.is_on("meta")) + "\n"))
+    }
+}
+
+fn ordered(value: Value, order: &Order) -> Value {
+    match value {
+        Value::Array(list) => list.into_iter().map(|one| ordered(one, order)).collect(),
+        Value::Object(mut fields) => {
+            let field = |(name, if_missing): &(&str, IfMissing)| {
+                let value = fields.remove(*name).or(match if_missing {
+                    IfMissing::Nothing => None,
+                    IfMissing::Null => Some(Value::Null),
+                    IfMissing::False => Some(Value::Bool(false)),
+                });
+                Some(((*name).to_owned(), value?))
+            };
+            Value::Object(order.iter().filter_map(field).collect::<Map<_, _>>())
+        }
+        other => other,
+    }
+}
+
+/// Lines with labels of one width, each behind an indentation.
+struct Lines {
+    text: String,
+    indent: &'static str,
+    width: usize,
+}
+
+impl Lines {
+    fn new(indent: &'static str, width: usize) -> Self {
+        Self { text: String::new(), indent, width }
+    }
+
+    fn add(&mut self, label: &str, value: impl std::fmt::Display) {
+        let (indent, width) = (self.indent, self.width);
+        self.text += &format!("{indent}{label:width$}{value}\n");
+    }
+
+    fn meta(&mut self, hash: &str, create_index: u64, modify_index: u64) {
+        let bytes = STANDARD.decode(hash).unwrap_or_default();
+        self.add("Hash:", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+        self.add("Create Index:", create_index);
+        self.add("Modify Index:", modify_index);
+    }
+
+    fn list<T>(&mut self, title: &str, list: &[T], line: impl Fn(&T) -> String) {
+        if !list.is_empty() {
+            let indent = self.indent;
+            self.text += &format!("{indent}{title}:\n");
+            list.iter().for_each(|one| self.text += &format!("{indent}   {}\n", line(one)));
+        }
+    }
+
+    fn identities(&mut self, services: &[ServiceIdentity], nodes: &[NodeIdentity]) {
+        self.list("Service Identities", services, |identity| {
+            let datacenters = match &*identity.datacenters {
+                [] => "all".to_owned(),
+                names => names.join(", "),
+            };
+            format!("{} (Datacenters: {datacenters})", identity.service_name)
+        });
+        self.list("Node Identities", nodes, |identity| {
+            format!("{} (Datacenter: {})", identity.node_name, identity.datacenter)
+        });
+    }
+}
+
+fn link(link: &Link) -> String {
+    format!("{} - {}", link.id, link.name)
+}
+
+/// `2026-12-24T09:02:53.377Z` as Go prints it.
+fn time(text: &str) -> String {
+    text.replacen('T', " ", 1).replacen('Z', " +0000 UTC", 1)
+}
+
+pub(super) fn token_text(token: &Token, has_meta: bool) -> String {
+    let mut lines = Lines::new("", 18);
+    lines.add("AccessorID:", &token.accessor_id);
+    if let Some(secret) = &token.secret_id {
+        lines.add("SecretID:", secret);
+    }
+    lines.add("Description:", &token.description);
+    lines.add("Local:", token.local);
+    lines.add("Create Time:", time(&token.create_time));
+    if let Some(at) = &token.expiration_time {
+        lines.add("Expiration Time:", time(at));
+    }
+    if token.secret_id.is_none() {
+        // Tokens of before Consul 1.4 do not exist.
+        lines.add("Legacy:", false);
+    }
+    if has_meta {
+        lines.meta(&token.hash, token.create_index, token.modify_index);
+    }
+    lines.list("Policies", &token.policies, link);
+    lines.list("Roles", &token.roles, link);
+    lines.identities(&token.service_identities, &token.node_identities);
+    lines.text
+}
+
+#[expect(clippy::ptr_arg, reason = "the decoded answer is a Vec")]
+pub(super) fn token_list(tokens: &Vec<Token>, has_meta: bool) -> String {
+    tokens.iter().map(|token| token_text(token, has_meta)).collect::<Vec<_>>().join("\n")
+}
+
+pub(super) fn policy_text(policy: &Policy, has_meta: bool) -> String {
+    let mut lines = Lines::new("", 14);
+    lines.add("ID:", &policy.id);
+    lines.add("Name:", &policy.name);
+    lines.add("Description:", &policy.description);
+    lines.add("Datacenters:", policy.datacenters.join(", "));
+    if has_meta {
+        lines.meta(&policy.hash, policy.create_index, policy.modify_index);
+    }
+    format!("{}Rules:\n{}", lines.text, policy.rules)
+}
+
+#[expect(clippy::ptr_arg, reason = "the decoded answer is a Vec")]
+pub(super) fn policy_list(policies: &Vec<PolicyStub>, has_meta: bool) -> String {
+    let text = |policy: &PolicyStub| {
+        let mut lines = Lines::new("   ", 14);
+        lines.add("ID:", &policy.id);
+        lines.add("Description:", &policy.description);
+        lines.add("Datacenters:", policy.datacenters.as_deref().unwrap_or_default().join(", "));
+        if has_meta {
+            lines.meta(&policy.hash, policy.create_index, policy.modify_index);
+        }
+        format!("{}:\n{}", policy.name, lines.text)
+    };
+    policies.iter().map(text).collect()
+}
+
+pub(super) fn role_text(role: &Role, has_meta: bool) -> String {
+    let mut lines = Lines::new("", 14);
+    lines.add("ID:", &role.id);
+    lines.add("Name:", &role.name);
+    role_lines(role, has_meta, &mut lines);
+    lines.text
+}
+
+#[expect(clippy::ptr_arg, reason = "the decoded answer is a Vec")]
+pub(super) fn role_list(roles: &Vec<Role>, has_meta: bool) -> String {
+    let text = |role: &Role| {
+        let mut lines = Lines::new("   ", 14);
+        lines.add("ID:", &role.id);
+        role_lines(role, has_meta, &mut lines);
+        format!("{}:\n{}", role.name, lines.text)
+    };
+    roles.iter().map(text).collect()
+}
+
+fn role_lines(role: &Role, has_meta: bool, lines: &mut Lines) {
+    lines.add("Description:", &role.description);
+    if has_meta {
+        lines.meta(&role.hash, role.create_index, role.modify_index);
+    }
+    lines.list("Policies", &role.policies, link);
+    lines.identities(&role.service_identities, &role.node_identities);
+}

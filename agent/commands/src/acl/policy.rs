@@ -1,0 +1,185 @@
+//! The commands `acl policy`.
+
+use serde_json::{Value, json};
+use shared_api::acl::{Policy, PolicyStub};
+use shared_go::flags::{Flag, Kind};
+
+use super::output::{FORMAT, Format, META, POLICY, policy_list, policy_text};
+use super::selection::{Kind as Of, selected_id};
+use crate::{Call, Command, Entry, Group, Output, Target, argument, failure};
+
+pub(super) const GROUP: Group = Group {
+    path: "acl policy",
+    synopsis: "Manages policies",
+    arguments: "[options] [args]",
+    description: "  Manages policies: named sets of rules, which tokens and roles refer to.",
+    commands: &[
+        Entry::Command(&CREATE),
+        Entry::Command(&DELETE),
+        Entry::Command(&LIST),
+        Entry::Command(&READ),
+        Entry::Command(&UPDATE),
+    ],
+};
+
+const ID: Flag = Flag::new("id", Kind::String, "ID of the policy, or its unique beginning.");
+const NAME: Flag = Flag::new("name", Kind::String, "Name of the policy.");
+const DESCRIPTION: Flag = Flag::new("description", Kind::String, "Description of the policy.");
+const RULES: Flag = Flag::new("rules", Kind::String, "The rules, or @FILE, or - for standard input.");
+const VALID_DATACENTER: Flag = Flag::new(
+    "valid-datacenter",
+    Kind::List,
+    "Datacenter in which the policy is valid. Can be given several times. The default is all.",
+);
+
+const CREATE: Command = Command {
+    path: "acl policy create",
+    synopsis: "Creates a policy",
+    arguments: "-name NAME [options]",
+    description: "  Creates a policy:\n\n      \
+            $ {program} acl policy create -name readers -rules @rules.hcl",
+    flags: &[DESCRIPTION, FORMAT, META, NAME, RULES, VALID_DATACENTER],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(create(call).await) }),
+};
+
+const DELETE: Command = Command {
+    path: "acl policy delete",
+    synopsis: "Deletes a policy",
+    arguments: "[options] -id POLICY",
+    description: "  Deletes a policy. Tokens and roles that refer to it lose what it grants.",
+    flags: &[ID, NAME],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(delete(call).await) }),
+};
+
+const LIST: Command = Command {
+    path: "acl policy list",
+    synopsis: "Lists policies",
+    arguments: "[options]",
+    description: "  Lists all policies without their rules.",
+    flags: &[FORMAT, META],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(list(call).await) }),
+};
+
+const READ: Command = Command {
+    path: "acl policy read",
+    synopsis: "Shows a policy",
+    arguments: "[options] -id POLICY",
+    description: "  Shows a policy with its rules.",
+    flags: &[FORMAT, ID, META, NAME],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(read(call).await) }),
+};
+
+const UPDATE: Command = Command {
+    path: "acl policy update",
+    synopsis: "Changes a policy",
+    arguments: "[options]",
+    description: "  Changes what is given and keeps the rest. With -id, -name is the new name.",
+    flags: &[
+        DESCRIPTION,
+        FORMAT,
+        ID,
+        META,
+        NAME,
+        Flag::new("no-merge", Kind::Bool, "Remove what is not given."),
+        RULES,
+        VALID_DATACENTER,
+    ],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(update(call).await) }),
+};
+
+/// The text of `-rules`.
+fn rules(call: &Call) -> Result<String, Output> {
+    let loaded = argument::load(call.flags.text("rules"));
+    let loaded = loaded.map_err(|error| Output::failure(format!("Error loading rules: {error}")))?;
+    Ok(String::from_utf8_lossy(&loaded).into_owned())
+}
+
+fn check_selection(call: &Call) -> Result<(), Output> {
+    match (call.flags.text("id"), call.flags.text("name")) {
+        ("", "") => Err(Output::failure("Must specify either the -id or -name parameters")),
+        _ => Ok(()),
+    }
+}
+
+async fn create(call: &Call) -> Result<Output, Output> {
+    let name = call.flags.text("name");
+    if name.is_empty() {
+        return Err(Output::failure(format!("Missing require '-name' flag\n{}", call.help())));
+    }
+    let format = Format::of(call)?;
+    let body = json!({
+        "Name": name,
+        "Description": call.flags.text("description"),
+        "Rules": rules(call)?,
+        "Datacenters": call.flags.list("valid-datacenter"),
+    });
+    let client = call.client()?;
+    let request = call.scoped_to_datacenter(client.put("/v1/acl/policy")).json_body(&body);
+    let policy = request.json::<Value>().await.map_err(failure("Failed to create new policy"))?;
+    format.print(call, policy, &POLICY, policy_text)
+}
+
+async fn delete(call: &Call) -> Result<Output, Output> {
+    check_selection(call)?;
+    let client = call.client()?;
+    let id = selected_id(call, &client, Of::Policy).await?;
+    let request = call.scoped_to_datacenter(client.delete(&format!("/v1/acl/policy/{id}")));
+    request.send().await.map_err(failure(&format!("Error deleting policy {id:?}")))?;
+    Ok(Output::success(format!("Policy {id:?} deleted successfully\n")))
+}
+
+async fn list(call: &Call) -> Result<Output, Output> {
+    let format = Format::of(call)?;
+    let client = call.client()?;
+    let request = call.scoped(client.get("/v1/acl/policies"));
+    let policies = request.json::<Value>().await.map_err(failure("Failed to retrieve the policy list"))?;
+    format.print::<Vec<PolicyStub>>(call, policies, &POLICY, policy_list)
+}
+
+async fn read(call: &Call) -> Result<Output, Output> {
+    check_selection(call)?;
+    let format = Format::of(call)?;
+    let client = call.client()?;
+    let id = selected_id(call, &client, Of::Policy).await?;
+    let policy = call.scoped(client.get(&format!("/v1/acl/policy/{id}"))).json::<Value>().await;
+    format.print(call, policy.map_err(failure(&format!("Error reading policy {id:?}")))?, &POLICY, policy_text)
+}
+
+async fn update(call: &Call) -> Result<Output, Output> {
+    check_selection(call)?;
+    let format = Format::of(call)?;
+    let client = call.client()?;
+    let id = selected_id(call, &client, Of::Policy).await?;
+    let path = format!("/v1/acl/policy/{id}");
+    let present = match call.flags.is_on("no-merge") {
+        true => Policy::default(),
+        false => {
+            let policy = call.scoped(client.get(&path)).json().await;
+            policy.map_err(failure("Error when retrieving current policy"))?
+        }
+    };
+    let text = |flag: &str, present: String| match call.flags.text(flag) {
+        "" => present,
+        given => given.to_owned(),
+    };
+    let datacenters = match call.flags.list("valid-datacenter") {
+        [] => present.datacenters,
+        given => given.to_vec(),
+    };
+    let rules = if call.flags.is_given("rules") { rules(call)? } else { present.rules };
+    let body = json!({
+        "ID": id,
+        "Name": text("name", present.name),
+        "Description": text("description", present.description),
+        "Rules": rules,
+        "Datacenters": datacenters,
+    });
+    let request = call.scoped_to_datacenter(client.put(&path)).json_body(&body);
+    let policy = request.json::<Value>().await.map_err(failure(&format!("Error updating policy {id:?}")))?;
+    format.print(call, policy, &POLICY, policy_text)
+}

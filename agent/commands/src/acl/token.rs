@@ -1,0 +1,174 @@
+//! The commands `acl token`, without `update`.
+
+use serde_json::{Value, json};
+use shared_api::acl::Token;
+use shared_go::flags::{Flag, Kind};
+
+use super::output::{self, FORMAT, Format, META, TOKEN, token_list, token_text};
+use super::selection::{Grants, Kind as Of, TOKEN_ID, has_any, links, token_id};
+use super::token_update::UPDATE;
+use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY};
+use crate::{Call, Command, Entry, Group, Output, Target, failure};
+
+pub(super) const GROUP: Group = Group {
+    path: "acl token",
+    synopsis: "Manages tokens",
+    arguments: "[options] [args]",
+    description: "  Manages tokens. The accessor ID names a token; the secret ID is what its owner\n  sends.",
+    commands: &[
+        Entry::Command(&CLONE),
+        Entry::Command(&CREATE),
+        Entry::Command(&DELETE),
+        Entry::Command(&LIST),
+        Entry::Command(&READ),
+        Entry::Command(&UPDATE),
+    ],
+};
+
+const CLONE: Command = Command {
+    path: "acl token clone",
+    synopsis: "Copies a token",
+    arguments: "[options]",
+    description: "  Creates a token that may do the same as another one.",
+    flags: &[Flag::new("description", Kind::String, "Description of the new token."), FORMAT, TOKEN_ID],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(clone(call).await) }),
+};
+
+const CREATE: Command = Command {
+    path: "acl token create",
+    synopsis: "Creates a token",
+    arguments: "[options]",
+    description: "  Creates a token. It needs at least one policy, role or identity:\n\n      \
+            $ {program} acl token create -description \"web servers\" \\\n          \
+            -policy-name readers -service-identity web",
+    flags: &[
+        Flag::new("accessor", Kind::String, "Accessor TOKEN_ID, a UUID. The default is a random one."),
+        Flag::new("description", Kind::String, "Description of the token."),
+        Flag::new(
+            "expires-ttl",
+            Kind::Duration,
+            "How long the token is valid, from 1m to 24h. The default is forever.",
+        ),
+        FORMAT,
+        Flag::new("local", Kind::Bool, "Make the token valid in this datacenter only."),
+        META,
+        NODE_IDENTITY,
+        POLICY_ID,
+        POLICY_NAME,
+        ROLE_ID,
+        ROLE_NAME,
+        Flag::new("secret", Kind::String, "Secret TOKEN_ID, a UUID. The default is a random one."),
+        SERVICE_IDENTITY,
+    ],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(create(call).await) }),
+};
+
+const DELETE: Command = Command {
+    path: "acl token delete",
+    synopsis: "Deletes a token",
+    arguments: "[options] -id TOKEN",
+    description: "  Deletes a token. Agents may accept it for another 30 seconds (acl.token_ttl).",
+    flags: &[TOKEN_ID],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(delete(call).await) }),
+};
+
+const LIST: Command = Command {
+    path: "acl token list",
+    synopsis: "Lists tokens",
+    arguments: "[options]",
+    description: "  Lists all tokens without their secrets.",
+    flags: &[FORMAT, META],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(list(call).await) }),
+};
+
+const READ: Command = Command {
+    path: "acl token read",
+    synopsis: "Shows a token",
+    arguments: "[options] -id TOKEN",
+    description: "  Shows a token with its secret.",
+    flags: &[
+        FORMAT,
+        TOKEN_ID,
+        META,
+        Flag::new("self", Kind::Bool, "Show the token that the command sends. Needs no permission."),
+    ],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(read(call).await) }),
+};
+
+async fn create(call: &Call) -> Result<Output, Output> {
+    let contents = ["policy-name", "policy-id", "role-name", "role-id", "service-identity", "node-identity"];
+    if !has_any(call, &contents) {
+        let names = contents[..5].iter().map(|name| format!("-{name}")).collect::<Vec<_>>().join(", ");
+        let text = format!("Cannot create a token without specifying {names}, or -node-identity at least once");
+        return Err(Output::failure(text));
+    }
+    let format = Format::of(call)?;
+    let client = call.client()?;
+    let mut body = Grants::of(call, &client).await?.fields();
+    body["Roles"] = json!(links(call, &client, Of::Role).await?);
+    body["Description"] = call.flags.text("description").into();
+    body["AccessorID"] = call.flags.text("accessor").into();
+    body["SecretID"] = call.flags.text("secret").into();
+    body["Local"] = call.flags.is_on("local").into();
+    if let Some(ttl) = call.flags.given_text("expires-ttl") {
+        body["ExpirationTTL"] = ttl.into();
+    }
+    let request = call.scoped_to_datacenter(client.put("/v1/acl/token")).json_body(&body);
+    let token = request.json::<Value>().await.map_err(failure("Failed to create new token"))?;
+    format.print(call, token, &TOKEN, token_text)
+}
+
+async fn clone(call: &Call) -> Result<Output, Output> {
+    if call.flags.text("id").is_empty() {
+        return Err(Output::failure("Cannot update a token without specifying the -id parameter"));
+    }
+    let format = Format::of(call)?;
+    let client = call.client()?;
+    let id = token_id(call, &client).await?;
+    let body = json!({ "Description": call.flags.text("description") });
+    let request = call.scoped_to_datacenter(client.put(&format!("/v1/acl/token/{id}/clone"))).json_body(&body);
+    let token = request.json::<Value>().await.map_err(failure("Error cloning token"))?;
+    format.print(call, token, &TOKEN, token_text)
+}
+
+async fn delete(call: &Call) -> Result<Output, Output> {
+    if call.flags.text("id").is_empty() {
+        return Err(Output::failure("Must specify the -id parameter"));
+    }
+    let client = call.client()?;
+    let id = token_id(call, &client).await?;
+    let request = call.scoped_to_datacenter(client.delete(&format!("/v1/acl/token/{id}")));
+    request.send().await.map_err(failure(&format!("Error deleting token {id:?}")))?;
+    Ok(Output::success(format!("Token {id:?} deleted successfully\n")))
+}
+
+async fn list(call: &Call) -> Result<Output, Output> {
+    let format = Format::of(call)?;
+    let client = call.client()?;
+    let request = call.scoped(client.get("/v1/acl/tokens"));
+    let tokens = request.json::<Value>().await.map_err(failure("Failed to retrieve the token list"))?;
+    format.print::<Vec<Token>>(call, tokens, &output::LISTED_TOKEN, token_list)
+}
+
+async fn read(call: &Call) -> Result<Output, Output> {
+    let is_self = call.flags.is_on("self");
+    if !is_self && call.flags.text("id").is_empty() {
+        return Err(Output::failure("Must specify the -id parameter"));
+    }
+    let format = Format::of(call)?;
+    let client = call.client()?;
+    let (path, context) = match is_self {
+        true => ("/v1/acl/token/self".to_owned(), "Error reading token".to_owned()),
+        false => {
+            let id = token_id(call, &client).await?;
+            (format!("/v1/acl/token/{id}"), format!("Error reading token {id:?}"))
+        }
+    };
+    let token = call.scoped(client.get(&path)).json::<Value>().await.map_err(failure(&context))?;
+    format.print(call, token, &TOKEN, token_text)
+}

@@ -1,0 +1,272 @@
+//! Consul's commands, with its names, flags, texts and exit codes.
+//!
+//! `cli` finds a command in [`COMMANDS`], runs it and prints its [`Output`]. Commands talk to an agent over HTTP
+//! ([`shared_client`]).
+
+mod acl;
+mod agent;
+mod argument;
+mod autopilot;
+mod catalog;
+mod child;
+mod connection;
+mod event;
+mod exec;
+mod keyring;
+mod kv;
+mod lock;
+mod maint;
+mod members;
+mod monitor;
+mod offline;
+mod operator;
+mod requests;
+mod rtt;
+#[cfg(feature = "certificates")]
+mod secure;
+mod services;
+mod session;
+mod snapshot;
+mod stdout;
+mod table;
+#[cfg(test)]
+mod tests;
+#[cfg(feature = "certificates")]
+mod tls;
+mod watch;
+
+use std::pin::Pin;
+
+pub use connection::is_connection_flag;
+pub use offline::version_text;
+use shared_client::{Client, Request};
+use shared_go::flags::{self, Flag, Parsed};
+pub use stdout::{print, print_error};
+
+/// A command, or a group of commands such as `kv`.
+#[derive(Clone, Copy)]
+pub enum Entry {
+    Command(&'static Command),
+    Group(&'static Group),
+}
+
+/// The description of a command.
+pub struct Command {
+    /// Its name with the names of its groups: `kv get`.
+    pub path: &'static str,
+    /// One line for the list of commands.
+    pub synopsis: &'static str,
+    /// The arguments in its usage line.
+    pub arguments: &'static str,
+    /// The text of its help, indented by two spaces.
+    pub description: &'static str,
+    pub flags: &'static [Flag],
+    pub target: Target,
+    pub run: for<'a> fn(&'a Call) -> Run<'a>,
+}
+
+/// Commands with a common first word.
+pub struct Group {
+    pub path: &'static str,
+    pub synopsis: &'static str,
+    /// The arguments in its usage line, after the subcommand.
+    pub arguments: &'static str,
+    pub description: &'static str,
+    /// Sorted by name.
+    pub commands: &'static [Entry],
+}
+
+/// The receiver of a command's requests. It determines the connection flags.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Target {
+    /// Nothing.
+    Offline,
+    /// The agent.
+    Agent,
+    /// The servers, through the agent. Adds `-datacenter` and `-stale`.
+    Servers,
+}
+
+pub type Run<'a> = Pin<Box<dyn Future<Output = Output> + 'a>>;
+
+/// All commands, sorted by name.
+pub const COMMANDS: &[Entry] = &[
+    Entry::Group(&acl::GROUP),
+    Entry::Command(&offline::AGENT),
+    Entry::Group(&catalog::GROUP),
+    Entry::Command(&event::EVENT),
+    Entry::Command(&exec::EXEC),
+    Entry::Command(&members::FORCE_LEAVE),
+    Entry::Command(&agent::INFO),
+    Entry::Command(&members::JOIN),
+    Entry::Command(&offline::KEYGEN),
+    Entry::Command(&keyring::KEYRING),
+    Entry::Group(&kv::GROUP),
+    Entry::Command(&agent::LEAVE),
+    Entry::Command(&lock::LOCK),
+    Entry::Command(&maint::MAINT),
+    Entry::Command(&members::MEMBERS),
+    Entry::Command(&monitor::MONITOR),
+    Entry::Group(&operator::GROUP),
+    Entry::Command(&agent::RELOAD),
+    Entry::Command(&rtt::RTT),
+    #[cfg(feature = "certificates")]
+    Entry::Group(&secure::GROUP),
+    Entry::Group(&services::GROUP),
+    Entry::Group(&snapshot::GROUP),
+    #[cfg(feature = "certificates")]
+    Entry::Group(&tls::GROUP),
+    Entry::Command(&offline::VALIDATE),
+    Entry::Command(&offline::VERSION_COMMAND),
+    Entry::Command(&watch::WATCH),
+];
+
+impl Entry {
+    /// The last word of its path.
+    pub fn name(&self) -> &'static str {
+        let (Self::Command(Command { path, .. }) | Self::Group(Group { path, .. })) = self;
+        path.rsplit(' ').next().unwrap_or(path)
+    }
+
+    pub fn synopsis(&self) -> &'static str {
+        match self {
+            Self::Command(command) => command.synopsis,
+            Self::Group(group) => group.synopsis,
+        }
+    }
+
+    pub fn help(&self, program: &str) -> String {
+        match self {
+            Self::Command(command) => command.help(program),
+            Self::Group(group) => group.help(program),
+        }
+    }
+}
+
+impl Command {
+    fn tables(&self) -> Vec<&'static [Flag]> {
+        let mut tables = connection::flags(self.target);
+        tables.push(self.flags);
+        tables
+    }
+
+    pub fn help(&self, program: &str) -> String {
+        let line = format!("Usage: {program} {} {}", self.path, self.arguments);
+        let mut parts = vec![line.trim_end().to_owned(), self.description.replace("{program}", program)];
+        parts.push(flags::options("HTTP API Options", &connection::flags(self.target)));
+        parts.push(flags::options("Command Options", &[self.flags]));
+        let parts: Vec<&str> = parts.iter().map(|part| part.trim_end()).filter(|part| !part.is_empty()).collect();
+        parts.join("\n\n") + "\n"
+    }
+
+    /// Parses the flags and runs the command.
+    pub async fn run(&'static self, program: &str, arguments: &[String]) -> Output {
+        let flags = match flags::parse(&self.tables(), arguments) {
+            Ok(flags) => flags,
+            Err(flags::Error::Help) => return Output::success(self.help(program)),
+            Err(error) => return Output::failure(format!("{error}\n{}", flags::usage(&self.tables()))),
+        };
+        let call = Call { program: program.to_owned(), command: self, flags };
+        (self.run)(&call).await
+    }
+}
+
+impl Group {
+    pub fn help(&self, program: &str) -> String {
+        let usage = format!("Usage: {program} {} <subcommand> {}", self.path, self.arguments);
+        let about = self.description.replace("{program}", program);
+        format!("{usage}\n\n{about}\n\nSubcommands:\n{}", list(self.commands))
+    }
+}
+
+/// Lists names and synopses, one per line.
+pub fn list(entries: &[Entry]) -> String {
+    let width = entries.iter().map(|entry| entry.name().len()).max().unwrap_or(0);
+    entries.iter().map(|entry| format!("    {:width$}    {}\n", entry.name(), entry.synopsis())).collect()
+}
+
+/// A command with its parsed flags and arguments.
+pub struct Call {
+    program: String,
+    command: &'static Command,
+    flags: Parsed,
+}
+
+impl Call {
+    fn help(&self) -> String {
+        self.command.help(&self.program)
+    }
+
+    /// The optional argument after the flags. More than one is an error with Consul's text.
+    fn at_most_one(&self) -> Result<Option<&str>, Output> {
+        match self.flags.rest() {
+            [] => Ok(None),
+            [one] => Ok(Some(one)),
+            more => Err(Output::failure(format!("Too many arguments (expected 1, got {})", more.len()))),
+        }
+    }
+
+    /// Refuses any argument after the flags.
+    fn no_arguments(&self) -> Result<(), Output> {
+        match self.flags.rest().len() {
+            0 => Ok(()),
+            count => Err(Output::failure(format!("Too many arguments (expected 0, got {count})"))),
+        }
+    }
+
+    /// The client for the agent that flags and environment select.
+    fn client(&self) -> Result<Client, Output> {
+        self.client_or("Error connecting to Consul agent")
+    }
+
+    fn client_or(&self, context: &str) -> Result<Client, Output> {
+        Client::new(&connection::settings(&self.flags)).map_err(|error| Output::failure(format!("{context}: {error}")))
+    }
+
+    /// Adds the parameters of `-datacenter` and `-stale` to a read request.
+    fn scoped<'a>(&self, request: Request<'a>) -> Request<'a> {
+        connection::scoped(request, &self.flags)
+    }
+
+    /// Adds the parameter of `-datacenter` to a write request.
+    fn scoped_to_datacenter<'a>(&self, request: Request<'a>) -> Request<'a> {
+        connection::with_datacenter(request, &self.flags)
+    }
+}
+
+/// The output of a command and its exit code.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Output {
+    pub stdout: Vec<u8>,
+    pub stderr: String,
+    pub code: u8,
+}
+
+impl Output {
+    /// Exit code 0 and a text on standard output.
+    pub fn success(text: impl Into<Vec<u8>>) -> Self {
+        Self { stdout: text.into(), ..Self::default() }
+    }
+
+    /// Exit code 0 and a text on standard error.
+    pub fn notice(text: impl Into<String>) -> Self {
+        Self { stderr: text.into(), ..Self::default() }
+    }
+
+    /// Exit code 1 and a text on standard error.
+    pub fn failure(text: impl Into<String>) -> Self {
+        Self { stderr: text.into(), code: 1, ..Self::default() }
+    }
+
+    /// Commands return `Err` to stop early. Both variants hold their output.
+    fn from_result(result: Result<Self, Self>) -> Self {
+        match result {
+            Ok(output) | Err(output) => output,
+        }
+    }
+}
+
+/// Turns a request error into the output `context: error`.
+fn failure(context: &str) -> impl Fn(shared_client::Error) -> Output {
+    move |error| Output::failure(format!("{context}: {error}"))
+}

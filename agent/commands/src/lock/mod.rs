@@ -1,0 +1,339 @@
+//! The command `lock`: runs a child while it holds a lock, or a slot of a semaphore.
+//!
+//! `mutex` and `semaphore` are the two kinds, with the keys and flags of Consul's client, so that both programs can
+//! compete. When the session may be lost, the child ends before another holder can start one.
+
+mod mutex;
+mod semaphore;
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::Value;
+use shared_go::flags::{Flag, Kind};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use self::mutex::Mutex;
+use self::semaphore::Semaphore;
+use super::child::{Child, Orphans, Signals};
+use super::requests::Requests;
+use super::session::{DELAY_LEASE, Session, TTL_LEASE};
+use super::stdout::print_error;
+use super::{Call, Command, Output, Target, failure, print};
+
+pub(super) const LOCK: Command = Command {
+    path: "lock",
+    synopsis: "Runs a command while holding a lock",
+    arguments: "[options] prefix child...",
+    description: "  Waits for the lock at a prefix of the key-value store, then runs the child.\n  \
+            If the lock is lost or the connection breaks, the child gets SIGTERM and is\n  \
+            killed after five seconds. With -n above 1 it has several holders.\n\n      \
+            $ {program} lock service/backup/leader ./backup.sh",
+    flags: &[
+        Flag::new("child-exit-code", Kind::Bool, "Exit with 2 if the child fails. Otherwise its exit code is ignored."),
+        Flag::new(
+            "monitor-retry",
+            Kind::Int,
+            "How often to retry, once a second, when the agent returns an error while the lock is held.",
+        )
+        .default("3"),
+        Flag::new("n", Kind::Int, "Number of holders. All must use the same.").default("1"),
+        Flag::new("name", Kind::String, "Name of the session. The default contains the child and the prefix."),
+        Flag::new("pass-stdin", Kind::Bool, "Pass standard input to the child."),
+        Flag::new(
+            "shell",
+            Kind::Bool,
+            "Run the child with the shell in SHELL, or /bin/sh. This is the default; -shell=false runs it directly.",
+        ),
+        Flag::new("timeout", Kind::Duration, "How long to wait for the lock. 0, the default, is for ever."),
+        Flag::new("try", Kind::Duration, "Old name of -timeout."),
+        Flag::new("verbose", Kind::Bool, "Print each step."),
+    ],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(lock(call).await) }),
+};
+
+/// Time for the first attempt to acquire the lock, if `-timeout` is shorter.
+const FIRST_ATTEMPT_TIME: Duration = Duration::from_secs(5);
+/// How long the child has to end after SIGTERM. Same as in Consul.
+const GRACE_TIME: Duration = Duration::from_secs(5);
+/// Time for the agent to release the lock, and to remove its key.
+const CLEAN_UP_TIME: Duration = Duration::from_secs(10);
+
+/// Why a lock was not removed.
+enum CleanUpError {
+    InUse,
+    Failed(String),
+}
+
+enum Lock<'a> {
+    Mutex(Mutex<'a>),
+    Semaphore(Semaphore<'a>),
+}
+
+impl Lock<'_> {
+    /// Notifies `taken` whenever it has to wait for others.
+    async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), String> {
+        match self {
+            Self::Mutex(mutex) => mutex.acquire(session, taken).await,
+            Self::Semaphore(semaphore) => semaphore.acquire(session, taken).await,
+        }
+    }
+
+    /// Waits until the session does not hold it, or until its state is unknown after so many retries.
+    async fn lost(&self, session: &str, retries: u64) {
+        match self {
+            Self::Mutex(mutex) => mutex.lost(session, retries).await,
+            Self::Semaphore(semaphore) => semaphore.lost(session, retries).await,
+        }
+    }
+
+    async fn release(&self, session: &str) -> Result<(), String> {
+        match self {
+            Self::Mutex(mutex) => mutex.release(session).await,
+            Self::Semaphore(semaphore) => semaphore.release(session).await,
+        }
+    }
+
+    /// Removes the key if nobody uses it.
+    async fn clean_up(&self) -> Result<(), CleanUpError> {
+        match self {
+            Self::Mutex(mutex) => mutex.clean_up().await,
+            Self::Semaphore(semaphore) => semaphore.clean_up().await,
+        }
+    }
+}
+
+struct Options<'a> {
+    call: &'a Call,
+    holders: i64,
+    retries: u64,
+    /// Without a slash at the start.
+    prefix: &'a str,
+    child: &'a [String],
+    session_name: String,
+    /// None: for ever.
+    timeout: Option<Duration>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(call: &'a Call) -> Result<Self, Output> {
+        let number = |name: &str| call.flags.text(name).parse::<i64>().unwrap_or_default();
+        let (holders, retries) = (number("n"), number("monitor-retry"));
+        if holders <= 0 {
+            return Err(Output::failure("Lock holder limit must be positive"));
+        }
+        let [prefix, child @ ..] = call.flags.rest() else { return Err(no_child()) };
+        if child.is_empty() {
+            return Err(no_child());
+        }
+        let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
+        let timeout = call.flags.in_order().filter(|(name, _)| ["timeout", "try"].contains(name)).last();
+        let timeout = timeout.map_or("0", |(_, text)| text);
+        if timeout.starts_with('-') {
+            return Err(Output::failure("Timeout must be positive"));
+        }
+        let timeout = shared_go::duration::parse(timeout).ok().filter(|timeout| !timeout.is_zero());
+        let retries = u64::try_from(retries).map_err(|_| Output::failure("Number for 'monitor-retry' must be >= 0"))?;
+        let session_name = match call.flags.text("name") {
+            "" => format!("Consul lock for '{}' at '{prefix}'", child.join(" ")),
+            name => name.to_owned(),
+        };
+        Ok(Self { call, holders, retries, prefix, child, session_name, timeout })
+    }
+
+    /// Prints a line if `-verbose` is given.
+    fn say(&self, text: &str) {
+        if self.call.flags.is_on("verbose") {
+            // A closed pipe must not end the command: it holds a lock.
+            let _ = print(format!("{text}\n").as_bytes());
+        }
+    }
+}
+
+fn no_child() -> Output {
+    Output::failure("Key prefix and child command must be specified")
+}
+
+async fn lock(call: &Call) -> Result<Output, Output> {
+    let options = Options::parse(call)?;
+    let client = call.client()?;
+    let _: Value = client.get("/v1/agent/self").json().await.map_err(failure("Error querying Consul agent"))?;
+    let requests = Requests { call, client: &client };
+    let lock = set_up(&options, &requests)?;
+    let mut signals = Signals::listen()?;
+    let orphans = Orphans::adopt();
+    options.say("Attempting lock acquisition");
+    let session = acquire(&options, &requests, &lock, &mut signals).await?;
+    let has_failed = run_child(&options, &lock, &session, &mut signals, &orphans).await;
+    let finished = finish(&options, &lock, &session.id).await;
+    session.destroy().await;
+    finished?;
+    let code = if has_failed && call.flags.is_on("child-exit-code") { 2 } else { 0 };
+    Ok(Output { code, ..Output::default() })
+}
+
+fn set_up<'a>(options: &Options<'_>, requests: &'a Requests<'a>) -> Result<Lock<'a>, Output> {
+    let Options { holders, prefix, .. } = options;
+    if *holders == 1 {
+        let mutex = Mutex::new(requests, prefix);
+        options.say(&format!("Setting up lock at path: {}", mutex.key));
+        return Ok(Lock::Mutex(mutex));
+    }
+    options.say(&format!("Setting up semaphore (limit {holders}) at prefix: {prefix}"));
+    if prefix.is_empty() {
+        return Err(Output::failure("Lock setup failed: missing prefix"));
+    }
+    Ok(Lock::Semaphore(Semaphore::new(requests, prefix, *holders)))
+}
+
+/// Waits for the lock. A session that ends meanwhile is replaced: its node may have been failed for a moment.
+async fn acquire<'a>(
+    options: &Options<'_>,
+    requests: &'a Requests<'a>,
+    lock: &Lock<'_>,
+    signals: &mut Signals,
+) -> Result<Session<'a>, Output> {
+    let failed = |error: String| Output::failure(format!("Lock acquisition failed: {error}"));
+    let stopped = || Output::failure("Shutdown triggered or timeout during lock acquisition");
+    let taken = Notify::new();
+    let mut stop = std::pin::pin!(async {
+        let limit = async {
+            match options.timeout {
+                // Consul: a free lock is acquired however short the limit is.
+                Some(limit) => {
+                    let _ = tokio::join!(sleep(limit), timeout(FIRST_ATTEMPT_TIME, taken.notified()));
+                }
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = limit => {}
+            _ = signals.next() => {}
+        }
+    });
+    loop {
+        let creation = Session::create(requests, &options.session_name, matches!(lock, Lock::Semaphore(_)));
+        let session = tokio::select! {
+            created = creation => created.map_err(|error| failed(format!("failed to create session: {error}")))?,
+            () = &mut stop => return Err(stopped()),
+        };
+        let error = tokio::select! {
+            acquired = lock.acquire(&session.id, &taken) => match acquired {
+                Ok(()) => return Ok(session),
+                Err(error) => Some(failed(error)),
+            },
+            () = session.lost(TTL_LEASE) => None,
+            () = &mut stop => Some(stopped()),
+        };
+        // A request that was interrupted may have acquired it. Without a release, others would have to wait for the
+        // lock delay.
+        let _ = timeout(CLEAN_UP_TIME, lock.release(&session.id)).await;
+        session.destroy().await;
+        if let Some(error) = error {
+            return Err(error);
+        }
+    }
+}
+
+/// Runs the child until it ends, the lock is lost or a signal arrives. Returns whether the child failed by itself.
+async fn run_child(
+    options: &Options<'_>,
+    lock: &Lock<'_>,
+    session: &Session<'_>,
+    signals: &mut Signals,
+    orphans: &Orphans,
+) -> bool {
+    options.say("Starting handler");
+    let flags = &options.call.flags;
+    let input = if flags.is_on("pass-stdin") {
+        options.say("Stdin passed to handler process");
+        Stdio::inherit()
+    } else {
+        Stdio::null()
+    };
+    let has_shell = flags.given_bool("shell").unwrap_or(true);
+    let mut child = match Child::start(options.child, has_shell, ("CONSUL_LOCK_HELD", "true"), input) {
+        Ok(child) => child,
+        Err(error) => {
+            print_error(&format!("Error starting handler: {error}"));
+            options.say("Child terminated, releasing lock");
+            return true;
+        }
+    };
+    let reaping = orphans.reap(child.id());
+    let reason = tokio::select! {
+        never = reaping => match never {},
+        ended = child.ended() => {
+            report(&ended);
+            options.say("Child terminated, releasing lock");
+            return ended.is_err();
+        }
+        () = lock.lost(&session.id, options.retries) => "Lock lost, killing child",
+        () = session.lost(lease(options.retries)) => "Lock lost, killing child",
+        _ = signals.next() => "Shutdown triggered, killing child",
+    };
+    options.say(reason);
+    let start = agent_runtime::clock::now();
+    end_child(options, child).await;
+    orphans.end(GRACE_TIME.saturating_sub(agent_runtime::clock::now().since(start))).await;
+    options.say("Child terminated");
+    false
+}
+
+/// How long the child runs after the last renewal. With many retries, the user prefers to outlast a pause.
+fn lease(retries: u64) -> Duration {
+    Duration::from_secs(retries).clamp(DELAY_LEASE, TTL_LEASE)
+}
+
+/// Ends the child. Processes that it has started may go on.
+async fn end_child(options: &Options<'_>, mut child: Child) {
+    let id = child.id().unwrap_or_default();
+    options.say(&format!("Terminating child pid {id}"));
+    child.signal(Signal::TERM);
+    let ended = match timeout(GRACE_TIME, child.ended()).await {
+        Ok(ended) => ended,
+        Err(_) => {
+            let grace = shared_go::duration::format(GRACE_TIME);
+            options.say(&format!("Child did not exit after grace period of {grace}"));
+            options.say(&format!("Killing child pid {id}"));
+            child.signal(Signal::KILL);
+            child.ended().await
+        }
+    };
+    report(&ended);
+}
+
+fn report(ended: &Result<(), String>) {
+    if let Err(error) = ended {
+        print_error(&format!("Error running handler: {error}"));
+    }
+}
+
+/// Releases the lock, and removes its key if nobody waits for it.
+async fn finish(options: &Options<'_>, lock: &Lock<'_>, session: &str) -> Result<(), Output> {
+    let failed = |what: &str, error: String| Output::failure(format!("Lock {what} failed: {error}"));
+    let late = || "the agent does not respond".to_owned();
+    let released = timeout(CLEAN_UP_TIME, lock.release(session)).await;
+    released.unwrap_or_else(|_| Err(late())).map_err(|error| failed("release", error))?;
+    let cleaned = timeout(CLEAN_UP_TIME, lock.clean_up()).await;
+    match cleaned.unwrap_or_else(|_| Err(CleanUpError::Failed(late()))) {
+        Ok(()) => options.say("Cleanup succeeded"),
+        Err(CleanUpError::InUse) => options.say("Cleanup aborted, lock in use"),
+        Err(CleanUpError::Failed(error)) => return Err(failed("cleanup", error)),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_child_is_ended_within_the_lock_delay_unless_retries_ask_for_more() {
+        assert!(lease(3) < Duration::from_secs(15));
+        assert_eq!(lease(60), TTL_LEASE);
+    }
+}

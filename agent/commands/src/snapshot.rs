@@ -1,0 +1,159 @@
+//! The commands `snapshot save`, `snapshot inspect` and `snapshot restore`.
+
+use std::fs::File;
+use std::io::{BufReader, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use agent_archive::{Contents, Metadata};
+use agent_runtime::atomic_file::PRIVATE;
+use shared_api::query;
+use shared_client::{Answer, open_text, system_text};
+
+use super::{Call, Command, Entry, Group, Output, Target, failure};
+
+pub(super) const GROUP: Group = Group {
+    path: "snapshot",
+    synopsis: "Saves, restores and inspects snapshots of the state",
+    arguments: "[options] [args]",
+    description: "  A snapshot has the whole state of the servers at one moment: keys, the\n  \
+            catalog, sessions and prepared queries. Its format is Consul's, so it also\n  \
+            moves a cluster from Consul and back.\n\n      \
+            $ {program} snapshot save backup.snap\n\n      \
+            $ {program} snapshot inspect backup.snap\n\n      \
+            $ {program} snapshot restore backup.snap\n\n  \
+            \"snapshot agent\", which saves regularly, exists only in Consul Enterprise. Run\n  \
+            \"{program} snapshot save\" from cron or a systemd timer.",
+    commands: &[Entry::Command(&INSPECT), Entry::Command(&RESTORE), Entry::Command(&SAVE)],
+};
+
+const INSPECT: Command = Command {
+    path: "snapshot inspect",
+    synopsis: "Verifies a snapshot and prints its metadata",
+    arguments: "FILE",
+    description: "  Verifies the whole file and prints the index and the size of its state.\n\n      \
+            $ {program} snapshot inspect backup.snap",
+    flags: &[],
+    target: Target::Offline,
+    run: |call| Box::pin(async move { Output::from_result(inspect(call)) }),
+};
+
+const RESTORE: Command = Command {
+    path: "snapshot restore",
+    synopsis: "Replaces the state of the servers by a snapshot",
+    arguments: "[options] FILE",
+    description: "  Replaces the whole state of the servers by that of the snapshot. Everything\n  \
+            that was written since is lost. Nothing changes unless the whole file is\n  \
+            valid.\n\n      \
+            $ {program} snapshot restore backup.snap",
+    flags: &[],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(restore(call).await) }),
+};
+
+const SAVE: Command = Command {
+    path: "snapshot save",
+    synopsis: "Saves the state of the servers to a file",
+    arguments: "[options] FILE",
+    description: "  Saves the state as the leader has it, and verifies the file. With -stale, any\n  \
+            server may answer, even without a leader.\n\n      \
+            $ {program} snapshot save backup.snap",
+    flags: &[],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(save(call).await) }),
+};
+
+fn file_argument(call: &Call) -> Result<&Path, Output> {
+    let file = call.at_most_one()?.filter(|file| !file.is_empty());
+    file.map(Path::new).ok_or_else(|| Output::failure("Missing FILE argument"))
+}
+
+fn open(path: &Path) -> Result<File, Output> {
+    File::open(path)
+        .map_err(|error| Output::failure(format!("Error opening snapshot file: {}", open_text(path, &error))))
+}
+
+fn verify(file: File) -> Result<(Metadata, Contents), Output> {
+    let read = agent_archive::read(BufReader::new(file), u64::MAX >> 1, |input| {
+        agent_archive::convert(input, &Contents::default(), |_| Ok(()))
+    });
+    read.map_err(|error| Output::failure(format!("Error verifying snapshot: {error}")))
+}
+
+fn inspect(call: &Call) -> Result<Output, Output> {
+    let (metadata, contents) = verify(open(file_argument(call)?)?)?;
+    let rows = [
+        ("ID", metadata.id),
+        ("Size", metadata.size.to_string()),
+        ("Index", metadata.index.to_string()),
+        ("Term", metadata.term.to_string()),
+        ("Version", metadata.version.to_string()),
+    ];
+    let text: String = rows.iter().map(|(name, value)| format!("{name:13}{value}\n")).collect();
+    let warning = contents.unused.warning().map(|warning| format!("If it is restored, {warning}\n"));
+    Ok(Output { stderr: warning.unwrap_or_default(), ..Output::success(text) })
+}
+
+async fn restore(call: &Call) -> Result<Output, Output> {
+    let file = open(file_argument(call)?)?;
+    let client = call.client()?;
+    let request = call.scoped(client.put("/v1/snapshot")).streaming().body_file(file);
+    let response = request.send().await.map_err(failure("Error restoring snapshot"))?;
+    let warning = response.header(query::WARNING).map(|warning| format!("Warning: {warning}\n"));
+    Ok(Output { stderr: warning.unwrap_or_default(), ..Output::success("Restored snapshot\n") })
+}
+
+async fn save(call: &Call) -> Result<Output, Output> {
+    let path = file_argument(call)?;
+    let client = call.client()?;
+    let response = call.scoped(client.get("/v1/snapshot")).streaming().send().await;
+    let response = response.map_err(failure("Error saving snapshot"))?;
+    let unverified = Unverified::create(path)?;
+    let (metadata, _) = unverified.receive(response).await?;
+    unverified.rename(path)?;
+    Ok(Output::success(format!("Saved and verified snapshot to index {}\n", metadata.index)))
+}
+
+/// A file beside the final one, which is removed unless it gets that one's name.
+struct Unverified(PathBuf);
+
+impl Unverified {
+    fn create(path: &Path) -> Result<Self, Output> {
+        let mut name = path.as_os_str().to_owned();
+        name.push(format!(".unverified.tmp{}", std::process::id()));
+        let unverified = PathBuf::from(name);
+        // An archive has the secrets of all tokens.
+        let created = File::options().write(true).create(true).truncate(true).mode(PRIVATE).open(&unverified);
+        created.map_err(|error| write_error(&open_text(&unverified, &error)))?;
+        Ok(Self(unverified))
+    }
+
+    async fn receive(&self, mut response: Answer) -> Result<(Metadata, Contents), Output> {
+        let error =
+            |error: std::io::Error| write_error(&format!("write {}: {}", self.0.display(), system_text(&error)));
+        let mut file = File::create(&self.0).map_err(error)?;
+        while let Some(chunk) = response.chunk().await.map_err(failure("Error saving snapshot"))? {
+            file.write_all(&chunk).map_err(error)?;
+        }
+        file.sync_all().map_err(error)?;
+        verify(open(&self.0)?)
+    }
+
+    fn rename(self, path: &Path) -> Result<(), Output> {
+        std::fs::rename(&self.0, path).map_err(|error| {
+            let (from, to, reason) = (self.0.display(), path.display(), system_text(&error));
+            Output::failure(format!("Error renaming \"{from}\" to \"{to}\": rename {from} {to}: {reason}"))
+        })
+    }
+}
+
+impl Drop for Unverified {
+    fn drop(&mut self) {
+        // After the rename there is none.
+        let _ = std::fs::remove_file(&self.0);
+    }
+}
+
+fn write_error(reason: &str) -> Output {
+    Output::failure(format!("Error writing unverified snapshot file: {reason}"))
+}

@@ -1,0 +1,248 @@
+//! The commands `tls ca create` and `tls cert create`, which write certificates to the working directory.
+
+use std::io::Write;
+use std::net::IpAddr;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use agent_tls::pki::{self, Pair, Request, Role, Validity};
+use shared_client::open_text;
+use shared_go::flags::{Flag, Kind};
+
+use super::{Call, Command, Entry, Group, Output, Target};
+
+pub(super) const GROUP: Group = Group {
+    path: "tls",
+    synopsis: "Makes certificates for the agents of a cluster",
+    arguments: "<subcommand> [options]",
+    description: "  Makes a certificate authority, and the certificates that it signs for servers,\n  \
+            clients and operators. Files go to the working directory.\n\n      \
+            $ {program} tls ca create\n\n      \
+            $ {program} tls cert create -server\n\n      \
+            $ {program} tls cert create -client",
+    commands: &[Entry::Group(&CA), Entry::Group(&CERT)],
+};
+
+const CA: Group = Group {
+    path: "tls ca",
+    synopsis: "Makes certificate authorities",
+    arguments: "[options]",
+    description: "  Makes the authority that signs the certificates of a cluster.\n\n      \
+            $ {program} tls ca create",
+    commands: &[Entry::Command(&CA_CREATE)],
+};
+
+const CERT: Group = Group {
+    path: "tls cert",
+    synopsis: "Makes certificates",
+    arguments: "[options]",
+    description: "  Makes certificates that the authority of the cluster signs.\n\n      \
+            $ {program} tls cert create -server",
+    commands: &[Entry::Command(&CERT_CREATE)],
+};
+
+const CA_CREATE: Command = Command {
+    path: "tls ca create",
+    synopsis: "Makes a certificate authority",
+    arguments: "[options]",
+    description: "  Writes DOMAIN-agent-ca.pem, which every agent needs, and\n  \
+            DOMAIN-agent-ca-key.pem, which signs certificates and belongs on no agent.\n  \
+            Existing files are never replaced.",
+    flags: &[
+        Flag::new(
+            "additional-name-constraint",
+            Kind::List,
+            "With -name-constraint: a further domain that certificates may have. Can be repeated.",
+        ),
+        Flag::new("days", Kind::Int, "Days for which the authority is valid.").default("1825"),
+        Flag::new("domain", Kind::String, "Domain of the cluster.").default("consul"),
+        Flag::new(
+            "name-constraint",
+            Kind::Bool,
+            "Accept only certificates for localhost and names below -domain. This cannot be changed later.",
+        ),
+    ],
+    target: Target::Offline,
+    run: |call| Box::pin(async move { Output::from_result(create_authority(call)) }),
+};
+
+const CERT_CREATE: Command = Command {
+    path: "tls cert create",
+    synopsis: "Makes a certificate",
+    arguments: "[options]",
+    description: "  Writes a certificate and its private key, for a server, a client or the\n  \
+            command line of an operator. The files are numbered; existing ones are never\n  \
+            replaced.",
+    flags: &[
+        Flag::new("additional-dnsname", Kind::List, "A further name beside localhost. Can be repeated."),
+        Flag::new("additional-ipaddress", Kind::List, "A further address beside 127.0.0.1. Can be repeated."),
+        Flag::new("ca", Kind::String, "Certificate of the authority. The default is DOMAIN-agent-ca.pem."),
+        Flag::new("cli", Kind::Bool, "Make a certificate for the command line."),
+        Flag::new("client", Kind::Bool, "Make a certificate for a client."),
+        Flag::new("days", Kind::Int, "Days for which the certificate is valid.").default("365"),
+        Flag::new("dc", Kind::String, "Datacenter of the agent.").default("dc1"),
+        Flag::new("domain", Kind::String, "Domain of the cluster.").default("consul"),
+        Flag::new("key", Kind::String, "Key of the authority. The default is DOMAIN-agent-ca-key.pem."),
+        Flag::new("node", Kind::String, "With -server: adds the name NODE.server.DATACENTER.DOMAIN."),
+        Flag::new("server", Kind::Bool, "Make a certificate for a server."),
+    ],
+    target: Target::Offline,
+    run: |call| Box::pin(async move { create_certificate(call) }),
+};
+
+/// The longest validity, a hundred years: certificates cannot have dates after the year 9999.
+const DAYS_MAX: u32 = 36_525;
+/// The highest number in a file name.
+const FILES_MAX: u32 = 100_000;
+
+// Consul: the text.
+const WARNING: &str = "==> WARNING: Server Certificates grants authority to become a
+    server and access all state in the cluster including root keys
+    and all ACL tokens. Do not distribute them to production hosts
+    that are not server nodes. Store them as securely as CA keys.
+";
+
+pub(super) fn validity(call: &Call) -> Result<Validity, Output> {
+    let days = call.flags.text("days").parse().ok().filter(|days| (1..=DAYS_MAX).contains(days));
+    let days = days.ok_or_else(|| Output::failure(format!("-days must be from 1 to {DAYS_MAX}")))?;
+    Ok(Validity { now: agent_runtime::clock::wall(), days })
+}
+
+/// A domain or datacenter, which becomes part of file names.
+pub(super) fn label<'a>(call: &'a Call, flag: &str) -> Result<&'a str, Output> {
+    let text = call.flags.text(flag).trim_end_matches('.');
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    match !text.is_empty() && !text.starts_with('.') && text.bytes().all(is_valid) {
+        true => Ok(text),
+        false => Err(Output::failure(format!("-{flag} cannot be {text:?}: use letters, digits, dots and dashes"))),
+    }
+}
+
+fn create_authority(call: &Call) -> Result<Output, Output> {
+    let (validity, domain) = (validity(call)?, label(call, "domain")?);
+    let (certificate, key) = (format!("{domain}-agent-ca.pem"), format!("{domain}-agent-ca-key.pem"));
+    for file in [&certificate, &key] {
+        if Path::new(file).exists() {
+            return Err(Output::failure(format!("{file} already exists.")));
+        }
+    }
+    let domains = call.flags.is_on("name-constraint").then(|| {
+        let further = call.flags.list("additional-name-constraint").iter().cloned();
+        further.chain([domain.to_owned(), "localhost".to_owned()]).collect::<Vec<_>>()
+    });
+    let pair = pki::create_authority(domains.as_deref(), validity)
+        .map_err(|error| Output::failure(format!("Error creating the authority: {error}")))?;
+    save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::failure)?;
+    Ok(Output::success(format!("==> Saved {certificate}\n==> Saved {key}\n")))
+}
+
+fn create_certificate(call: &Call) -> Output {
+    let mut shown = String::new();
+    match try_create_certificate(call, &mut shown) {
+        Ok(()) => Output::success(shown),
+        Err(error) => Output { stdout: shown.into_bytes(), ..Output::failure(error) },
+    }
+}
+
+/// Adds to `shown` what is printed even if an error follows.
+fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), String> {
+    let plain = |output: Output| output.stderr;
+    let roles = [("server", Role::Server), ("client", Role::Client), ("cli", Role::Cli)];
+    let chosen: Vec<_> = roles.into_iter().filter(|(flag, _)| call.flags.is_on(flag)).collect();
+    let [(kind, role)] = chosen[..] else { return Err("Please provide either -server, -client, or -cli".to_owned()) };
+    let node = call.flags.given_text("node").filter(|node| !node.is_empty());
+    if node.is_some() && role != Role::Server {
+        return Err("-node requires -server".to_owned());
+    }
+    let (domain, dc) = (label(call, "domain").map_err(plain)?, label(call, "dc").map_err(plain)?);
+    let or_default = |flag: &str, default: String| match call.flags.text(flag) {
+        "" => default,
+        given => given.to_owned(),
+    };
+    let ca = or_default("ca", format!("{domain}-agent-ca.pem"));
+    let ca_key = or_default("key", format!("{domain}-agent-ca-key.pem"));
+    let read = |path: &str| std::fs::read(path).map_err(|error| open_text(Path::new(path), &error));
+    let authority = read(&ca).map_err(|error| format!("Error reading CA: {error}"))?;
+    let authority_key = read(&ca_key).map_err(|error| format!("Error reading CA key: {error}"))?;
+    if role == Role::Server {
+        *shown += WARNING;
+    }
+    *shown += &format!("==> Using {ca} and {ca_key}\n");
+    let name = format!("{kind}.{dc}.{domain}");
+    let mut dns_names = call.flags.list("additional-dnsname").to_vec();
+    dns_names.extend(node.map(|node| format!("{node}.{name}")));
+    let request = Request { role, name, dns_names, addresses: addresses(call)? };
+    let pair = pki::sign(&authority, &authority_key, &request, validity(call).map_err(plain)?)
+        .map_err(|error| format!("Error signing with {ca} and {ca_key}: {error}"))?;
+    let (certificate, key) = free_names(&format!("{dc}-{kind}-{domain}"))?;
+    save(&pair, Path::new(&certificate), Path::new(&key))?;
+    *shown += &format!("==> Saved {certificate}\n==> Saved {key}\n");
+    Ok(())
+}
+
+fn addresses(call: &Call) -> Result<Vec<IpAddr>, String> {
+    let parse = |text: &String| text.parse().map_err(|_| format!("-additional-ipaddress: {text:?} is no IP address"));
+    call.flags.list("additional-ipaddress").iter().map(parse).collect()
+}
+
+/// The next names that no file has, for a certificate and its key.
+fn free_names(prefix: &str) -> Result<(String, String), String> {
+    let names = |number: u32| (format!("{prefix}-{number}.pem"), format!("{prefix}-{number}-key.pem"));
+    let is_free = |(one, two): &(String, String)| !Path::new(one).exists() && !Path::new(two).exists();
+    (0..FILES_MAX).map(names).find(is_free).ok_or_else(|| format!("{prefix}-{FILES_MAX}.pem: too many certificates"))
+}
+
+/// Writes both files. Neither may exist.
+pub(super) fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), String> {
+    // Consul: everybody on the host may read the key.
+    write_new(key, &pair.key, 0o600)?;
+    write_new(certificate, &pair.certificate, 0o644)
+}
+
+/// Writes a file that does not exist yet.
+pub(super) fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), String> {
+    let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
+    let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
+    written.map_err(|error| open_text(path, &error))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn keys_are_private_and_files_are_never_replaced() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (certificate, key) = (dir.path().join("a.pem"), dir.path().join("a-key.pem"));
+        let pair = Pair { certificate: "c".to_owned(), key: "k".to_owned() };
+        save(&pair, &certificate, &key).expect("written");
+        let mode = |path: &Path| std::fs::metadata(path).expect("a file").permissions().mode() & 0o777;
+        assert_eq!(mode(&key), 0o600);
+        let again = save(&Pair { certificate: "d".to_owned(), key: "l".to_owned() }, &certificate, &key);
+        assert_eq!(again, Err(format!("open {}: file exists", key.display())));
+        assert_eq!(std::fs::read_to_string(&key).expect("a file"), "k");
+    }
+
+    #[track_caller]
+    fn check_refused(command: &'static Command, line: &str, expected: &str) {
+        let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        let output = runtime.block_on(command.run("agent", &words));
+        assert_eq!((output.stderr.as_str(), output.code), (expected, 1), "{line}");
+    }
+
+    #[test]
+    fn wrong_flags_are_refused_before_anything_is_written() {
+        let which = "Please provide either -server, -client, or -cli";
+        check_refused(&CERT_CREATE, "", which);
+        check_refused(&CERT_CREATE, "-server -cli", which);
+        check_refused(&CERT_CREATE, "-client -node=a", "-node requires -server");
+        let missing = "Error reading CA: open nope.pem: no such file or directory";
+        check_refused(&CERT_CREATE, "-client -ca=nope.pem", missing);
+        let domain = "-domain cannot be \"../x\": use letters, digits, dots and dashes";
+        check_refused(&CA_CREATE, "-domain=../x", domain);
+        check_refused(&CA_CREATE, "-days=0", "-days must be from 1 to 36525");
+    }
+}

@@ -1,0 +1,154 @@
+//! The command `watch`: prints a part of the state once, or runs a child for each change.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use agent_watch::{Plan, Progress, Request, Response, refuse_unknown};
+use serde_json::{Map, Value};
+use shared_api::query;
+use shared_client::Client;
+use shared_go::flags::{Flag, Kind};
+use tokio::time::{sleep, timeout};
+
+use super::child::{Child, Signals};
+use super::stdout::print_error;
+use super::{Call, Command, Output, Target, failure};
+
+pub(super) const WATCH: Command = Command {
+    path: "watch",
+    synopsis: "Watches for changes of keys, services, nodes, checks or events",
+    arguments: "[options] [child...]",
+    description: "  Watches a part of the state. With a child, runs it at once and then for each\n  \
+            change, until interrupted. It reads the current value as JSON from standard\n  \
+            input, and the index from CONSUL_INDEX. Without a child, prints the value\n  once.\n\n      \
+            $ {program} watch -type=service -service=web ./update-proxy",
+    flags: &[
+        Flag::new("key", Kind::String, "Key to watch. For the type key."),
+        Flag::new("name", Kind::String, "Name of the events to watch. For the type event; the default is all."),
+        Flag::new("passingonly", Kind::String, "Only instances that pass all checks. For the type service.")
+            .value("true|false"),
+        Flag::new("prefix", Kind::String, "Prefix of the keys to watch. For the type keyprefix."),
+        Flag::new("service", Kind::String, "Service to watch. For the types service and checks."),
+        Flag::new(
+            "shell",
+            Kind::Bool,
+            "Run the child with the shell in SHELL, or /bin/sh. This is the default; -shell=false runs it directly.",
+        ),
+        Flag::new("state", Kind::String, "State of the checks to watch. For the type checks; the default is any."),
+        Flag::new("tag", Kind::List, "Tag that the instances must have. For the type service. Can be repeated."),
+        Flag::new("type", Kind::String, "Type: key, keyprefix, services, nodes, service, checks or event."),
+    ],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(watch(call).await) }),
+};
+
+/// How long a child has to end after a signal.
+const END_TIME: Duration = Duration::from_secs(5);
+/// A response that takes longer is given up. Agents wait up to 10 minutes for a change, and a sixteenth more.
+const RESPONSE_TIME: Duration = Duration::from_secs(660);
+
+async fn watch(call: &Call) -> Result<Output, Output> {
+    let plan = plan(call)?;
+    let client = call.client()?;
+    let _: Value = client.get("/v1/agent/self").json().await.map_err(failure("Error querying Consul agent"))?;
+    let words = call.flags.rest();
+    let mut signals = Signals::listen()?;
+    let mut progress = Progress::default();
+    loop {
+        let (index, value) = tokio::select! {
+            next = next(&client, &plan, &mut progress) => next,
+            _ = signals.next() => return Ok(Output::default()),
+        };
+        if words.is_empty() {
+            return print_value(&value);
+        }
+        let has_shell = call.flags.given_bool("shell").unwrap_or(true);
+        let mut child = Child::start(words, has_shell, ("CONSUL_INDEX", &index.to_string()), Stdio::piped())
+            .map_err(|error| Output::failure(format!("Error starting handler: {error}")))?;
+        let ended = async {
+            child.write(&value).await;
+            child.ended().await
+        };
+        tokio::select! {
+            ended = ended => {
+                ended.map_err(|error| Output::failure(format!("Error executing handler: {error}")))?;
+            }
+            signal = signals.next() => {
+                child.signal(signal);
+                let _ = timeout(END_TIME, child.ended()).await;
+                return Ok(Output::default());
+            }
+        }
+    }
+}
+
+fn plan(call: &Call) -> Result<Plan, Output> {
+    let mut parameters = Map::new();
+    for name in ["type", "datacenter", "key", "prefix", "service", "state", "name"] {
+        let text = call.flags.text(name);
+        if !text.is_empty() {
+            parameters.insert(name.to_owned(), text.into());
+        }
+    }
+    match parameters.get("type").and_then(Value::as_str) {
+        None => return Err(Output::failure(format!("Watch type must be specified\n\n{}", call.help()))),
+        Some(kind) if kind == "agent_service" || kind.starts_with("connect_") => {
+            return Err(Output::failure(format!("Type {kind} is not supported in the CLI tool")));
+        }
+        _ => {}
+    }
+    let tags = call.flags.list("tag");
+    if !tags.is_empty() {
+        parameters.insert("tag".to_owned(), tags.into());
+    }
+    if call.flags.is_on("stale") {
+        parameters.insert("stale".to_owned(), true.into());
+    }
+    match call.flags.text("passingonly") {
+        "" => {}
+        text => {
+            let is_on = shared_go::flags::to_bool(text).ok_or_else(|| {
+                let reason = format!("strconv.ParseBool: parsing {text:?}: invalid syntax");
+                Output::failure(format!("Failed to parse passingonly flag: {reason}"))
+            })?;
+            parameters.insert("passingonly".to_owned(), is_on.into());
+        }
+    }
+    let plan = Plan::parse(&mut parameters).map_err(Output::failure)?;
+    refuse_unknown(&parameters).map_err(Output::failure)?;
+    Ok(plan)
+}
+
+/// Waits for a new value. Reports errors and tries again.
+async fn next(client: &Client, plan: &Plan, progress: &mut Progress) -> (u64, bytes::Bytes) {
+    loop {
+        let response = get(client, plan.request(progress.index())).await;
+        let index = response.as_ref().map_or(0, |response| response.index);
+        match response.and_then(|response| progress.accept(plan, &response)) {
+            Ok(Some(value)) => return (index, value),
+            Ok(None) => {}
+            Err(error) => {
+                let pause = progress.fail();
+                let retry = shared_go::duration::format(pause);
+                print_error(&format!("Watch errored: type={} error={error:?} retry={retry}", plan.name));
+                sleep(pause).await;
+            }
+        }
+    }
+}
+
+async fn get(client: &Client, Request { path, parameters }: Request) -> Result<Response, String> {
+    let request = parameters.iter().fold(client.get(&path), |request, (name, value)| request.query(name, value));
+    let answer = request.within(RESPONSE_TIME).send_any().await.map_err(|error| error.to_string())?;
+    let index = answer.header(query::INDEX).and_then(|index| index.parse().ok()).unwrap_or(0);
+    let status = answer.status();
+    let body = answer.bytes().await.map_err(|error| error.to_string())?;
+    Ok(Response { status, index, body: body.into() })
+}
+
+/// Prints the value with an indentation of four spaces.
+fn print_value(value: &[u8]) -> Result<Output, Output> {
+    let value: Value = serde_json::from_slice(value).expect("it was encoded by the watch");
+    let text = shared_go::json::encode(&value, true);
+    text.map(Output::success).map_err(|error| Output::failure(format!("Error encoding output: {error}")))
+}

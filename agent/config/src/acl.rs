@@ -1,0 +1,94 @@
+//! The settings of access control: the block `acl` and its names before Consul 1.4.
+//!
+//! `builder` calls [`read`]. The root checks the policies with [`Acl::policies`], as late as Consul does.
+
+use std::time::Duration;
+
+use agent_acl::{AclTokens, DefaultPolicy, DownPolicy};
+use agent_store::command::Secret;
+
+use super::Config;
+use super::values::Values;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acl {
+    pub enabled: bool,
+    /// As given; see [`Self::policies`].
+    pub default_policy: String,
+    /// As given; see [`Self::policies`].
+    pub down_policy: String,
+    /// How long a client remembers what a token may do: the shorter one counts.
+    pub token_ttl: Duration,
+    pub policy_ttl: Duration,
+    pub role_ttl: Duration,
+    /// Listing keys then needs `list` on the whole prefix.
+    pub enable_key_list_policy: bool,
+    /// Keeps the tokens that requests set in the data directory.
+    pub enable_token_persistence: bool,
+    pub tokens: AclTokens,
+}
+
+impl Acl {
+    /// The policies for requests that no rule decides, and for times without a server. The error has Consul's text.
+    pub fn policies(&self) -> Result<(DefaultPolicy, DownPolicy), String> {
+        let default = match self.default_policy.as_str() {
+            "allow" => DefaultPolicy::Allow,
+            "deny" => DefaultPolicy::Deny,
+            other => return Err(format!("Unsupported default ACL policy: {other}")),
+        };
+        let down = match self.down_policy.as_str() {
+            "allow" => DownPolicy::Allow,
+            "deny" => DownPolicy::Deny,
+            "extend-cache" => DownPolicy::ExtendCache,
+            "async-cache" => DownPolicy::AsyncCache,
+            other => return Err(format!("Unsupported down ACL policy: {other}")),
+        };
+        Ok((default, down))
+    }
+}
+
+/// Reads the settings. The new name of a key counts before the old one.
+pub(super) fn read(v: &mut Values<'_>) -> Acl {
+    // Consul: the old key for the datacenter switches access control on.
+    let is_on_by_datacenter = v.text_if_set("acl_datacenter").is_some();
+    Acl {
+        enabled: v.bool_if_set("acl.enabled").unwrap_or(is_on_by_datacenter),
+        default_policy: text(v, "acl.default_policy", "acl_default_policy"),
+        down_policy: text(v, "acl.down_policy", "acl_down_policy"),
+        token_ttl: if v.is_set("acl.token_ttl") || !v.is_set("acl_ttl") {
+            v.duration("acl.token_ttl")
+        } else {
+            v.duration("acl_ttl")
+        },
+        policy_ttl: v.duration("acl.policy_ttl"),
+        role_ttl: v.duration("acl.role_ttl"),
+        enable_key_list_policy: (v.bool_if_set("acl.enable_key_list_policy"))
+            .unwrap_or_else(|| v.bool("acl_enable_key_list_policy")),
+        enable_token_persistence: v.bool("acl.enable_token_persistence"),
+        tokens: AclTokens {
+            master: (v.text_if_set("acl.tokens.initial_management"))
+                .unwrap_or_else(|| text(v, "acl.tokens.master", "acl_master_token")),
+            agent_master: (v.text_if_set("acl.tokens.agent_recovery"))
+                .unwrap_or_else(|| text(v, "acl.tokens.agent_master", "acl_agent_master_token")),
+            agent: text(v, "acl.tokens.agent", "acl_agent_token"),
+            default: text(v, "acl.tokens.default", "acl_token"),
+            dns: v.text_if_set("acl.tokens.dns").unwrap_or_default(),
+            replication: text(v, "acl.tokens.replication", "acl_replication_token"),
+        },
+    }
+}
+
+/// Gives the services and checks of the files a token, unless they have their own.
+pub(super) fn add_registration_token(v: &Values<'_>, config: &mut Config) {
+    let Some(token) = v.text_if_set("acl.tokens.config_file_service_registration").map(Secret::from) else { return };
+    for service in config.services.iter_mut().filter(|service| service.token.is_empty()) {
+        *service = service.clone().with_token(&token);
+    }
+    for check in config.node_checks.iter_mut().filter(|check| check.token.is_empty()) {
+        check.token.clone_from(&token);
+    }
+}
+
+fn text(v: &Values<'_>, key: &str, old: &str) -> String {
+    v.text_if_set(key).or_else(|| v.text_if_set(old)).unwrap_or_else(|| v.default_text(key).to_owned())
+}

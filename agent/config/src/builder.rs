@@ -1,0 +1,594 @@
+//! Builds the [`Config`] from the merged settings, or reports every problem with them.
+//!
+//! Called by `load`. Each value is checked where it is read; `validate` checks how several values fit together.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use super::errors::{Form, Problem};
+use super::join_target::without_secrets;
+use super::key::{Kind, Support, is_off};
+use super::settings::Settings;
+use super::table::KEYS;
+use super::values::Values;
+use super::*;
+
+/// Stands in for an address that was refused; such a configuration is never used.
+const PLACEHOLDER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+/// Returns the configuration, everything that is wrong with it, and notices for the log.
+pub(super) fn build(settings: &Settings, dev: bool, host: &Host) -> (Config, Vec<Problem>, Vec<Notice>) {
+    let mut values = Values::new(settings, host, dev);
+    let mut config = config(&mut values);
+    (config.services, config.node_checks) = super::definition_parser::parse(&mut values, &config.checks);
+    acl::add_registration_token(&values, &mut config);
+    check_unused_keys(&mut values);
+    config.encrypt = encryption_key(&mut values);
+    super::validate::check(&mut values, &mut config);
+    refuse_unsupported_keys(&mut values);
+    (config, values.problems, values.notices)
+}
+
+/// Without services, checks and the gossip key. Problems are reported in the order of these fields.
+fn config(v: &mut Values<'_>) -> Config {
+    let server = v.bool("server");
+    let datacenter = v.text("datacenter").to_lowercase();
+    let node_id = node_id(v);
+    let (ports, addresses) = (ports(v), Addresses::read(v));
+    Config {
+        dev: v.is_dev,
+        server,
+        node_name: node_name(v),
+        node_id,
+        primary_datacenter: primary_datacenter(v).unwrap_or_else(|| datacenter.clone()),
+        datacenter,
+        data_dir: v.path("data_dir"),
+        disable_host_node_id: v.bool("disable_host_node_id"),
+        pid_file: v.path("pid_file"),
+        auto_reload: v.bool("auto_reload_config"),
+        node_meta: v.map("node_meta"),
+        translate_wan_addrs: v.bool("translate_wan_addrs"),
+        listen: listen(v, &ports, &addresses),
+        unix_sockets: unix_sockets(v),
+        tagged_addresses: tagged_addresses(v, &addresses),
+        ports,
+        bind_addr: addresses.bind,
+        advertise_addr: addresses.advertise,
+        advertise_addr_wan: addresses.advertise_wan,
+        client_addrs: addresses.client,
+        join_lan: join(v, ""),
+        join_wan: join(v, "_wan"),
+        rejoin_after_leave: v.bool("rejoin_after_leave"),
+        reconnect_timeout_lan: v.duration("reconnect_timeout"),
+        reconnect_timeout_wan: v.duration("reconnect_timeout_wan"),
+        gossip_lan: gossip(v, "gossip_lan"),
+        gossip_wan: gossip(v, "gossip_wan"),
+        protocol: protocol(v),
+        disable_keyring_file: v.bool("disable_keyring_file"),
+        disable_coordinates: v.bool("disable_coordinates"),
+        leave_on_terminate: v.bool_if_set("leave_on_terminate").unwrap_or(!server),
+        skip_leave_on_interrupt: v.bool_if_set("skip_leave_on_interrupt"),
+        bootstrap: v.bool("bootstrap"),
+        bootstrap_expect: v.count("bootstrap_expect"),
+        acl: acl::read(v),
+        performance: performance(v),
+        raft: raft(v),
+        autopilot: autopilot(v),
+        dns: dns(v),
+        http: http(v),
+        limits: limits(v),
+        tls: super::tls::tls(v),
+        ui: ui(v),
+        default_query_time: v.duration("default_query_time"),
+        max_query_time: v.duration("max_query_time"),
+        session_ttl_min: v.duration("session_ttl_min"),
+        discovery_max_stale: v.duration("discovery_max_stale"),
+        log: log(v),
+        telemetry: super::telemetry::read(v),
+        checks: checks(v),
+        services: Vec::new(),
+        node_checks: Vec::new(),
+        watches: v.list("watches"),
+        enable_debug: v.bool("enable_debug"),
+        disable_remote_exec: v.bool("disable_remote_exec"),
+        disable_update_check: v.bool("disable_update_check"),
+        disable_anonymous_signature: v.bool("disable_anonymous_signature"),
+        encrypt_verify_incoming: v.bool("encrypt_verify_incoming"),
+        encrypt_verify_outgoing: v.bool("encrypt_verify_outgoing"),
+        encrypt: None,
+    }
+}
+
+fn unix_sockets(v: &Values<'_>) -> UnixSockets {
+    let [user, group, mode] = ["user", "group", "mode"].map(|name| v.text(&format!("unix_sockets.{name}")));
+    UnixSockets { user, group, mode }
+}
+
+/// Refuses keys of features that are not implemented, unless they are switched off.
+fn refuse_unsupported_keys(v: &mut Values<'_>) {
+    for (key, setting) in v.settings.keys() {
+        let Support::Refused(why) = key.support else { continue };
+        if is_off(&setting.value) || v.problems.iter().any(|problem| problem.key == key.path) {
+            continue;
+        }
+        let text = match key.path {
+            "segment" | "segments" => why.to_owned(),
+            path => format!("{path} is not supported: {why}"),
+        };
+        // Without the value: it may be a secret.
+        let detail = format!("{} ({})", key.path, setting.source);
+        v.problems.push(Problem { key: key.path.to_owned(), text, form: Form::Bare, detail });
+    }
+}
+
+/// Checks the values of keys that have no effect. Consul refuses wrong ones.
+fn check_unused_keys(v: &mut Values<'_>) {
+    for key in KEYS.iter().filter(|key| key.kind == Kind::Duration) {
+        if !v.problems.iter().any(|problem| problem.key == key.path) {
+            v.duration(key.path);
+        }
+    }
+}
+
+/// The primary datacenter, which may be set under its old name.
+fn primary_datacenter(v: &Values<'_>) -> Option<String> {
+    let name = v.text_if_filled("primary_datacenter").or_else(|| v.text_if_filled("acl_datacenter"));
+    name.map(|name| name.to_lowercase())
+}
+
+fn node_name(v: &Values<'_>) -> String {
+    v.text_if_filled("node_name").map_or_else(|| v.host.hostname.clone(), |name| name.trim().to_owned())
+}
+
+/// The configured node ID. Errors have the texts of Go's `uuid` and `hex` packages.
+fn node_id(v: &mut Values<'_>) -> Option<uuid::Uuid> {
+    let text = v.text_if_filled("node_id")?;
+    let id = text.to_lowercase().parse().ok();
+    if id.is_none() || text.len() != 36 {
+        let has_dashes = [8, 13, 18, 23].iter().all(|at| text.as_bytes().get(*at) == Some(&b'-'));
+        let reason = match text.chars().find(|c| !c.is_ascii_hexdigit() && *c != '-') {
+            _ if text.len() != 36 => "uuid string is wrong length".to_owned(),
+            Some(c) if has_dashes => format!("encoding/hex: invalid byte: U+{:04X} '{c}'", c as u32),
+            _ => "uuid is improperly formatted".to_owned(),
+        };
+        v.refuse("node_id", format!("failed to setup node ID: specified NodeID is invalid: {reason}"));
+    }
+    id
+}
+
+fn ports(v: &mut Values<'_>) -> Ports {
+    let ports = Ports {
+        dns: v.port("ports.dns"),
+        dns_tls: v.port("ports.dns_tls"),
+        dns_https: v.port("ports.dns_https"),
+        http: v.port("ports.http"),
+        https: v.port("ports.https"),
+        grpc: None,
+        server: required_port(v, "ports.server"),
+        serf_lan: required_port(v, "ports.serf_lan"),
+        serf_wan: v.port("ports.serf_wan"),
+    };
+    // Nothing listens on these ports, but Consul refuses an invalid number.
+    for key in ["ports.grpc", "ports.grpc_tls"] {
+        v.port(key);
+    }
+    ports
+}
+
+fn required_port(v: &mut Values<'_>, key: &str) -> u16 {
+    v.port(key).unwrap_or_else(|| {
+        // Consul panics here.
+        v.refuse_listed(key, format!("{key} cannot be disabled"));
+        0
+    })
+}
+
+struct Addresses {
+    bind: IpAddr,
+    advertise: IpAddr,
+    advertise_wan: IpAddr,
+    client: Vec<IpAddr>,
+}
+
+impl Addresses {
+    fn read(v: &mut Values<'_>) -> Self {
+        let bind = bind_addr(v).unwrap_or(PLACEHOLDER);
+        let advertise = match v.address("advertise_addr") {
+            Some(addr) if addr.is_unspecified() => {
+                v.refuse("advertise_addr", "Advertise address cannot be 0.0.0.0, :: or [::]");
+                addr
+            }
+            Some(addr) => addr,
+            None if bind.is_unspecified() && v.problems.iter().all(|p| p.key != "advertise_addr") => {
+                addresses::detect_advertised(bind, v.host).unwrap_or_else(|(error, found)| {
+                    v.refuse_with_reason("bind_addr", error, &found);
+                    PLACEHOLDER
+                })
+            }
+            None => bind,
+        };
+        let advertise_wan = v.address("advertise_addr_wan");
+        if advertise_wan.is_some_and(|addr| addr.is_unspecified()) {
+            v.refuse("advertise_addr_wan", "Advertise WAN address cannot be 0.0.0.0, :: or [::]");
+        }
+        let client = v.addresses("client_addr").unwrap_or_default();
+        Self { bind, advertise, advertise_wan: advertise_wan.unwrap_or(advertise), client }
+    }
+}
+
+/// Consul reports an invalid bind address as empty. The reason below its text says what is wrong.
+fn bind_addr(v: &mut Values<'_>) -> Option<IpAddr> {
+    let text = v.text("bind_addr");
+    if text.starts_with("unix:") || text.starts_with('/') {
+        v.refuse("bind_addr", "bind_addr cannot be a unix socket");
+        return None;
+    }
+    let parsed = addresses::words(&text, v.host)
+        .and_then(|words| words.iter().map(|word| addresses::parse_ip(word)).collect::<Result<Vec<_>, _>>());
+    let reason = match parsed.as_deref() {
+        Ok([addr]) => return Some(*addr),
+        Ok([]) if text.contains("{{") => "the template finds no address on this host".to_owned(),
+        Ok([]) => String::new(),
+        Ok(several) => {
+            let several: Vec<_> = several.iter().map(IpAddr::to_string).collect();
+            let text =
+                "bind_addr cannot contain multiple addresses. Use 'addresses.{dns,http,https}' instead.".to_owned();
+            v.refuse_with_reason("bind_addr", text, &format!("found {}", several.join(", ")));
+            return None;
+        }
+        Err(error) => error.clone(),
+    };
+    v.refuse_with_reason("bind_addr", "bind_addr cannot be empty", &reason);
+    None
+}
+
+fn listen(v: &mut Values<'_>, ports: &Ports, addresses: &Addresses) -> Listen {
+    let at = |addrs: &[IpAddr], port: Option<u16>| -> Vec<SocketAddr> {
+        port.map_or(Vec::new(), |port| addrs.iter().map(|addr| SocketAddr::new(*addr, port)).collect())
+    };
+    let http_sockets = v.unix_sockets("addresses.http");
+    let mut or_client =
+        |key| v.addresses(key).filter(|all| !all.is_empty()).unwrap_or_else(|| addresses.client.clone());
+    let (dns, dns_tls, dns_https) =
+        (or_client("addresses.dns"), or_client("addresses.dns_tls"), or_client("addresses.dns_https"));
+    let https = or_client("addresses.https");
+    let http = match v.addresses("addresses.http") {
+        Some(all) if !all.is_empty() || !http_sockets.is_empty() => all,
+        _ => addresses.client.clone(),
+    };
+    // Nothing listens on these addresses, but Consul refuses invalid ones.
+    for key in ["addresses.grpc", "addresses.grpc_tls"] {
+        if !v.text(key).contains("unix:") {
+            v.addresses(key);
+        }
+    }
+    let lan = v.address("serf_lan").unwrap_or(addresses.bind);
+    let wan = v.address("serf_wan").unwrap_or(addresses.bind);
+    Listen {
+        dns: at(&dns, ports.dns),
+        dns_tls: at(&dns_tls, ports.dns_tls),
+        dns_https: at(&dns_https, ports.dns_https),
+        http: at(&http, ports.http),
+        // Consul: the port switches these off too.
+        http_sockets: if ports.http.is_some() { http_sockets } else { Vec::new() },
+        https: at(&https, ports.https),
+        grpc: Vec::new(),
+        rpc_bind: SocketAddr::new(addresses.bind, ports.server),
+        rpc_advertise: SocketAddr::new(addresses.advertise, ports.server),
+        serf_lan_bind: SocketAddr::new(lan, ports.serf_lan),
+        serf_lan_advertise: SocketAddr::new(addresses.advertise, ports.serf_lan),
+        serf_wan_bind: ports.serf_wan.map(|port| SocketAddr::new(wan, port)),
+        serf_wan_advertise: ports.serf_wan.map(|port| SocketAddr::new(addresses.advertise_wan, port)),
+    }
+}
+
+/// The configured tagged addresses, overwritten by the advertised ones. Consul does the same.
+fn tagged_addresses(v: &mut Values<'_>, addresses: &Addresses) -> BTreeMap<String, String> {
+    let mut tagged = v.map("tagged_addresses");
+    let family = |addr: IpAddr| if addr.is_ipv4() { "ipv4" } else { "ipv6" };
+    for (pool, addr) in [("lan", addresses.advertise), ("wan", addresses.advertise_wan)] {
+        tagged.insert(pool.to_owned(), addr.to_string());
+        tagged.insert(format!("{pool}_{}", family(addr)), addr.to_string());
+    }
+    let keys = [
+        ("advertise_addr_ipv4", &["lan_ipv4"][..]),
+        // Consul 1.8.7 uses it for both pools; later releases have a key for each.
+        ("advertise_addr_ipv6", &["lan_ipv6", "wan_ipv6"]),
+        ("advertise_addr_wan_ipv4", &["wan_ipv4"]),
+        ("advertise_addr_wan_ipv6", &["wan_ipv6"]),
+    ];
+    for (key, tags) in keys {
+        let Some(addr) = v.address(key) else { continue };
+        if !key.ends_with(family(addr)) {
+            let (_, wanted) = key.rsplit_once('_').unwrap_or_default();
+            v.refuse(key, format!("{key} must be an {wanted} address"));
+        }
+        for tag in tags {
+            tagged.insert((*tag).to_owned(), addr.to_string());
+        }
+    }
+    tagged
+}
+
+/// How to join one pool; its keys end in `suffix`.
+fn join(v: &mut Values<'_>, suffix: &str) -> Join {
+    let key = |name: &str| format!("{name}{suffix}");
+    let mut retry = Vec::new();
+    for text in v.hosts(&key("retry_join")).iter().filter(|text| !text.is_empty()) {
+        match JoinTarget::parse(text) {
+            Ok(target) => retry.push(target),
+            Err(error) => {
+                let text = without_secrets(text);
+                v.refuse(&key("retry_join"), format!("{} cannot be {text:?}: {error}", key("retry_join")));
+            }
+        }
+    }
+    Join {
+        start: v.hosts(&key("start_join")),
+        retry,
+        retry_interval: v.duration(&key("retry_interval")),
+        // Consul: a negative number means no limit too.
+        retry_max: u32::try_from(v.int(&key("retry_max"))).unwrap_or(0),
+        allowed: v.member_networks(if suffix.is_empty() { "serf_lan_allowed_cidrs" } else { "serf_wan_allowed_cidrs" }),
+    }
+}
+
+fn protocol(v: &mut Values<'_>) -> u8 {
+    match v.int("protocol") {
+        // Consul: 0 and less mean the default.
+        ..=0 | 2 => 2,
+        3 => 3,
+        other => {
+            let direction = if other < 2 { "low" } else { "high" };
+            v.refuse("protocol", format!("Protocol version '{other}' too {direction}. Must be in range: [2, 3]"));
+            2
+        }
+    }
+}
+
+fn gossip(v: &mut Values<'_>, pool: &str) -> Gossip {
+    let key = |name: &str| format!("{pool}.{name}");
+    let mut duration = |name: &str| {
+        let duration = v.duration(&key(name));
+        if duration.is_zero() {
+            v.refuse(&key(name), format!("{} cannot be 0s. Must be greater than zero", key(name)));
+        }
+        duration
+    };
+    let gossip_interval = duration("gossip_interval");
+    let probe_interval = duration("probe_interval");
+    let probe_timeout = duration("probe_timeout");
+    let mut count = |name: &str| {
+        let count: u32 = v.count(&key(name));
+        if count == 0 {
+            v.refuse(&key(name), format!("{} cannot be 0. Must be greater than zero", key(name)));
+        }
+        count
+    };
+    Gossip {
+        gossip_interval,
+        gossip_nodes: count("gossip_nodes"),
+        probe_interval,
+        probe_timeout,
+        retransmit_mult: count("retransmit_mult"),
+        suspicion_mult: count("suspicion_mult"),
+    }
+}
+
+fn performance(v: &mut Values<'_>) -> Performance {
+    let key = "performance.raft_multiplier";
+    let raft_multiplier = v.int(key);
+    if !(1..=10).contains(&raft_multiplier) {
+        v.refuse(key, format!("{key} cannot be {raft_multiplier}. Must be between 1 and 10"));
+    }
+    Performance {
+        raft_multiplier: u32::try_from(raft_multiplier).unwrap_or(1),
+        leave_drain_time: v.duration("performance.leave_drain_time"),
+        rpc_hold_timeout: v.duration("performance.rpc_hold_timeout"),
+    }
+}
+
+fn raft(v: &mut Values<'_>) -> Raft {
+    Raft {
+        snapshot_interval: v.duration_or_default("raft_snapshot_interval"),
+        protocol: v.count("raft_protocol"),
+        snapshot_threshold: v.count_or_default("raft_snapshot_threshold"),
+        trailing_logs: v.count_or_default("raft_trailing_logs"),
+    }
+}
+
+fn autopilot(v: &mut Values<'_>) -> Autopilot {
+    Autopilot {
+        cleanup_dead_servers: v.bool("autopilot.cleanup_dead_servers"),
+        last_contact_threshold: v.duration("autopilot.last_contact_threshold"),
+        max_trailing_logs: v.count("autopilot.max_trailing_logs"),
+        min_quorum: v.count("autopilot.min_quorum"),
+        server_stabilization_time: v.duration("autopilot.server_stabilization_time"),
+        disable_upgrade_migration: v.bool("autopilot.disable_upgrade_migration"),
+        redundancy_zone_tag: v.text("autopilot.redundancy_zone_tag"),
+        upgrade_version_tag: v.text("autopilot.upgrade_version_tag"),
+    }
+}
+
+/// Consul: one text may hold several recursors, and duplicates are dropped.
+fn recursors(v: &mut Values<'_>) -> Vec<String> {
+    let mut unique = Vec::new();
+    for recursor in v.hosts("recursors").iter().flat_map(|text| text.split_whitespace()) {
+        if !unique.iter().any(|known| known == recursor) {
+            unique.push(recursor.to_owned());
+        }
+    }
+    unique
+}
+
+fn service_ttls(v: &mut Values<'_>) -> BTreeMap<String, Duration> {
+    let mut ttls = BTreeMap::new();
+    for (name, text) in v.map("dns_config.service_ttl") {
+        match shared_go::duration::parse_signed(&text) {
+            Ok(ttl) => {
+                ttls.insert(name, ttl);
+            }
+            Err(error) => {
+                let text = format!("dns_config.service_ttl[{name:?}]: invalid duration: {text:?}: {error}");
+                v.refuse_listed("dns_config.service_ttl", text);
+            }
+        }
+    }
+    ttls
+}
+
+/// The domain in lower case with a final dot; None for the empty and the root domain.
+fn absolute_domain(text: &str) -> Option<String> {
+    let name = text.trim_matches('.').to_lowercase();
+    (!name.is_empty()).then(|| format!("{name}."))
+}
+
+fn dns(v: &mut Values<'_>) -> Dns {
+    Dns {
+        service_ttl: service_ttls(v),
+        domain: (absolute_domain(&v.text("domain")).or_else(|| absolute_domain(v.default_text("domain"))))
+            .unwrap_or_default(),
+        alt_domain: absolute_domain(&v.text("alt_domain")),
+        recursors: recursors(v),
+        recursor_timeout: v.duration("dns_config.recursor_timeout"),
+        allow_stale: v.bool("dns_config.allow_stale"),
+        max_stale: v.duration("dns_config.max_stale"),
+        a_record_limit: v.count("dns_config.a_record_limit"),
+        udp_answer_limit: v.count("dns_config.udp_answer_limit"),
+        node_ttl: v.duration("dns_config.node_ttl"),
+        only_passing: v.bool("dns_config.only_passing"),
+        disable_compression: v.bool("dns_config.disable_compression"),
+        enable_truncate: v.bool("dns_config.enable_truncate"),
+        enable_additional_node_meta_txt: v.bool("dns_config.enable_additional_node_meta_txt"),
+        use_cache: v.bool("dns_config.use_cache"),
+        cache_max_age: v.duration("dns_config.cache_max_age"),
+        soa: Soa {
+            refresh: v.count("dns_config.soa.refresh"),
+            retry: v.count("dns_config.soa.retry"),
+            expire: v.count("dns_config.soa.expire"),
+            min_ttl: v.count("dns_config.soa.min_ttl"),
+        },
+    }
+}
+
+impl Default for Dns {
+    fn default() -> Self {
+        dns(&mut Values::new(&Settings::default(), &Host::default(), false))
+    }
+}
+
+fn http(v: &mut Values<'_>) -> Http {
+    Http {
+        block_endpoints: v.texts("http_config.block_endpoints"),
+        response_headers: v.map("http_config.response_headers"),
+        allow_write_http_from: v.networks("http_config.allow_write_http_from"),
+        use_cache: v.bool("http_config.use_cache"),
+        disable_unprintable_char_filter: v.bool("disable_http_unprintable_char_filter"),
+    }
+}
+
+fn limits(v: &mut Values<'_>) -> Limits {
+    Limits {
+        // Consul: 0 means no limit.
+        rpc_handshake_timeout: v.duration_or_default("limits.rpc_handshake_timeout"),
+        http_max_conns_per_client: v.limit("limits.http_max_conns_per_client"),
+        https_handshake_timeout: v.duration("limits.https_handshake_timeout"),
+        rpc_max_conns_per_client: v.limit("limits.rpc_max_conns_per_client"),
+        rpc_rate: v.float_if_set("limits.rpc_rate").filter(|rate| *rate >= 0.0),
+        rpc_max_burst: v.limit("limits.rpc_max_burst"),
+        kv_max_value_size: v.count("limits.kv_max_value_size"),
+        txn_max_req_len: v.count("limits.txn_max_req_len"),
+    }
+}
+
+fn ui(v: &mut Values<'_>) -> Ui {
+    Ui {
+        enabled: v.bool_if_set("ui_config.enabled").unwrap_or_else(|| v.bool("ui")),
+        content_path: ui_content_path(v),
+        dir: v.path("ui_config.dir").or(v.path("ui_dir")),
+    }
+}
+
+/// The path with a slash at both ends. Errors have Consul's texts.
+fn ui_content_path(v: &mut Values<'_>) -> String {
+    let key =
+        if v.text_if_filled("ui_config.content_path").is_some() { "ui_config.content_path" } else { "ui_content_path" };
+    let path = v.text_if_filled(key).unwrap_or_else(|| v.default_text(key).to_owned());
+    let is_version = |part: &[u8]| part[0] == b'v' && part[1].is_ascii_digit();
+    if !path.chars().all(|c| c.is_ascii_alphanumeric() || "-_/".contains(c)) {
+        let text = format!("ui-content-path can only contain alphanumeric, -, _, or /. received: {path}");
+        v.refuse(key, text);
+    } else if path.as_bytes().windows(2).any(is_version) {
+        v.refuse(key, format!("ui-content-path cannot have 'v[0-9]'. received: {path}"));
+    }
+    match path.trim_matches('/') {
+        "" => "/".to_owned(),
+        path => format!("/{path}/"),
+    }
+}
+
+fn log(v: &mut Values<'_>) -> Log {
+    let given = v.text_if_filled("log_level").unwrap_or_else(|| v.default_text("log_level").to_owned());
+    let mut level = given.to_uppercase();
+    if level == "ERR" {
+        level = "ERROR".to_owned();
+    }
+    if !matches!(level.as_str(), "TRACE" | "DEBUG" | "INFO" | "WARN" | "ERROR") {
+        let valid = "Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]";
+        v.refuse("log_level", format!("Invalid log level: {given}. {valid}"));
+    }
+    let syslog = v.bool("enable_syslog");
+    let facility = v.text_if_filled("syslog_facility").unwrap_or_else(|| v.default_text("syslog_facility").to_owned());
+    let number = facility_number(&facility.to_uppercase());
+    if syslog && number.is_none() {
+        v.refuse("syslog_facility", format!("invalid syslog facility: {facility}"));
+    }
+    Log {
+        level,
+        json: v.bool("log_json"),
+        file: v.path("log_file"),
+        rotate_bytes: v.count("log_rotate_bytes"),
+        rotate_duration: v.duration("log_rotate_duration"),
+        rotate_max_files: v.int("log_rotate_max_files"),
+        syslog,
+        syslog_facility: (facility, number.unwrap_or_default()),
+    }
+}
+
+/// The number of syslog's facility with this name.
+fn facility_number(name: &str) -> Option<u8> {
+    const NAMES: [&str; 12] =
+        ["KERN", "USER", "MAIL", "DAEMON", "AUTH", "SYSLOG", "LPR", "NEWS", "UUCP", "CRON", "AUTHPRIV", "FTP"];
+    let local = |name: &str| name.strip_prefix("LOCAL")?.parse().ok().filter(|number: &u8| *number < 8);
+    let named = NAMES.iter().position(|one| *one == name).and_then(|at| u8::try_from(at).ok());
+    named.or_else(|| local(name).map(|number| 16 + number))
+}
+
+pub(super) fn checks(v: &mut Values<'_>) -> Checks {
+    let key = "check_output_max_size";
+    let is_positive = v.int(key) > 0;
+    if !is_positive {
+        v.refuse(key, format!("{key} must be positive, to discard check output use the discard_check_output flag"));
+    }
+    Checks {
+        update_interval: v.duration("check_update_interval"),
+        output_max_size: if is_positive { v.count(key) } else { 0 },
+        discard_output: v.bool("discard_check_output"),
+        enable_script: v.bool("enable_script_checks"),
+        enable_local_script: (v.bool_if_set("enable_local_script_checks"))
+            .unwrap_or_else(|| v.bool("enable_script_checks")),
+    }
+}
+
+fn encryption_key(v: &mut Values<'_>) -> Option<EncryptKey> {
+    let text = v.text_if_filled("encrypt")?;
+    let reason = match shared_go::base64::decode(text.as_bytes()) {
+        Ok(key) if matches!(key.len(), 16 | 24 | 32) => return Some(EncryptKey(key)),
+        Ok(_) => "key size must be 16, 24 or 32 bytes".to_owned(),
+        Err(reason) => reason,
+    };
+    let text = format!("encrypt has invalid key: {reason}");
+    // Without the value: it is a secret.
+    v.problems.push(Problem { key: "encrypt".to_owned(), text, form: Form::Bare, detail: String::new() });
+    None
+}

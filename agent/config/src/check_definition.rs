@@ -1,0 +1,375 @@
+//! PURE: the definition of a health check, with Consul's rules, defaults and limits.
+//!
+//! `config` and `api` parse definitions into [`Check`], `local` stores them, and `runner` carries out their [`Probe`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use agent_store::command::{CheckFields, CheckStatus, Secret, ServiceFields};
+use serde::{Deserialize, Serialize};
+
+/// The ID of the check that puts a node into maintenance mode.
+pub const NODE_MAINTENANCE: &str = "_node_maintenance";
+/// The prefix of the ID of the check that puts a service into maintenance mode. The ID of the service follows.
+pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+
+/// Consul: shorter intervals are raised to this.
+pub const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Consul: the default for scripts.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Consul: the default for checks that connect.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Consul: shorter times until a critical service is deregistered are raised to this.
+pub const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
+
+/// A check as it was defined. Fields that were not given are empty, zero or `None`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Check {
+    pub id: String,
+    pub name: String,
+    pub notes: String,
+    /// Empty for a check of the node.
+    pub service_id: String,
+    /// The status until the first result.
+    pub status: Option<CheckStatus>,
+    pub args: Vec<String>,
+    pub shell: String,
+    pub docker_container_id: String,
+    pub http: String,
+    pub method: String,
+    pub header: BTreeMap<String, Vec<String>>,
+    pub body: String,
+    pub tls_skip_verify: bool,
+    pub tcp: String,
+    pub udp: String,
+    /// `host:port/service`
+    pub grpc: String,
+    pub grpc_use_tls: bool,
+    /// Empty for this node.
+    pub alias_node: String,
+    /// The ID of a service.
+    pub alias_service: String,
+    pub interval: Duration,
+    pub timeout: Duration,
+    pub ttl: Duration,
+    pub deregister_critical_service_after: Duration,
+    /// Bytes of output to keep, up to the limit of the agent.
+    pub output_max_size: i64,
+    /// Successive results that are needed to change the status; values below 1 mean 1.
+    pub success_before_passing: i64,
+    pub failures_before_critical: i64,
+    /// Writes the check to the catalog. Empty: a token of the agent does.
+    #[serde(skip_serializing_if = "Secret::is_empty")]
+    pub token: Secret,
+}
+
+/// How the status of a check is determined.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Probe {
+    Script {
+        args: Vec<String>,
+    },
+    Docker {
+        container: String,
+        args: Vec<String>,
+    },
+    Http(Http),
+    Tcp {
+        address: String,
+    },
+    Udp {
+        address: String,
+    },
+    Grpc {
+        target: String,
+        tls: bool,
+        tls_skip_verify: bool,
+    },
+    /// Requests report the status; without one in time it is critical.
+    Ttl {
+        ttl: Duration,
+    },
+    Alias {
+        node: String,
+        service: String,
+    },
+    /// The status never changes, as that of maintenance checks.
+    Fixed,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Http {
+    pub url: String,
+    pub method: String,
+    pub header: BTreeMap<String, Vec<String>>,
+    pub body: String,
+    pub tls_skip_verify: bool,
+}
+
+impl Check {
+    pub fn is_script(&self) -> bool {
+        !self.args.is_empty()
+    }
+
+    fn is_alias(&self) -> bool {
+        !self.alias_node.is_empty() || !self.alias_service.is_empty()
+    }
+
+    /// Whether no field was given.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Consul: why the definition is invalid.
+    pub fn fault(&self) -> Option<&'static str> {
+        let connects = [&self.http, &self.tcp, &self.udp, &self.grpc].iter().any(|target| !target.is_empty());
+        let is_periodic = self.is_script() || connects;
+        if !self.interval.is_zero() && !self.ttl.is_zero() {
+            Some("Interval and TTL cannot both be specified")
+        } else if is_periodic && self.interval.is_zero() {
+            Some("Interval must be > 0 for Script, HTTP, or TCP checks")
+        } else if is_periodic && self.is_alias() {
+            Some("Interval cannot be set for Alias checks")
+        } else if self.is_alias() && !self.ttl.is_zero() {
+            Some("TTL must be not be set for Alias checks")
+        } else if !is_periodic && !self.is_alias() && self.ttl.is_zero() {
+            Some("TTL must be > 0 for TTL checks")
+        } else if self.output_max_size < 0 {
+            Some("MaxOutputMaxSize must be positive")
+        } else {
+            None
+        }
+    }
+
+    /// Consul: the type of the check in the catalog.
+    pub fn kind(&self) -> &'static str {
+        match self.probe() {
+            Probe::Grpc { .. } => "grpc",
+            Probe::Http(_) => "http",
+            Probe::Ttl { .. } => "ttl",
+            Probe::Tcp { .. } => "tcp",
+            Probe::Udp { .. } => "udp",
+            Probe::Alias { .. } => "alias",
+            Probe::Docker { .. } => "docker",
+            Probe::Script { .. } => "script",
+            Probe::Fixed if self.id == NODE_MAINTENANCE || self.id.starts_with(SERVICE_MAINTENANCE) => "maintenance",
+            Probe::Fixed => "",
+        }
+    }
+
+    /// Consul: if fields of several types are given, the first of these counts.
+    pub fn probe(&self) -> Probe {
+        if !self.ttl.is_zero() {
+            Probe::Ttl { ttl: self.ttl }
+        } else if !self.http.is_empty() {
+            Probe::Http(Http {
+                url: self.http.clone(),
+                method: if self.method.is_empty() { "GET".to_owned() } else { self.method.clone() },
+                header: self.header.clone(),
+                body: self.body.clone(),
+                tls_skip_verify: self.tls_skip_verify,
+            })
+        } else if !self.tcp.is_empty() {
+            Probe::Tcp { address: self.tcp.clone() }
+        } else if !self.udp.is_empty() {
+            Probe::Udp { address: self.udp.clone() }
+        } else if !self.grpc.is_empty() {
+            let (tls, tls_skip_verify) = (self.grpc_use_tls, self.tls_skip_verify);
+            Probe::Grpc { target: self.grpc.clone(), tls, tls_skip_verify }
+        } else if self.is_script() {
+            match self.docker_container_id.clone() {
+                container if container.is_empty() => Probe::Script { args: self.args.clone() },
+                container => Probe::Docker { container, args: self.args.clone() },
+            }
+        } else if self.is_alias() {
+            Probe::Alias { node: self.alias_node.clone(), service: self.alias_service.clone() }
+        } else {
+            Probe::Fixed
+        }
+    }
+
+    pub fn interval(&self) -> Duration {
+        self.interval.max(INTERVAL_MIN)
+    }
+
+    /// The time limit of one run.
+    pub fn timeout(&self) -> Duration {
+        match self.timeout {
+            Duration::ZERO if self.is_script() => SCRIPT_TIMEOUT,
+            Duration::ZERO => CONNECT_TIMEOUT,
+            given => given,
+        }
+    }
+
+    /// Durations that were probably given as a number without a unit. Consul: these are nanoseconds. Returns the field,
+    /// the number and the duration that was probably meant.
+    pub fn durations_without_unit(&self) -> Vec<(&'static str, u128, Duration)> {
+        let fields = [
+            ("TTL", self.ttl),
+            ("Interval", self.interval),
+            ("Timeout", self.timeout),
+            ("DeregisterCriticalServiceAfter", self.deregister_critical_service_after),
+        ];
+        // A duration below a millisecond is a missing unit.
+        let is_bare = |(_, given): &(_, Duration)| !given.is_zero() && *given < Duration::from_millis(1);
+        let meant = |(field, given): (_, Duration)| {
+            let number = given.as_nanos();
+            // 10 probably means seconds, 10000 milliseconds.
+            let unit = if number < 1000 { Duration::from_secs(1) } else { Duration::from_millis(1) };
+            (field, number, unit * given.subsec_nanos())
+        };
+        fields.into_iter().filter(is_bare).map(meant).collect()
+    }
+
+    /// How long the check may be critical before its service is deregistered; `None` for ever.
+    pub fn deregister_after(&self) -> Option<Duration> {
+        let given = self.deregister_critical_service_after;
+        (!given.is_zero()).then(|| given.max(DEREGISTER_AFTER_MIN))
+    }
+
+    /// Bytes of output to keep, on an agent that keeps `agent_max`.
+    pub fn output_max(&self, agent_max: usize) -> usize {
+        match usize::try_from(self.output_max_size) {
+            Ok(own) if own > 0 => own.min(agent_max),
+            _ => agent_max,
+        }
+    }
+
+    /// The catalog entry before the first result.
+    pub fn fields(&self) -> CheckFields {
+        CheckFields {
+            id: self.id.clone(),
+            name: self.name.clone(),
+            status: self.status.unwrap_or_default(),
+            notes: self.notes.clone(),
+            output: String::new(),
+            service_id: self.service_id.clone(),
+            kind: self.kind().to_owned(),
+            definition: String::new(),
+        }
+    }
+
+    /// The check that puts the node, or the service with this ID, into maintenance mode.
+    pub fn maintenance(service: Option<&str>, reason: &str) -> Self {
+        let (id, name, of) = match service {
+            None => (NODE_MAINTENANCE.to_owned(), "Node Maintenance Mode", "node"),
+            Some(service) => (format!("{SERVICE_MAINTENANCE}{service}"), "Service Maintenance Mode", "service"),
+        };
+        let standard = || {
+            format!("Maintenance mode is enabled for this {of}, but no reason was provided. This is a default message.")
+        };
+        Self {
+            id,
+            name: name.to_owned(),
+            notes: if reason.is_empty() { standard() } else { reason.to_owned() },
+            service_id: service.unwrap_or_default().to_owned(),
+            status: Some(CheckStatus::Critical),
+            ..Self::default()
+        }
+    }
+}
+
+/// Consul: gives the checks of a service their default IDs and names.
+pub fn assign_to_service(service: &ServiceFields, checks: Vec<Check>) -> Vec<Check> {
+    let several = checks.len() > 1;
+    let named = |(at, check): (usize, Check)| {
+        let number = if several { format!(":{}", at + 1) } else { String::new() };
+        let given = |text: String, standard: String| if text.is_empty() { standard } else { text };
+        Check {
+            id: given(check.id, format!("service:{}{number}", service.id)),
+            name: given(check.name, format!("Service '{}' check", service.name)),
+            service_id: service.id.clone(),
+            ..check
+        }
+    };
+    checks.into_iter().enumerate().map(named).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn script() -> Check {
+        Check { args: vec!["true".to_owned()], interval: SECOND, ..Check::default() }
+    }
+
+    fn http() -> Check {
+        Check { http: "http://a/".to_owned(), interval: SECOND, ..Check::default() }
+    }
+
+    fn alias() -> Check {
+        Check { alias_service: "w".to_owned(), ..Check::default() }
+    }
+
+    #[track_caller]
+    fn check(check: &Check, kind: &str, fault: Option<&str>) {
+        assert_eq!((check.kind(), check.fault()), (kind, fault), "{check:?}");
+    }
+
+    #[test]
+    fn invalid_definitions_have_consuls_errors() {
+        let ttl = Check { ttl: SECOND, ..Check::default() };
+        check(&ttl, "ttl", None);
+        check(&script(), "script", None);
+        check(&http(), "http", None);
+        check(&alias(), "alias", None);
+        check(&Check { interval: SECOND, ..alias() }, "alias", None);
+        check(&Check::default(), "", Some("TTL must be > 0 for TTL checks"));
+        check(&Check { interval: SECOND, ..Check::default() }, "", Some("TTL must be > 0 for TTL checks"));
+        let both = Check { ttl: SECOND, ..http() };
+        check(&both, "ttl", Some("Interval and TTL cannot both be specified"));
+        let never = Check { interval: Duration::ZERO, ..http() };
+        check(&never, "http", Some("Interval must be > 0 for Script, HTTP, or TCP checks"));
+        let strange = Check { ttl: SECOND, ..alias() };
+        check(&strange, "ttl", Some("TTL must be not be set for Alias checks"));
+        let strange = Check { alias_service: "w".to_owned(), ..http() };
+        check(&strange, "http", Some("Interval cannot be set for Alias checks"));
+        check(&Check { output_max_size: -1, ..ttl }, "ttl", Some("MaxOutputMaxSize must be positive"));
+        let docker = Check { docker_container_id: "c".to_owned(), ..script() };
+        check(&docker, "docker", None);
+    }
+
+    #[test]
+    fn defaults_and_limits_are_consuls() {
+        let hasty = Check { interval: Duration::from_millis(1), ..http() };
+        assert_eq!((hasty.interval(), hasty.timeout()), (SECOND, Duration::from_secs(10)));
+        assert_eq!(script().timeout(), Duration::from_secs(30));
+        let short = Check { deregister_critical_service_after: SECOND, ..http() };
+        assert_eq!((short.deregister_after(), http().deregister_after()), (Some(DEREGISTER_AFTER_MIN), None));
+        let little = Check { output_max_size: 10, ..http() };
+        assert_eq!((little.output_max(4096), little.output_max(5), http().output_max(4096)), (10, 5, 4096));
+    }
+
+    #[test]
+    fn durations_without_a_unit_are_recognised() {
+        let nanos = Duration::from_nanos;
+        let check = Check { ttl: nanos(15), timeout: nanos(5000), interval: SECOND, ..Check::default() };
+        let expected = [("TTL", 15, Duration::from_secs(15)), ("Timeout", 5000, Duration::from_secs(5))];
+        assert_eq!(check.durations_without_unit(), expected);
+        assert_eq!(Check { ttl: Duration::from_millis(1), ..Check::default() }.durations_without_unit(), []);
+    }
+
+    #[test]
+    fn checks_of_a_service_have_default_ids_and_names() {
+        let service = ServiceFields { id: "w1".to_owned(), name: "web".to_owned(), ..ServiceFields::default() };
+        let ids =
+            |checks: Vec<Check>| assign_to_service(&service, checks).into_iter().map(|c| c.id).collect::<Vec<_>>();
+        assert_eq!(ids(vec![http()]), ["service:w1"]);
+        let own = Check { id: "own".to_owned(), ..http() };
+        assert_eq!(ids(vec![http(), own, http()]), ["service:w1:1", "own", "service:w1:3"]);
+        let named = assign_to_service(&service, vec![http()]).remove(0);
+        assert_eq!((&*named.name, &*named.service_id), ("Service 'web' check", "w1"));
+    }
+
+    #[test]
+    fn a_maintenance_check_has_a_default_reason() {
+        let node = Check::maintenance(None, "");
+        assert_eq!((&*node.id, node.kind()), (NODE_MAINTENANCE, "maintenance"));
+        assert!(node.notes.ends_with("This is a default message."));
+        let service = Check::maintenance(Some("w"), "broken");
+        assert_eq!((&*service.id, &*service.notes, &*service.service_id), ("_service_maintenance:w", "broken", "w"));
+    }
+}

@@ -1,0 +1,270 @@
+//! Parses one configuration text, JSON or HCL, and merges its settings after checking them against the table.
+//!
+//! `load` calls [`merge`] for each file and each `-hcl` flag. All errors of a document are collected.
+
+use serde_json::{Map, Value};
+
+use super::convert::{Format, convert, go_type, single};
+use super::errors::BadFile;
+use super::lookup::{self, Entry};
+use super::settings::Settings;
+use super::{agent_flags, definition_schema};
+
+/// The text of a file or of a `-hcl` flag.
+#[derive(Debug, Clone)]
+pub(super) struct Document {
+    /// The path as it was given, for messages.
+    pub name: String,
+    pub format: Format,
+    pub text: String,
+}
+
+/// Parses a document and merges its settings over the earlier ones.
+pub(super) fn merge(document: &Document, settings: &mut Settings) -> Result<(), BadFile> {
+    let mut bad = BadFile::new(&document.name);
+    match parse(document) {
+        Ok(object) => Reader { document, settings, bad: &mut bad }.block("", &object),
+        Err(syntax) => bad.syntax = Some(syntax),
+    }
+    if bad.is_good() { Ok(()) } else { Err(bad) }
+}
+
+struct Reader<'a> {
+    document: &'a Document,
+    settings: &'a mut Settings,
+    bad: &'a mut BadFile,
+}
+
+impl Reader<'_> {
+    /// Reads the keys of the block at `prefix`.
+    fn block(&mut self, prefix: &str, object: &Map<String, Value>) {
+        let document = self.document;
+        let (source, format) = (&document.name, document.notation());
+        for (name, value) in object.iter().filter(|(_, value)| !value.is_null()) {
+            let path = if prefix.is_empty() { name.clone() } else { format!("{prefix}.{name}") };
+            match lookup::find(&path) {
+                Entry::Key(key) => {
+                    if let Some(list) = definition_schema::list_key(key.path) {
+                        let definitions = definition_schema::read(&path, value, format, self.bad);
+                        if !definitions.is_empty() {
+                            self.settings.merge(list, Value::Array(definitions), source);
+                        }
+                        continue;
+                    }
+                    match convert(key.kind, value, &path, format) {
+                        Ok(value) => self.settings.merge(key, value, source),
+                        Err(mut errors) => self.bad.types.append(&mut errors),
+                    }
+                }
+                Entry::Block => match single(value) {
+                    Value::Object(inner) => self.block(&path, inner),
+                    Value::Array(_) => self.bad.types.push(format!("'{path}' expected a map, got 'slice'")),
+                    other => {
+                        self.bad.types.push(format!("'{path}' expected a map, got '{}'", go_type(other, format)));
+                    }
+                },
+                Entry::Unknown => {
+                    let nearest = agent_flags::key_of_flag(&path).or_else(|| lookup::nearest(&path));
+                    self.bad.unknown.push((path, nearest));
+                }
+            }
+        }
+    }
+}
+
+impl Document {
+    /// The actual notation. Consul: an HCL file that starts with a brace is read as JSON.
+    fn notation(&self) -> Format {
+        if self.text.trim_start().starts_with('{') { Format::Json } else { self.format }
+    }
+}
+
+fn parse(document: &Document) -> Result<Map<String, Value>, String> {
+    if document.text.is_empty() {
+        return Ok(Map::new());
+    }
+    match document.notation() {
+        Format::Hcl => agent_hcl::parse(&document.text).map_err(|error| error.to_string()),
+        Format::Json => match serde_json::from_str(&document.text) {
+            Ok(Value::Object(object)) => Ok(object),
+            Ok(Value::Null) => Ok(Map::new()),
+            Ok(other) => {
+                let kind = if other.is_array() { "array" } else { go_type(&other, Format::Json) };
+                let kind = if kind == "float64" { "number" } else { kind };
+                Err(format!("json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}"))
+            }
+            Err(error) => Err(json_error(&document.text, &error)),
+        },
+    }
+}
+
+/// A JSON syntax error in the words of Go's decoder. Line and column are added, which Go leaves out.
+fn json_error(text: &str, error: &serde_json::Error) -> String {
+    if error.is_eof() {
+        return "unexpected end of JSON input".to_owned();
+    }
+    let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or("");
+    let message = error.to_string();
+    let message = message.split(" at line ").next().unwrap_or("");
+    // serde_json counts bytes and points at the unexpected character or the one before it.
+    let found = line.get(error.column().saturating_sub(1)..).and_then(|rest| rest.chars().next()).unwrap_or('\n');
+    let shown = match found {
+        '\n' | '\r' | '\t' => found.escape_default().to_string(),
+        _ if found.is_control() => format!("\\x{:02x}", u32::from(found)),
+        _ => found.to_string(),
+    };
+    if let Some(wanted) = expected_in_literal(line, error, message) {
+        return format!("invalid character '{shown}' {wanted} (line {}, column {})", error.line(), error.column());
+    }
+    let wanted = match message {
+        "trailing comma" if found == '}' => "looking for beginning of object key string",
+        "trailing comma" | "expected value" => "looking for beginning of value",
+        "key must be a string" => "looking for beginning of object key string",
+        "expected `:`" => "after object key",
+        "expected `,` or `}`" => "after object key:value pair",
+        "expected `,` or `]`" => "after array element",
+        "trailing characters" => "after top-level value",
+        other => return format!("{other} (line {}, column {})", error.line(), error.column()),
+    };
+    format!("invalid character '{shown}' {wanted} (line {}, column {})", error.line(), error.column())
+}
+
+/// Returns the character that Go expects after an incomplete `true`, `false` or `null`.
+fn expected_in_literal(line: &str, error: &serde_json::Error, message: &str) -> Option<String> {
+    let upto = line.get(..error.column().saturating_sub(1)).filter(|_| message == "expected ident")?;
+    let begun = &upto[upto.trim_end_matches(|c: char| c.is_ascii_alphabetic()).len()..];
+    let word = ["true", "false", "null"].into_iter().find(|word| !begun.is_empty() && word.starts_with(begun))?;
+    let next = word[begun.len()..].chars().next()?;
+    Some(format!("in literal {word} (expecting '{next}')"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn read(format: Format, text: &str) -> Result<Settings, BadFile> {
+        let mut settings = Settings::default();
+        merge(&Document { name: "f".to_owned(), format, text: text.to_owned() }, &mut settings).map(|()| settings)
+    }
+
+    #[track_caller]
+    fn check(format: Format, text: &str, expected: &[(&str, Value)]) {
+        let settings = read(format, text).expect("a good document");
+        let found: Vec<_> = settings.iter().map(|(path, setting)| (path, setting.value.clone())).collect();
+        assert_eq!(found, expected, "{text}");
+    }
+
+    #[track_caller]
+    fn syntax(text: &str, expected: &str) {
+        assert_eq!(read(Format::Json, text).expect_err("a bad document").syntax.as_deref(), Some(expected));
+    }
+
+    #[track_caller]
+    fn types(format: Format, text: &str, expected: &str) {
+        assert_eq!(read(format, text).expect_err("a bad document").types, [expected]);
+    }
+
+    #[test]
+    fn both_notations_give_the_same_values() {
+        let expected = [("ports.http", json!(1)), ("server", json!(true))];
+        check(Format::Json, r#"{"Server":true,"ports":[{"http":1.0}],"node_name":null}"#, &expected);
+        check(Format::Hcl, "SERVER = true ports { http = 1 }", &expected);
+        check(Format::Hcl, "ports = { http = 1 } server = true", &expected);
+        check(Format::Hcl, " { \"server\": true, \"ports\": { \"http\": 1 } }", &expected);
+        check(Format::Json, "", &[]);
+    }
+
+    #[test]
+    fn null_in_a_map_or_a_list_is_the_empty_string() {
+        check(Format::Json, r#"{"node_meta":{"a":null}}"#, &[("node_meta", json!({"a": ""}))]);
+        check(Format::Json, r#"{"node_meta":{"a":null,"b":"c"}}"#, &[("node_meta", json!({"a": "", "b": "c"}))]);
+        check(Format::Json, r#"{"recursors":[null]}"#, &[("recursors", json!([""]))]);
+    }
+
+    #[test]
+    fn syntax_errors_have_the_text_of_go() {
+        syntax(
+            "{\n\"bootstrap\": true,\n}",
+            "invalid character '}' looking for beginning of object key string (line 3, column 1)",
+        );
+        syntax(r#"{"a":[1,]}"#, "invalid character ']' looking for beginning of value (line 1, column 9)");
+        syntax(r#"{"a":1 "b":2}"#, "invalid character '\"' after object key:value pair (line 1, column 8)");
+        syntax(r#"{"a" 1}"#, "invalid character '1' after object key (line 1, column 6)");
+        syntax(r#"{"a":tru}"#, "invalid character '}' in literal true (expecting 'e') (line 1, column 9)");
+        syntax(r#"{"a":}"#, "invalid character '}' looking for beginning of value (line 1, column 6)");
+        syntax("{a:1}", "invalid character 'a' looking for beginning of object key string (line 1, column 2)");
+        syntax("{}\0", "invalid character '\\x00' after top-level value (line 1, column 3)");
+        syntax("{} x", "invalid character 'x' after top-level value (line 1, column 4)");
+        syntax("{", "unexpected end of JSON input");
+        syntax("[]", "json: cannot unmarshal array into Go value of type map[string]interface {}");
+    }
+
+    #[test]
+    fn type_errors_have_the_text_of_consul() {
+        use Format::{Hcl, Json};
+        types(Json, r#"{"server":"true"}"#, "'server' expected type 'bool', got unconvertible type 'string'");
+        types(Json, r#"{"node_name":5}"#, "'node_name' expected type 'string', got unconvertible type 'float64'");
+        types(Hcl, "server = 1", "'server' expected type 'bool', got unconvertible type 'int'");
+        types(Json, r#"{"retry_join":"a"}"#, "'retry_join': source data must be an array or slice, got string");
+        types(Hcl, "retry_join = [1]", "'retry_join[0]' expected type 'string', got unconvertible type 'int'");
+        types(Json, r#"{"ports":5}"#, "'ports' expected a map, got 'float64'");
+        types(Hcl, "ports {} ports {}", "'ports' expected a map, got 'slice'");
+        types(
+            Json,
+            r#"{"node_meta":{"a":1}}"#,
+            "'node_meta[a]' expected type 'string', got unconvertible type 'float64'",
+        );
+        types(
+            Hcl,
+            "limits { rpc_rate = \"x\" }",
+            "'limits.rpc_rate' expected type 'float64', got unconvertible type 'string'",
+        );
+        types(
+            Hcl,
+            "bootstrap_expect = 1.5",
+            "'bootstrap_expect' expected type 'int', got unconvertible type 'float64'",
+        );
+    }
+
+    #[test]
+    fn an_unknown_key_suggests_the_most_similar_one() {
+        let text = r#"{"bootstrap_expct":1,"ports":{"htp":1,"rpc":8400,"gossip":1},"zzz":1,"port":80,"datadir":"x","http_port":1,"node":"x",
+            "service":{"tag":["a"],"check":{"script":"x"}}}"#;
+        let bad = read(Format::Json, text).expect_err("unknown keys");
+        assert_eq!(
+            bad.unknown,
+            [
+                ("bootstrap_expct".to_owned(), Some("bootstrap_expect")),
+                ("ports.htp".to_owned(), Some("ports.http")),
+                ("ports.rpc".to_owned(), None),
+                ("ports.gossip".to_owned(), None),
+                ("zzz".to_owned(), None),
+                ("port".to_owned(), None),
+                ("datadir".to_owned(), Some("data_dir")),
+                ("http_port".to_owned(), Some("ports.http")),
+                ("node".to_owned(), Some("node_name")),
+                ("service.tag".to_owned(), Some("tags")),
+                ("service.check.script".to_owned(), Some("args")),
+            ]
+        );
+    }
+
+    #[test]
+    fn lists_are_concatenated_maps_merged_and_other_values_replaced() {
+        let mut settings = Settings::default();
+        for text in [
+            r#"{"retry_join":["a"],"node_meta":{"a":"1","b":"1"},"node_name":"x","ports":{"http":1,"dns":1}}"#,
+            r#"{"retry_join":["b"],"node_meta":{"b":"2"},"node_name":"y","ports":{"http":2}}"#,
+        ] {
+            let document = Document { name: "f".to_owned(), format: Format::Json, text: text.to_owned() };
+            merge(&document, &mut settings).expect("a good document");
+        }
+        let value = |path| settings.get(path).map(|setting| setting.value.clone());
+        assert_eq!(value("retry_join"), Some(json!(["a", "b"])));
+        assert_eq!(value("node_meta"), Some(json!({"a": "1", "b": "2"})));
+        assert_eq!(value("node_name"), Some(json!("y")));
+        assert_eq!((value("ports.http"), value("ports.dns")), (Some(json!(2)), Some(json!(1))));
+    }
+}

@@ -1,0 +1,182 @@
+//! Reads configuration files and directories. The only file of this module that touches the file system.
+//!
+//! `load` parses the texts.
+
+use std::io::Read;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use super::convert::Format;
+use super::document::Document;
+
+/// Far above the size of any real configuration, to refuse files that were named by mistake.
+const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// The directory for certificates beside the configuration. The command `secure init` makes it.
+pub const CERTIFICATES_DIR: &str = "tls";
+
+#[derive(Debug, Default)]
+pub(super) struct Files {
+    pub documents: Vec<Document>,
+    /// A message for each file that was skipped.
+    pub skipped: Vec<String>,
+    /// A message for each file that could not be read.
+    pub errors: Vec<String>,
+}
+
+/// Reads files, and the files of directories sorted by name. `format` overrides the extensions.
+pub(super) fn read(paths: &[String], format: Option<Format>) -> Files {
+    let mut files = Files::default();
+    for path in paths {
+        match std::fs::metadata(path) {
+            Err(error) => files.errors.push(open_error(path, &error)),
+            Ok(metadata) if metadata.is_dir() => read_directory(path, format, &mut files),
+            Ok(_) => read_file(path, format, &mut files),
+        }
+    }
+    files
+}
+
+/// Consul's text.
+fn open_error(path: &str, error: &std::io::Error) -> String {
+    format!("config: Open failed on {path}. open {path}: {}", go_error(error))
+}
+
+fn read_directory(path: &str, format: Option<Format>, files: &mut Files) {
+    let entries = match std::fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+        Ok(entries) => entries,
+        Err(error) => return files.errors.push(format!("config: Readdir failed on {path}. {}", go_error(&error))),
+    };
+    let mut names: Vec<_> = entries.iter().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+    names.sort();
+    for name in names {
+        let inner = Path::new(path).join(&name).to_string_lossy().into_owned();
+        match std::fs::metadata(&inner) {
+            Ok(metadata) if metadata.is_file() => read_file(&inner, format, files),
+            // Kubernetes keeps versions of mounted files in hidden directories.
+            Ok(_) if name.starts_with('.') => {}
+            Ok(metadata) if metadata.is_dir() && name == CERTIFICATES_DIR => {}
+            Ok(metadata) if metadata.is_dir() => {
+                files.skipped.push(format!("skipping directory {inner}, only files of {path} itself are read"));
+            }
+            // Reading a named pipe could block the start.
+            Ok(_) => files.skipped.push(format!("skipping {inner}, it is not a regular file")),
+            Err(error) if std::fs::symlink_metadata(&inner).is_ok() => files.errors.push(open_error(&inner, &error)),
+            // Removed after the directory was listed.
+            Err(_) => {}
+        }
+    }
+}
+
+/// The format by file extension. Consul: for a symbolic link, the extension of its target counts.
+fn format_by_extension(path: &str) -> Option<Format> {
+    let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.into());
+    match target.extension().and_then(|extension| extension.to_str()) {
+        Some("json") => Some(Format::Json),
+        Some("hcl") => Some(Format::Hcl),
+        _ => None,
+    }
+}
+
+fn read_file(path: &str, format: Option<Format>, files: &mut Files) {
+    let Some(format) = format.or_else(|| format_by_extension(path)) else {
+        let link = std::fs::read_link(path).map_or(String::new(), |to| format!(", a link to {}", to.display()));
+        let wanted = "extension must be .hcl or .json, or config format must be set";
+        files.skipped.push(format!("skipping file {path}{link}, {wanted}"));
+        return;
+    };
+    match read_text(path) {
+        Ok(text) => files.documents.push(Document { name: path.to_owned(), format, text }),
+        Err(error) => files.errors.push(format!("config: failed to read {path}: {error}")),
+    }
+}
+
+fn read_text(path: &str) -> Result<String, String> {
+    let size = std::fs::metadata(path).map_err(|error| go_error(&error))?.len();
+    if size > FILE_BYTES_MAX {
+        return Err(format!("file has {size} bytes, limit is {FILE_BYTES_MAX}"));
+    }
+    // A named pipe reports no size: read it up to the limit.
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| go_error(&error))? as u64 > FILE_BYTES_MAX {
+        return Err(format!("file has more than {FILE_BYTES_MAX} bytes"));
+    }
+    shared_text::encoding::decode(bytes)
+}
+
+/// Path, inode, size and modification time of each file. Differs after a file was written, added or removed.
+pub type FileStamps = Vec<(PathBuf, u64, u64, (i64, i64))>;
+
+/// Stamps the files at `paths` and in the directories at `paths`.
+pub fn file_stamps<P: AsRef<Path>>(paths: &[P]) -> FileStamps {
+    let inside = |path: &P| {
+        let path = path.as_ref();
+        let entries = std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+        std::iter::once(PathBuf::from(path)).chain(entries).collect::<Vec<_>>()
+    };
+    let stamp = |path: PathBuf| {
+        let metadata = std::fs::metadata(&path).ok().filter(std::fs::Metadata::is_file)?;
+        Some((path, metadata.ino(), metadata.len(), (metadata.mtime(), metadata.mtime_nsec())))
+    };
+    let mut stamps: FileStamps = paths.iter().flat_map(inside).filter_map(stamp).collect();
+    stamps.sort();
+    stamps
+}
+
+pub(super) fn is_other_than_directory(path: &Path) -> bool {
+    std::fs::metadata(path).is_ok_and(|metadata| !metadata.is_dir())
+}
+
+/// An I/O error as Go prints it: in lower case, without the number.
+fn go_error(error: &std::io::Error) -> String {
+    let text = error.to_string();
+    text.split(" (os error").next().unwrap_or(&text).to_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_of_a_directory_are_read_sorted_by_name() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for name in ["b.json", "a.hcl", "c.txt", "B.json", "MAIN.JSON"] {
+            std::fs::write(dir.path().join(name), name).expect("written");
+        }
+        std::fs::create_dir(dir.path().join("sub.json")).expect("made");
+        std::fs::create_dir(dir.path().join("..data")).expect("made");
+        std::fs::create_dir(dir.path().join("tls")).expect("made");
+        std::os::unix::fs::symlink("a.hcl", dir.path().join("z.conf")).expect("linked");
+        std::os::unix::fs::symlink("c.txt", dir.path().join("z.json")).expect("linked");
+        let root = dir.path().to_string_lossy().into_owned();
+        let files = read(&[root.clone(), format!("{root}/nope")], None);
+        let texts: Vec<_> = files.documents.iter().map(|document| document.text.as_str()).collect();
+        assert_eq!(texts, ["B.json", "a.hcl", "b.json", "a.hcl"]);
+        let wanted = "extension must be .hcl or .json, or config format must be set";
+        assert_eq!(
+            files.skipped,
+            [
+                format!("skipping file {root}/MAIN.JSON, {wanted}"),
+                format!("skipping file {root}/c.txt, {wanted}"),
+                format!("skipping directory {root}/sub.json, only files of {root} itself are read"),
+                format!("skipping file {root}/z.json, a link to c.txt, {wanted}"),
+            ]
+        );
+        assert_eq!(
+            files.errors,
+            [format!("config: Open failed on {root}/nope. open {root}/nope: no such file or directory")]
+        );
+    }
+
+    #[test]
+    fn a_dangling_symbolic_link_is_an_error() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::os::unix::fs::symlink("gone", dir.path().join("a.json")).expect("linked");
+        let root = dir.path().to_string_lossy().into_owned();
+        let errors = read(std::slice::from_ref(&root), None).errors;
+        assert_eq!(
+            errors,
+            [format!("config: Open failed on {root}/a.json. open {root}/a.json: no such file or directory")]
+        );
+    }
+}

@@ -1,0 +1,222 @@
+//! The agent's configuration: flags and files are merged, checked once, and become one immutable [`Config`].
+//!
+//! Precedence, lowest first: defaults, defaults of `-dev`, files in order, flags. The root calls [`load`].
+//! `table.rs` lists every key with its type, default and meaning. All files but `files.rs` are pure.
+
+mod acl;
+mod addresses;
+mod agent_flags;
+mod banner;
+mod builder;
+pub mod check_definition;
+mod convert;
+mod debug_config;
+mod definition_parser;
+mod definition_schema;
+mod document;
+mod errors;
+mod files;
+mod host;
+mod join_provider;
+mod join_target;
+mod key;
+mod load;
+mod lookup;
+#[cfg(test)]
+mod real_world_tests;
+#[cfg(test)]
+mod reference_tests;
+mod sections;
+pub mod service_definition;
+mod settings;
+mod sockaddr;
+mod table;
+mod telemetry;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod validate;
+mod values;
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub use acl::Acl;
+use agent_tls::settings::Tls;
+pub use banner::{Warning, banner, messages, warnings};
+pub use debug_config::debug_config;
+pub use errors::{Errors, Refusal};
+pub use files::{CERTIFICATES_DIR, FileStamps, file_stamps};
+pub use join_provider::parse_bool;
+pub use join_target::{JoinTarget, ProviderEntry};
+pub use key::is_off;
+pub use load::{Loaded, Notice, load, load_services, validate};
+pub use sections::*;
+pub use settings::Settings;
+pub use telemetry::Telemetry;
+pub use validate::{metadata_error, metadata_filter_error};
+
+pub use self::agent_flags::help;
+pub use self::host::host;
+use crate::check_definition::Check;
+use crate::service_definition::ServiceDefinition;
+
+/// The supported version of Consul's API. Clients compare it.
+pub const API_VERSION: &str = "1.8.7";
+/// The version of this program.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The name and interfaces of this machine. An argument, because this module reads nothing from the system.
+#[derive(Debug, Clone, Default)]
+pub struct Host {
+    pub hostname: String,
+    /// One entry for each address of each interface.
+    pub interfaces: Vec<Interface>,
+}
+
+#[derive(Debug, Clone)]
+pub struct Interface {
+    pub name: String,
+    pub addr: IpAddr,
+    /// Prefix length of the network mask.
+    pub prefix: u8,
+    /// `IFF_UP` and others, as in `netdevice(7)`.
+    pub flags: u32,
+    /// Whether the IPv4 default route uses this interface.
+    pub has_default_route: bool,
+}
+
+impl Interface {
+    pub fn is_up(&self) -> bool {
+        self.flags & 0x1 != 0
+    }
+
+    pub fn is_loopback(&self) -> bool {
+        self.flags & 0x8 != 0
+    }
+
+    /// An interface that is up. `lo` is the loopback interface.
+    #[cfg(test)]
+    fn for_tests(name: &str, addr: &str) -> Interface {
+        let (addr, prefix) = addr.split_once('/').expect("an address with a prefix");
+        Interface {
+            name: name.to_owned(),
+            addr: addr.parse().expect("an address"),
+            prefix: prefix.parse().expect("a prefix"),
+            flags: if name == "lo" { 0x9 } else { 0x1003 },
+            has_default_route: false,
+        }
+    }
+}
+
+/// A complete and consistent configuration. [`load`] builds it; a reload builds a new one.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Config {
+    pub node_name: String,
+    /// None: use the ID in the data directory, or create one.
+    pub node_id: Option<uuid::Uuid>,
+    pub datacenter: String,
+    pub primary_datacenter: String,
+    pub server: bool,
+    /// The server elects itself on start. Also true for `bootstrap_expect = 1`.
+    pub bootstrap: bool,
+    /// Number of servers to wait for before the first election; 0 for none. Never 1.
+    pub bootstrap_expect: u32,
+    pub dev: bool,
+    /// None only if `dev` is set.
+    pub data_dir: Option<PathBuf>,
+    pub pid_file: Option<PathBuf>,
+    /// Reload when a configuration file changes.
+    pub auto_reload: bool,
+    pub disable_host_node_id: bool,
+    pub node_meta: BTreeMap<String, String>,
+    /// `lan`, `lan_ipv4`, `wan`, `wan_ipv4` (or `_ipv6`) and configured ones.
+    pub tagged_addresses: BTreeMap<String, String>,
+    pub translate_wan_addrs: bool,
+
+    pub bind_addr: IpAddr,
+    pub advertise_addr: IpAddr,
+    pub advertise_addr_wan: IpAddr,
+    /// Listen addresses of DNS and HTTP, unless `addresses` overrides them.
+    pub client_addrs: Vec<IpAddr>,
+    pub ports: Ports,
+    pub listen: Listen,
+    pub unix_sockets: UnixSockets,
+
+    pub join_lan: Join,
+    pub join_wan: Join,
+    pub rejoin_after_leave: bool,
+    /// Consul's protocol version that this agent announces, 2 or 3.
+    pub protocol: u8,
+    /// Zero: the gossip pool's default.
+    pub reconnect_timeout_lan: Duration,
+    pub reconnect_timeout_wan: Duration,
+    pub gossip_lan: Gossip,
+    pub gossip_wan: Gossip,
+    pub encrypt: Option<EncryptKey>,
+    pub encrypt_verify_incoming: bool,
+    pub encrypt_verify_outgoing: bool,
+    pub disable_keyring_file: bool,
+    pub disable_coordinates: bool,
+
+    pub leave_on_terminate: bool,
+    /// None: unset, and an interrupt leaves if the other servers keep a quorum.
+    pub skip_leave_on_interrupt: Option<bool>,
+    pub acl: Acl,
+    pub performance: Performance,
+    pub raft: Raft,
+    pub autopilot: Autopilot,
+    pub dns: Dns,
+    pub http: Http,
+    pub limits: Limits,
+    pub tls: Tls,
+    pub ui: Ui,
+    pub log: Log,
+    pub telemetry: Telemetry,
+    pub checks: Checks,
+    pub services: Vec<ServiceDefinition>,
+    /// Checks defined outside of services. They may still belong to one.
+    pub node_checks: Vec<Check>,
+    /// Not checked yet: `watch::definition` parses them.
+    pub watches: Vec<serde_json::Value>,
+
+    pub default_query_time: Duration,
+    pub max_query_time: Duration,
+    pub session_ttl_min: Duration,
+    /// Only shown in `/v1/agent/self`.
+    pub discovery_max_stale: Duration,
+    pub enable_debug: bool,
+    pub disable_remote_exec: bool,
+    pub disable_update_check: bool,
+    pub disable_anonymous_signature: bool,
+}
+
+/// Listen and advertise addresses with their ports. An empty list: the protocol is disabled.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Listen {
+    pub dns: Vec<SocketAddr>,
+    pub dns_tls: Vec<SocketAddr>,
+    pub dns_https: Vec<SocketAddr>,
+    pub http: Vec<SocketAddr>,
+    /// Paths of Unix sockets for the HTTP API.
+    pub http_sockets: Vec<PathBuf>,
+    pub https: Vec<SocketAddr>,
+    pub grpc: Vec<SocketAddr>,
+    /// Server RPC, port 8300 by default.
+    pub rpc_bind: SocketAddr,
+    pub rpc_advertise: SocketAddr,
+    pub serf_lan_bind: SocketAddr,
+    pub serf_lan_advertise: SocketAddr,
+    /// None: the WAN pool is disabled.
+    pub serf_wan_bind: Option<SocketAddr>,
+    pub serf_wan_advertise: Option<SocketAddr>,
+}
+
+impl Config {
+    /// Whether this server starts an election without waiting for other servers.
+    pub fn elects_itself(&self) -> bool {
+        self.server && (self.bootstrap || self.dev)
+    }
+}

@@ -1,0 +1,201 @@
+//! Loads the configuration: flags and files in, a checked [`Config`] or every error out.
+//!
+//! The agent calls [`load`] on start and on each reload, the command `validate` calls [`validate`], and the commands
+//! `services register` and `services deregister` call [`load_services`].
+
+use std::fmt;
+
+use super::agent_flags::{self, Flags};
+use super::convert::Format;
+use super::document::{self, Document};
+use super::errors::{Errors, Refusal};
+use super::files::{self, FileStamps, file_stamps};
+use super::key::{Support, is_off};
+use super::settings::Settings;
+use super::values::Values;
+use super::{Checks, Config, Host, builder, definition_parser, lookup};
+use crate::service_definition::ServiceDefinition;
+
+/// A valid configuration and what should be logged about it.
+#[derive(Debug, Clone)]
+pub struct Loaded {
+    pub config: Config,
+    /// The values set by files and flags, to compare with after a reload.
+    pub settings: Settings,
+    pub notices: Vec<Notice>,
+    /// The files and directories that were named by flags.
+    pub paths: Vec<String>,
+    /// The state of these files before they were read.
+    pub stamps: FileStamps,
+    /// `bootstrap_expect = 1` was set, for which Consul has its own warning.
+    pub(super) expects_one: bool,
+    /// Consul's own warnings: skipped files, deprecated keys, keys of Consul Enterprise.
+    pub(super) consul_warnings: Vec<String>,
+}
+
+/// A line for the log of `agent`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Notice {
+    /// True when something that was requested will not happen.
+    pub is_warning: bool,
+    pub text: String,
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// Loads the configuration from the agent's arguments (without program name and command) and the files they name.
+pub fn load(arguments: &[String], host: &Host) -> Result<Loaded, Errors> {
+    load_flags(agent_flags::parse(arguments)?, host)
+}
+
+/// Checks files and directories as [`load`] would. Script checks are allowed, since a flag of the agent may allow them.
+pub fn validate(paths: &[String], format: Option<&str>, host: &Host) -> Result<Loaded, Errors> {
+    let mut flags = Flags { paths: paths.to_vec(), format: format.map(str::to_owned), ..Flags::default() };
+    if let Some(key) = lookup::key("enable_local_script_checks") {
+        flags.settings.merge(key, true.into(), "validate");
+    }
+    let loaded = load_flags(flags, host)?;
+    // The agent reports a wrong watch when it starts, as Consul does.
+    agent_watch::definition::parse_all(&loaded.config.watches).map_err(|error| {
+        let mut refusal = Refusal::default();
+        refusal.add(&error);
+        Errors::Refused(refusal)
+    })?;
+    Ok(loaded)
+}
+
+/// Loads the services that files and directories define, and a message for each skipped file.
+/// Script checks are allowed: the agent that gets the registration decides.
+pub fn load_services(paths: &[String]) -> Result<(Vec<ServiceDefinition>, Vec<String>), Errors> {
+    let mut refusal = Refusal::default();
+    let files = files::read(paths, None);
+    files.errors.iter().for_each(|error| refusal.add(error));
+    let mut settings = Settings::default();
+    for document in &files.documents {
+        refusal.files.extend(document::merge(document, &mut settings).err());
+    }
+    // Stop here: what looks missing may be in a file that could not be read.
+    if !refusal.is_empty() {
+        return Err(Errors::Refused(refusal));
+    }
+    let host = Host::default();
+    let mut values = Values::new(&settings, &host, false);
+    let checks = Checks { enable_local_script: true, ..builder::checks(&mut values) };
+    let (services, _) = definition_parser::parse(&mut values, &checks);
+    refusal.problems.append(&mut values.problems);
+    // The target agent may support what this one does not, so nothing may be dropped silently.
+    values.notices.iter().for_each(|notice| refusal.add(&notice.text));
+    if refusal.is_empty() { Ok((services, files.skipped)) } else { Err(Errors::Refused(refusal)) }
+}
+
+fn load_flags(flags: Flags, host: &Host) -> Result<Loaded, Errors> {
+    let mut refusal = Refusal::default();
+    let format = match flags.format.as_deref() {
+        None | Some("") => None,
+        Some("json") => Some(Format::Json),
+        Some("hcl") => Some(Format::Hcl),
+        Some(_) => {
+            refusal.add("config: -config-format must be either 'hcl' or 'json'");
+            None
+        }
+    };
+    let stamps = file_stamps(&flags.paths);
+    let files = files::read(&flags.paths, format);
+    files.errors.iter().for_each(|error| refusal.add(error));
+    let hcl_flags = flags.hcl.iter().enumerate().map(|(i, text)| {
+        // Consul's name for the text of a -hcl flag.
+        Document { name: format!("flags-{i}.hcl"), format: Format::Hcl, text: text.clone() }
+    });
+    let mut settings = Settings::default();
+    for document in files.documents.into_iter().chain(hcl_flags) {
+        refusal.files.extend(document::merge(&document, &mut settings).err());
+    }
+    // Stop here: what looks missing may be in a file that could not be read.
+    if !refusal.is_empty() {
+        return Err(Errors::Refused(Refusal { skipped: files.skipped, ..refusal }));
+    }
+    settings.merge_flags(&flags.settings);
+    let (config, problems, warnings) = builder::build(&settings, flags.dev, host);
+    if !problems.is_empty() {
+        return Err(Errors::Refused(Refusal { problems, skipped: files.skipped, ..Refusal::default() }));
+    }
+    Ok(Loaded {
+        config,
+        expects_one: settings.get("bootstrap_expect").is_some_and(|setting| setting.value == 1),
+        consul_warnings: files.skipped.into_iter().chain(consul_warnings(&settings)).collect(),
+        notices: warnings.into_iter().chain(atlas_notice(&flags)).chain(support_notices(&settings)).collect(),
+        settings,
+        paths: flags.paths,
+        stamps,
+    })
+}
+
+/// Warnings for keys that have no effect in Consul either, with Consul's texts.
+fn consul_warnings(settings: &Settings) -> Vec<String> {
+    let warnings = settings.keys().filter_map(|(key, _)| match key.support {
+        Support::Enterprise => {
+            Some(format!("{:?} is a Consul Enterprise configuration and will have no effect", key.path))
+        }
+        _ if key.path == "acl_datacenter" => {
+            let text = "The 'acl_datacenter' field is deprecated. Use the 'primary_datacenter' field instead.";
+            Some(text.to_owned())
+        }
+        Support::Deprecated => Some(format!("config key {:?} is deprecated and should be removed", key.path)),
+        _ => None,
+    });
+    warnings.collect()
+}
+
+fn has_or_have(count: usize) -> &'static str {
+    if count == 1 { "has" } else { "have" }
+}
+
+fn atlas_notice(flags: &Flags) -> Option<Notice> {
+    let names: Vec<String> = flags.atlas.iter().map(|name| format!("-{name}")).collect();
+    let have = has_or_have(names.len());
+    let text =
+        format!("{} {have} no effect: Atlas has been shut down; list members with -retry-join", names.join(", "));
+    (!names.is_empty()).then_some(Notice { is_warning: true, text })
+}
+
+/// Notices for keys without full support. Keys with the same reason share one.
+fn support_notices(settings: &Settings) -> Vec<Notice> {
+    let mut groups: Vec<(Support, Vec<&str>, Vec<&str>)> = Vec::new();
+    for (key, setting) in settings.keys().filter(|(_, setting)| !is_off(&setting.value)) {
+        if !matches!(key.support, Support::Unneeded(_) | Support::Ignored(_)) {
+            continue;
+        }
+        let at = groups.iter().position(|(support, ..)| *support == key.support).unwrap_or(groups.len());
+        if at == groups.len() {
+            groups.push((key.support, Vec::new(), Vec::new()));
+        }
+        let (_, paths, sources) = &mut groups[at];
+        paths.push(key.path);
+        if !sources.contains(&&*setting.source) {
+            sources.push(&setting.source);
+        }
+    }
+    let notices = groups.into_iter().filter_map(|(support, paths, sources)| {
+        let (have, keys) = (has_or_have(paths.len()), paths.join(", "));
+        let text = match support {
+            Support::Unneeded(why) | Support::Ignored(why) => format!("{keys} {have} no effect: {why}"),
+            Support::Full | Support::Enterprise | Support::Deprecated | Support::Refused(_) => return None,
+        };
+        let is_warning = matches!(support, Support::Ignored(_));
+        Some(Notice { is_warning, text: format!("{text}: source={:?}", sources.join(", ")) })
+    });
+    notices.collect()
+}
+
+#[cfg(any(test, feature = "testing"))]
+impl Config {
+    /// A bootstrap server as `-dev` starts it.
+    pub fn for_tests(node_name: &str) -> Self {
+        let arguments = ["-dev", "-bootstrap", "-node", node_name].map(str::to_owned);
+        load(&arguments, &Host::default()).expect("valid flags").config
+    }
+}

@@ -1,0 +1,55 @@
+//! A service as an agent registers it: its catalog fields and the checks that belong to it.
+//!
+//! Configuration files (`config`) and HTTP requests (`api`) are parsed into it; `local` registers it.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use agent_store::command::{Secret, ServiceFields};
+
+use crate::check_definition::Check;
+
+/// A service and its checks. The checks have their IDs and names.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ServiceDefinition {
+    pub fields: ServiceFields,
+    pub checks: Vec<Check>,
+    /// Writes the service to the catalog, and removes it from there. Empty: the agent's `default` token does.
+    pub token: Secret,
+}
+
+impl ServiceDefinition {
+    /// Sets the token of the service, and of its checks without one.
+    pub fn with_token(mut self, token: &Secret) -> Self {
+        let checks = self.checks.iter_mut().filter(|check| check.token.is_empty());
+        checks.for_each(|check| check.token.clone_from(token));
+        self.token.clone_from(token);
+        self
+    }
+}
+
+/// Validates DNS weights and returns them as (passing, warning). The error is Consul's text.
+pub fn validate_weights(passing: i64, warning: i64) -> Result<(u32, u32), &'static str> {
+    match (passing, warning) {
+        (..1, _) => Err("Passing must be greater than 0"),
+        (_, ..0) => Err("Warning must be greater or equal than 0"),
+        (65_536.., _) | (_, 65_536..) => Err("DNS Weight must be between 0 and 65535"),
+        (passing, warning) => Ok((passing as u32, warning as u32)),
+    }
+}
+
+/// Adds `lan_ipv4` and `wan_ipv4` (or `_ipv6`) to the tagged addresses of a service whose address is an IP.
+/// Consul does the same; tags that are already set are kept.
+pub fn with_ip_family_tags(
+    mut tagged: BTreeMap<String, (String, u16)>,
+    address: &str,
+    port: u16,
+) -> BTreeMap<String, (String, u16)> {
+    if let Ok(ip) = address.parse::<IpAddr>() {
+        let family = if ip.is_ipv4() { "ipv4" } else { "ipv6" };
+        for pool in ["lan", "wan"] {
+            tagged.entry(format!("{pool}_{family}")).or_insert_with(|| (address.to_owned(), port));
+        }
+    }
+    tagged
+}

@@ -1,0 +1,152 @@
+//! The expected results are those of Consul 1.8.7 on a host with the same interfaces.
+
+use super::expand;
+use crate::{Host, Interface};
+
+fn host() -> Host {
+    let of = Interface::for_tests;
+    let mut interfaces = vec![
+        of("lo", "127.0.0.1/8"),
+        of("lo", "::1/128"),
+        of("eth0", "10.1.1.5/24"),
+        of("eth0", "10.1.1.6/24"),
+        of("eth0", "fd00:1::5/64"),
+        of("eth1", "10.2.0.9/16"),
+        of("eth2", "192.168.7.3/28"),
+        of("pub0", "9.9.9.9/24"),
+        of("pub0", "2600::7/48"),
+        of("ll0", "169.254.3.3/16"),
+        of("docker0", "172.17.0.1/16"),
+    ];
+    interfaces[6].has_default_route = true;
+    interfaces[10].flags = 0x1002;
+    Host { hostname: "h".to_owned(), interfaces }
+}
+
+#[track_caller]
+fn check(template: &str, expected: &str) {
+    assert_eq!(expand(template, &host()).as_deref(), Ok(expected), "{template}");
+}
+
+/// Checks which addresses a filter leaves of all interfaces.
+#[track_caller]
+fn check_filter(filter: &str, expected: &str) {
+    check(&format!("{{{{ GetAllInterfaces | {filter} | join \"address\" \" \" }}}}"), expected);
+}
+
+#[track_caller]
+fn refused(template: &str, expected: &str) {
+    let fault = expand(template, &host()).expect_err(template);
+    assert!(fault.contains(expected), "{template}: {fault}");
+}
+
+#[test]
+fn private_addresses_start_with_the_default_route_then_the_widest_network() {
+    check("{{ GetPrivateIP }}", "192.168.7.3");
+    check("{{ GetPrivateInterfaces | join \"address\" \" \" }}", "192.168.7.3 10.2.0.9 10.1.1.5 10.1.1.6 fd00:1::5");
+    check("{{ GetPrivateIPs }}", "10.2.0.9 172.17.0.1 10.1.1.5 10.1.1.6 192.168.7.3 fd00:1::5");
+    check("{{ GetPublicIP }}", "9.9.9.9");
+    check("{{ GetPublicIPs }}", "9.9.9.9 2600::7");
+    check("{{ GetDefaultInterfaces | attr \"name\" }}", "eth2");
+}
+
+#[test]
+fn interfaces_are_selected_by_a_name_pattern() {
+    check("{{ GetInterfaceIP \"eth0\" }}", "10.1.1.5");
+    check("{{ GetInterfaceIPs `eth0` }}", "10.1.1.5 10.1.1.6 fd00:1::5");
+    check("{{ GetInterfaceIP \"eth.*\" }}", "10.2.0.9");
+    check("{{ GetInterfaceIP \"lo\" }}{{ GetInterfaceIP \"ll0\" }}{{ GetInterfaceIP \"none\" }}", "");
+    check("{{ GetInterfaceIPs \"lo\" }}", "127.0.0.1 ::1");
+    check("{{ GetInterfaceIP \"docker0\" }}", "172.17.0.1");
+}
+
+#[test]
+fn pipelines_are_expanded_inside_text() {
+    let ten = r#"GetPrivateInterfaces | include "network" "10.0.0.0/8""#;
+    check(&format!("{{{{ {ten} | sort \"size\" | limit 1 | attr \"address\" }}}}"), "10.2.0.9");
+    check(&format!("127.0.0.1 {{{{ {ten} | join \"address\" \" \" }}}}"), "127.0.0.1 10.2.0.9 10.1.1.5 10.1.1.6");
+    check("{{GetInterfaceIP \"eth1\"}}:{{- \" 8301\" -}}  ", "10.2.0.9: 8301");
+    check("{{ (GetPrivateInterfaces | include \"name\" \"eth1\") | attr \"address\" }}", "10.2.0.9");
+    check("{{ attr \"address\" . }}{{/* a comment */}}", "127.0.0.1");
+    check("10.0.0.1", "10.0.0.1");
+}
+
+#[test]
+fn lists_are_filtered_by_every_selector() {
+    check_filter("include \"name\" \"^eth[12]$\"", "10.2.0.9 192.168.7.3");
+    check_filter("include \"address\" `^10\\.`", "10.1.1.5 10.1.1.6 10.2.0.9");
+    check_filter("exclude \"flags\" \"up\"", "172.17.0.1");
+    check_filter("include \"flags\" \"down\"", "172.17.0.1");
+    check_filter("include \"flags\" \"loopback\"", "127.0.0.1 ::1");
+    check_filter("exclude \"flag\" \"forwardable\"", "127.0.0.1 ::1 169.254.3.3");
+    check_filter("include \"flags\" \"link-local unicast\"", "169.254.3.3");
+    check_filter(
+        "include \"name\" \"^l|^d\" | include \"flags\" \"forwardable|up\"",
+        "127.0.0.1 ::1 169.254.3.3 172.17.0.1",
+    );
+    check_filter("include \"type\" \"IPv6\" | include \"flags\" \"up|broadcast\"", "fd00:1::5 2600::7");
+    check_filter(
+        "include \"network\" \"192.168.0.0/16|10.2.0.0/16|10.0.0.0/8\"",
+        "192.168.7.3 10.2.0.9 10.1.1.5 10.1.1.6",
+    );
+    check_filter("include \"rfc\" \"1918\"", "10.1.1.5 10.1.1.6 10.2.0.9 192.168.7.3 172.17.0.1");
+    check_filter("exclude \"rfc\" \"6890\"", "9.9.9.9 2600::7");
+    check_filter("include \"size\" \"24\"", "10.1.1.5 10.1.1.6 9.9.9.9");
+    check_filter("include \"type\" \"ipv6\"", "::1 fd00:1::5 2600::7");
+    check_filter("include \"network\" \"fd00::/8|9.9.9.9\"", "fd00:1::5 9.9.9.9");
+    check_filter("include \"type\" \"IPv4\" | offset -2", "169.254.3.3 172.17.0.1");
+    check_filter("unique \"name\" | limit 3", "127.0.0.1 10.1.1.5 10.2.0.9");
+}
+
+#[test]
+fn lists_are_sorted_by_several_criteria() {
+    let v4 = "include \"type\" \"IPv4\" | exclude \"name\" \"l\" |";
+    check_filter(&format!("{v4} sort \"size\""), "10.2.0.9 172.17.0.1 10.1.1.5 10.1.1.6 9.9.9.9 192.168.7.3");
+    check_filter(&format!("{v4} sort \"-size,-address\""), "192.168.7.3 10.1.1.6 10.1.1.5 9.9.9.9 172.17.0.1 10.2.0.9");
+    check_filter(
+        &format!("{v4} sort \"default,-private\""),
+        "192.168.7.3 9.9.9.9 10.1.1.5 10.1.1.6 10.2.0.9 172.17.0.1",
+    );
+    check_filter("exclude \"name\" \"l|e\" | sort \"-type,-name\"", "2600::7 9.9.9.9");
+}
+
+#[test]
+fn address_arithmetic_and_attributes() {
+    let eth0 = "GetInterfaceIPs";
+    check(&format!("{{{{ {eth0} \"eth1\" }}}}"), "10.2.0.9");
+    let of = |rest: &str| format!("{{{{ GetAllInterfaces | include \"name\" \"eth[02]\" | {rest} }}}}");
+    check(&of("math \"address\" \"+256\" | join \"address\" \" \""), "10.1.2.5 10.1.2.6 fd00:1::105 192.168.8.3");
+    check(&of("math \"network\" \"+300\" | attr \"string\""), "10.1.1.44/24");
+    check(
+        &of("math \"network\" \"-2\" | join \"address\" \" \""),
+        "10.1.1.254 10.1.1.254 fd00:1::ffff:ffff:ffff:fffe 192.168.7.14",
+    );
+    check(&of("join \"netmask\" \" \""), "255.255.255.0 255.255.255.0 ffff:ffff:ffff:ffff:: 255.255.255.240");
+    check(&of("join \"last_usable\" \" \""), "10.1.1.254 10.1.1.254 fd00:1::ffff:ffff:ffff:ffff 192.168.7.14");
+    check(&of("join \"first_usable\" \" \""), "10.1.1.1 10.1.1.1 fd00:1:: 192.168.7.1");
+    check(&of("join \"size\" \" \""), "256 256 18446744073709551616 16");
+    check("{{ attr \"flags\" . }}", "up|loopback");
+}
+
+#[test]
+fn errors_have_the_function_and_the_value() {
+    refused("{{ nope }}", "function \"nope\" not defined");
+    refused("{{ GetInterfaceIP eth0 }}", "function \"eth0\" not defined");
+    refused("{{ GetInterfaceIP }}", "wrong number of args for GetInterfaceIP: want 1 got 0");
+    refused(
+        "{{ GetPrivateInterfaces | sort \"foo\" | attr \"address\" }}",
+        "error calling sort: unknown sort type: \"foo\"",
+    );
+    refused("{{ GetPrivateInterfaces }}", "add | attr \"address\"");
+    refused("{{ range . }}{{ end }}", "{{ range }} is not supported");
+    refused("{{ with $x := . }}", "variables are not supported");
+    refused("{{ GetPrivateIP", "}} is missing");
+    refused("{{ GetInterfaceIP \"eth0 }}", "unterminated quoted string");
+    refused("{{ }}", "missing value for command");
+    refused("{{ \"a\" \"b\" }}", "can't give argument to non-function \"a\"");
+    refused("{{ . | include \"name\" \"(\" | attr \"name\" }}", "bad name pattern \"(\"");
+    refused("{{ . | limit \"1\" | attr \"name\" }}", "wrong kind of argument for limit");
+    refused("{{ . | offset 99 | attr \"name\" }}", "offset (99) exceeds the number of interfaces (11)");
+    refused("{{ . | math \"address\" \"5\" | attr \"name\" }}", "needs a signed number");
+    refused(&format!("{{{{ {}1 }}}}", "(".repeat(99)), "nested too deeply");
+}

@@ -1,0 +1,255 @@
+//! The TLS settings: those of the RPC port and those of HTTPS, from Consul's keys and from the blocks of later releases.
+//!
+//! `ca_file` and the other keys of Consul 1.8.7 apply to both. `tls.defaults` overrides them, and `tls.internal_rpc` and
+//! `tls.https` override that for their interface. `tls::Certificates` reads the files.
+
+use std::path::PathBuf;
+
+use agent_tls::settings::{Tls, TlsInterface};
+
+use super::errors::{Form, Problem};
+use super::values::Values;
+use super::{Config, Listen};
+
+/// The suites that Consul accepts, each with its IANA name if this agent has it.
+///
+/// Consul: names without the hash at their end are those of Go.
+const CIPHER_SUITES: &[(&str, Option<&str>)] = &[
+    ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", Some("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256")),
+    ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", Some("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384")),
+    ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", Some("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256")),
+    ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", Some("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256")),
+    ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", Some("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256")),
+    ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", Some("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384")),
+    ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", Some("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256")),
+    ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256", Some("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256")),
+    ("TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA", None),
+    ("TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256", None),
+    ("TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA", None),
+    ("TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA", None),
+    ("TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256", None),
+    ("TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA", None),
+    ("TLS_RSA_WITH_AES_128_CBC_SHA", None),
+    ("TLS_RSA_WITH_AES_128_CBC_SHA256", None),
+    ("TLS_RSA_WITH_AES_128_GCM_SHA256", None),
+    ("TLS_RSA_WITH_AES_256_CBC_SHA", None),
+    ("TLS_RSA_WITH_AES_256_GCM_SHA384", None),
+];
+
+pub(super) fn tls(v: &mut Values<'_>) -> Tls {
+    let rpc = interface(v, "internal_rpc", "verify_incoming_rpc");
+    let https = interface(v, "https", "verify_incoming_https");
+    let min_version = v.text_if_filled("tls_min_version").unwrap_or_else(|| "tls12".to_owned());
+    Tls {
+        verify_incoming: v.bool("verify_incoming"),
+        min_version,
+        shown_cipher_suites: rpc.cipher_suites.clone(),
+        rpc,
+        https,
+        ..Tls::default()
+    }
+}
+
+/// Adds what follows from other settings.
+pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
+    // Consul starts, and fails each handshake. Its test harness always sets the port.
+    if config.tls.https.cert_file.is_none() && !std::mem::take(&mut config.listen.https).is_empty() {
+        config.ports.https = None;
+        v.warn("ports.https", "the HTTPS port stays closed: set cert_file and key_file, and restart the agent");
+    }
+    let Listen { https, dns_tls, dns_https, .. } = &config.listen;
+    config.tls.needs_certificate = [https, dns_tls, dns_https].iter().any(|addresses| !addresses.is_empty());
+    config.tls.server_name = format!("server.{}.{}", config.datacenter, config.dns.domain.trim_end_matches('.'));
+}
+
+/// Refuses `auto_encrypt` on the wrong kind of agent with Consul's texts. On the right one it is refused as unsupported.
+pub(super) fn auto_encrypt(v: &mut Values<'_>, is_server: bool) {
+    let key = "auto_encrypt";
+    let is_on = |name: &str| v.settings.get(key).is_some_and(|setting| setting.value[name] == true);
+    let text = match (is_server, is_on("tls"), is_on("allow_tls")) {
+        (true, true, _) => "auto_encrypt.tls can only be used on a client.",
+        (false, _, true) => "auto_encrypt.allow_tls can only be used on a server.",
+        _ => return,
+    };
+    v.problems.push(Problem { key: key.to_owned(), text: text.to_owned(), form: Form::Bare, detail: String::new() });
+}
+
+/// The keys that can hold a setting of an interface, the strongest first.
+fn keys(block: &str, name: &str) -> [String; 3] {
+    [format!("tls.{block}.{name}"), format!("tls.defaults.{name}"), name.to_owned()]
+}
+
+fn interface(v: &mut Values<'_>, block: &str, verify_incoming: &str) -> TlsInterface {
+    let path = |name: &str| keys(block, name).iter().find_map(|key| v.path(key));
+    let (ca_file, ca_path) = (path("ca_file"), path("ca_path"));
+    let (cert_file, key_file) = key_pair(v, block);
+    let set = |name: &str| keys(block, name).iter().find_map(|key| v.bool_if_set(key));
+    let verify_server_hostname = block == "internal_rpc" && set("verify_server_hostname").unwrap_or_default();
+    let verify_outgoing = set("verify_outgoing").unwrap_or_default() || verify_server_hostname;
+    let verify_incoming = set("verify_incoming").unwrap_or_default() || v.bool(verify_incoming);
+    TlsInterface {
+        ca_file,
+        ca_path,
+        cert_file,
+        key_file,
+        only_tls13: only_tls13(v, block),
+        cipher_suites: cipher_suites(v, block),
+        verify_incoming,
+        verify_outgoing,
+        verify_server_hostname,
+    }
+}
+
+/// The certificate and its key. Consul: one without the other has no effect.
+fn key_pair(v: &mut Values<'_>, block: &str) -> (Option<PathBuf>, Option<PathBuf>) {
+    let find = |name: &str| keys(block, name).into_iter().find_map(|key| v.path(&key).map(|path| (key, path)));
+    let (key, missing) = match (find("cert_file"), find("key_file")) {
+        (Some((_, cert_file)), Some((_, key_file))) => return (Some(cert_file), Some(key_file)),
+        (None, None) => return (None, None),
+        (Some((key, _)), None) => (key, "key_file"),
+        (None, Some((key, _))) => (key, "cert_file"),
+    };
+    if block == "internal_rpc" || key.starts_with("tls.https") {
+        v.warn(&key, &format!("has no effect without {missing}"));
+    }
+    (None, None)
+}
+
+/// The strongest key with a text, and the text.
+fn text(v: &Values<'_>, block: &str, name: &str) -> Option<(String, String)> {
+    keys(block, name).into_iter().find_map(|key| v.text_if_filled(&key).map(|text| (key, text)))
+}
+
+/// Whether the lowest permitted version is TLS 1.3. Lower ones than 1.2 are not spoken.
+fn only_tls13(v: &mut Values<'_>, block: &str) -> bool {
+    let Some((key, text)) = text(v, block, "tls_min_version") else { return false };
+    // A value that both interfaces use is reported once.
+    let is_first = block == "internal_rpc" || key.starts_with("tls.https");
+    match text.as_str() {
+        "tls13" | "TLSv1_3" => return true,
+        "tls12" | "TLSv1_2" | "TLS_AUTO" => {}
+        "tls10" | "tls11" | "TLSv1_0" | "TLSv1_1" if is_first => {
+            v.warn(&key, "TLS 1.0 and 1.1 are insecure and not supported; connections need TLS 1.2 or 1.3");
+        }
+        _ if is_first => {
+            // Consul: the text names the field, not the key.
+            let known = "please specify one of [tls10, tls11, tls12, tls13]";
+            v.refuse(&key, format!("TLSMinVersion: value {text} not supported, {known}"));
+        }
+        _ => {}
+    }
+    false
+}
+
+fn cipher_suites(v: &mut Values<'_>, block: &str) -> Vec<&'static str> {
+    let Some((key, text)) = text(v, block, "tls_cipher_suites") else { return Vec::new() };
+    let is_first = block == "internal_rpc" || key.starts_with("tls.https");
+    let (mut suites, mut missing) = (Vec::new(), Vec::new());
+    for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        match CIPHER_SUITES.iter().find(|(known, _)| *known == name) {
+            Some((_, Some(suite))) => suites.push(*suite),
+            Some((_, None)) => missing.push(name),
+            None if is_first => {
+                let text = format!("tls_cipher_suites: invalid tls cipher suites: unsupported cipher {name:?}");
+                v.refuse_listed(&key, text);
+                return Vec::new();
+            }
+            None => return Vec::new(),
+        }
+    }
+    if is_first && !missing.is_empty() {
+        let missing = missing.join(", ");
+        if suites.is_empty() {
+            v.refuse(&key, format!("{key}: this agent has none of these suites: {missing}"));
+        } else {
+            v.warn(&key, &format!("this agent does not have {missing}"));
+        }
+    }
+    suites
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Host, load};
+    use super::*;
+
+    fn loaded(hcl: &str) -> Result<(Tls, Vec<String>), String> {
+        let arguments = ["-dev", "-node=one", "-hcl", hcl].map(str::to_owned);
+        let loaded = load(&arguments, &Host::default()).map_err(|errors| errors.to_string())?;
+        Ok((loaded.config.tls, loaded.notices.iter().map(ToString::to_string).collect()))
+    }
+
+    #[track_caller]
+    fn check(hcl: &str, rpc: TlsInterface, https: TlsInterface) {
+        let (tls, _) = loaded(hcl).expect(hcl);
+        assert_eq!((tls.rpc, tls.https), (rpc, https), "{hcl}");
+    }
+
+    #[test]
+    fn the_keys_of_each_release_set_both_interfaces() {
+        let file = |name: &str| Some(PathBuf::from(name));
+        let both = TlsInterface { ca_file: file("a"), cert_file: file("c"), key_file: file("k"), ..Default::default() };
+        check("ca_file = \"a\" cert_file = \"c\" key_file = \"k\"", both.clone(), both.clone());
+        check("tls { defaults { ca_file = \"a\" cert_file = \"c\" key_file = \"k\" } }", both.clone(), both.clone());
+        let https = TlsInterface { cert_file: file("w"), key_file: file("x"), ..both.clone() };
+        let split = "tls { defaults { ca_file = \"a\" cert_file = \"c\" key_file = \"k\" }
+            https { cert_file = \"w\" key_file = \"x\" } }";
+        check(split, both, https);
+    }
+
+    #[test]
+    fn verification_is_set_for_each_interface() {
+        let incoming = TlsInterface { verify_incoming: true, ..Default::default() };
+        let none = TlsInterface::default();
+        check("verify_incoming = true", incoming.clone(), incoming.clone());
+        check("verify_incoming_rpc = true", incoming.clone(), none.clone());
+        check("verify_incoming_https = true", none.clone(), incoming.clone());
+        let defaults = "tls { defaults { verify_incoming = true } https { verify_incoming = false } }";
+        check(defaults, incoming, none.clone());
+        // Consul: checking the name implies checking the certificate.
+        let named = TlsInterface { verify_outgoing: true, verify_server_hostname: true, ..Default::default() };
+        check("verify_server_hostname = true", named, none);
+    }
+
+    #[test]
+    fn https_without_a_certificate_stays_closed_with_a_warning() {
+        let load =
+            |hcl: &str| load(&["-dev", "-node=one", "-hcl", hcl].map(str::to_owned), &Host::default()).expect(hcl);
+        let loaded = load("ports { https = 8501 } cert_file = \"c\"");
+        assert_eq!((loaded.config.listen.https.len(), loaded.config.listen.http.len()), (0, 1));
+        assert_eq!((loaded.config.ports.https, &loaded.config.tls.rpc.cert_file), (None, &None));
+        for words in ["the HTTPS port stays closed", "has no effect without key_file"] {
+            assert_eq!(loaded.notices.iter().filter(|notice| notice.text.contains(words)).count(), 1, "{words}");
+        }
+        assert_eq!(load("ports { https = 8501 } cert_file = \"c\" key_file = \"k\"").config.listen.https.len(), 1);
+    }
+
+    #[track_caller]
+    fn check_refused(hcl: &str, expected: &str) {
+        let text = loaded(hcl).expect_err(hcl);
+        assert!(text.contains(expected), "{hcl}: {text}");
+        assert_eq!(text.matches(expected).count(), 1, "{text}");
+    }
+
+    #[test]
+    fn versions_and_suites_are_those_of_consul() {
+        check_refused(
+            "tls_min_version = \"tls9\"",
+            "==> TLSMinVersion: value tls9 not supported, please specify one of [tls10, tls11, tls12, tls13]",
+        );
+        check_refused(
+            "tls_cipher_suites = \"nope\"",
+            "* tls_cipher_suites: invalid tls cipher suites: unsupported cipher \"nope\"",
+        );
+        check_refused("auto_encrypt { tls = true }", "==> auto_encrypt.tls can only be used on a client.");
+        check_refused("auto_encrypt { allow_tls = true }", "make certificates with the command \"tls cert create");
+        check_refused("tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA\"", "this agent has none of these suites");
+        let both = "tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305\"";
+        let (tls, notices) = loaded(both).expect("a suite is left");
+        assert_eq!(tls.https.cipher_suites, ["TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"]);
+        assert_eq!(notices.iter().filter(|notice| notice.contains("TLS_RSA_WITH_AES_128_CBC_SHA")).count(), 1);
+        assert!(loaded("tls_min_version = \"tls13\"").expect("valid").0.rpc.only_tls13);
+        let (tls, notices) = loaded("tls_min_version = \"tls10\"").expect("accepted");
+        assert!(!tls.rpc.only_tls13 && notices.iter().any(|notice| notice.contains("need TLS 1.2")), "{notices:?}");
+    }
+}

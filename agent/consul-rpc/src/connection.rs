@@ -1,0 +1,209 @@
+//! A connection of one of HashiCorp's agents: yamux streams, on each of which calls follow each other.
+//!
+//! A call is a header and its arguments, the answer a header and a body. A genuine client waits for the answer before it
+//! sends the next call on the same stream, and opens another stream for a call beside it.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::document::{EMPTY, Malformed, Scan, StructWriter, decode};
+use agent_rpc::{ConsulConnection, FRAME_BYTES_MAX, YamuxStream};
+use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::tasks::Tasks;
+use bytes::{Bytes, BytesMut};
+use futures_util::{FutureExt, StreamExt};
+use serde::Deserialize;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_yamux::{Config, Session};
+
+use super::{Context, methods};
+
+/// The stream is closed when a call that has begun does not go on for this long.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+/// Memory is reserved in steps of this size as a document arrives. The first step is free.
+const STEP_BYTES: usize = 64 << 10;
+/// The memory for the calls that arrive on one connection: twice the largest one.
+const STEPS_MAX: usize = 2 * FRAME_BYTES_MAX / STEP_BYTES;
+/// Values in one call. An empty one has one byte, and may become a struct of hundreds.
+const VALUES_MAX: usize = 1 << 17;
+/// Room for the next bytes of an idle stream, and of one whose call has begun.
+const IDLE_BYTES: usize = 512;
+const BUSY_BYTES: usize = 16 << 10;
+
+/// Serves a connection until it ends. Its calls end with it.
+pub(super) async fn serve(
+    connection: ConsulConnection,
+    context: &Arc<Context>,
+    streams: &ConnectionLimit,
+    tasks: &Tasks,
+) {
+    let ConsulConnection { stream, peer, .. } = connection;
+    let open_connections = metrics::gauge!("quorate.rpc.connections");
+    open_connections.increment(1.0);
+    let ended = CancellationToken::new();
+    let _guard = ended.clone().drop_guard();
+    let _gauge = Decrement(open_connections);
+    let memory = Arc::new(Semaphore::new(STEPS_MAX));
+    // It answers pings, and closes a connection whose peer does not answer its own for 30 seconds.
+    let mut session = Session::new_server(stream, Config::default());
+    while let Some(stream) = session.next().await {
+        let stream = match stream {
+            Ok(stream) => YamuxStream(stream),
+            Err(error) => {
+                tracing::debug!(target: "agent.server.rpc", %peer, %error, "connection closed");
+                return match error.kind() {
+                    ErrorKind::InvalidData => ReadError::Garbage.count(),
+                    // No answer to a ping.
+                    ErrorKind::TimedOut => ReadError::Stalled.count(),
+                    _ => {}
+                };
+            }
+        };
+        // A stream that is dropped is reset.
+        let Some(permit) = streams.try_acquire(peer.ip()) else {
+            metrics::counter!("quorate.rpc.over_limit").increment(1);
+            continue;
+        };
+        let (context, memory, ended) = (Arc::clone(context), Arc::clone(&memory), ended.clone());
+        tasks.spawn("consul rpc stream", async move {
+            ended.run_until_cancelled(serve_stream(stream, &context, &memory)).await;
+            drop(permit);
+        });
+    }
+}
+
+struct Decrement(metrics::Gauge);
+
+impl Drop for Decrement {
+    fn drop(&mut self) {
+        self.0.decrement(1.0);
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Header {
+    service_method: String,
+    seq: u64,
+}
+
+/// Answers one call after the other, until the client ends the stream.
+pub(super) async fn serve_stream(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    context: &Context,
+    memory: &Arc<Semaphore>,
+) {
+    let mut received = BytesMut::new();
+    loop {
+        let (header, arguments, permits) = match read_call(&mut stream, &mut received, memory).await {
+            Ok(Some(call)) => call,
+            Ok(None) => break,
+            Err(error) => return error.count(),
+        };
+        let Ok(Header { service_method: method, seq }) = decode(&header) else { return ReadError::Garbage.count() };
+        drop(header);
+        metrics::counter!("consul.rpc.request").increment(1);
+        // Boxed, so that an idle stream takes no memory for a call.
+        let answer = methods::call(context, &method, arguments).boxed().await;
+        drop(permits);
+        let (error, body) = match answer {
+            Ok(body) => (String::new(), body),
+            Err(error) => {
+                metrics::counter!("consul.rpc.request_error").increment(1);
+                // An error about a token may quote a secret that was given as its accessor.
+                let logged = if method.starts_with("ACL.Token") { "<hidden>" } else { &error };
+                tracing::debug!(target: "agent.server.rpc", %method, error = %logged, "RPC failed");
+                (error, EMPTY.to_vec())
+            }
+        };
+        let header = StructWriter::default().field("Error", &error).field("Seq", &seq).field("ServiceMethod", &method);
+        let mut bytes = BytesMut::from(&*header.finish());
+        bytes.extend_from_slice(&body);
+        if !agent_rpc::flush(&mut stream, &mut bytes).await {
+            return;
+        }
+    }
+    let _ = stream.shutdown().await;
+}
+
+type Call = (Bytes, Bytes, Vec<OwnedSemaphorePermit>);
+
+/// Reads the two documents of a call. None: the client has ended the stream before it.
+async fn read_call(
+    stream: &mut (impl AsyncRead + Unpin),
+    received: &mut BytesMut,
+    memory: &Arc<Semaphore>,
+) -> Result<Option<Call>, ReadError> {
+    let mut permits = Vec::new();
+    let Some(header) = read_document(stream, received, memory, &mut permits, true).await? else { return Ok(None) };
+    let arguments = read_document(stream, received, memory, &mut permits, false).await?;
+    Ok(Some((header, arguments.ok_or(ReadError::Cut)?, permits)))
+}
+
+/// Why a call did not arrive as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReadError {
+    /// The connection or the stream ended within it.
+    Cut,
+    /// Nothing arrived for [`IDLE_MAX`].
+    Stalled,
+    /// It is larger than [`FRAME_BYTES_MAX`] or [`VALUES_MAX`], or there is no memory for it beside others.
+    TooLarge,
+    Garbage,
+}
+
+impl ReadError {
+    pub(super) fn count(self) {
+        match self {
+            Self::Cut => {}
+            Self::Stalled => metrics::counter!("quorate.rpc.stalled").increment(1),
+            Self::TooLarge => metrics::counter!("quorate.rpc.over_limit").increment(1),
+            Self::Garbage => metrics::counter!("quorate.rpc.garbage").increment(1),
+        }
+    }
+}
+
+impl From<Malformed> for ReadError {
+    fn from(_: Malformed) -> Self {
+        Self::Garbage
+    }
+}
+
+/// Reads the next document. `may_wait`: the stream may be idle before it. None: the stream ended before it.
+pub(super) async fn read_document(
+    stream: &mut (impl AsyncRead + Unpin),
+    received: &mut BytesMut,
+    memory: &Arc<Semaphore>,
+    permits: &mut Vec<OwnedSemaphorePermit>,
+    may_wait: bool,
+) -> Result<Option<Bytes>, ReadError> {
+    let mut scan = Scan::default();
+    loop {
+        let end = scan.end(received)?;
+        if scan.values() > VALUES_MAX {
+            return Err(ReadError::TooLarge);
+        }
+        if let Some(length) = end {
+            return Ok(Some(received.split_to(length).freeze()));
+        }
+        if received.len() > FRAME_BYTES_MAX {
+            return Err(ReadError::TooLarge);
+        }
+        while received.len() > STEP_BYTES * (1 + permits.len()) {
+            permits.push(Arc::clone(memory).try_acquire_owned().map_err(|_| ReadError::TooLarge)?);
+        }
+        let is_idle = may_wait && received.is_empty();
+        received.reserve(if is_idle { IDLE_BYTES } else { BUSY_BYTES });
+        let read = stream.read_buf(received);
+        let read = if is_idle { read.await } else { timeout(IDLE_MAX, read).await.map_err(|_| ReadError::Stalled)? };
+        match read {
+            Ok(1..) => {}
+            Ok(0) if is_idle => return Ok(None),
+            Ok(0) | Err(_) => return Err(ReadError::Cut),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Serves HashiCorp's client agents, which send their requests to port 8300 by Consul's own RPC.
+//!
+//! `rpc` accepts the connections and recognises them by their first byte. `connection` has the streams of one, `methods`
+//! answers a call from the backend, like the HTTP API answers a request. `question` and `answer` have the reads,
+//! `access_control` tokens, policies and roles, and `snapshot` the archives. What servers here do not have is refused with
+//! the text that a client expects: it waits for an answer without a time limit. `rpc::document` is the encoding.
+
+mod access_control;
+mod answer;
+mod connection;
+mod legacy_policy;
+mod methods;
+mod operator;
+mod question;
+mod request;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+mod transaction;
+
+use std::sync::Arc;
+
+use agent_backend::Backend;
+use agent_gossip::Gossip;
+use agent_rpc::{ConsulHandler, ConsulProtocol};
+use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::tasks::Tasks;
+
+pub use self::methods::call;
+
+/// Streams from one address, over all its connections. A client has one for each blocking query of its users, and never
+/// ends them early.
+const STREAMS_PER_ADDRESS_MAX: usize = 16_384;
+
+/// The sources of the answers.
+pub struct Context {
+    /// Acts for the agent itself. Each call gets the rights of its token.
+    pub backend: Backend,
+    pub lan: Gossip,
+    pub wan: Option<Gossip>,
+    pub datacenter: String,
+}
+
+/// Returns the handler of HashiCorp's agents for [`rpc::serve`](agent_rpc::serve).
+pub fn handler(context: Context, tasks: &Tasks) -> ConsulHandler {
+    let (context, tasks, streams) = (Arc::new(context), tasks.clone(), ConnectionLimit::new(STREAMS_PER_ADDRESS_MAX));
+    Arc::new(move |connection| {
+        let (context, tasks, streams) = (Arc::clone(&context), tasks.clone(), streams.clone());
+        Box::pin(async move {
+            match connection.protocol {
+                ConsulProtocol::Multiplexed => connection::serve(connection, &context, &streams, &tasks).await,
+                ConsulProtocol::Snapshot => snapshot::serve(connection, &context).await,
+            }
+        })
+    })
+}

@@ -1,0 +1,127 @@
+//! `consul snapshot` on one of HashiCorp's clients: a request, and an archive in one of both directions.
+
+use std::fs::File;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_acl::{Access, Scope};
+use agent_backend::{Backend, Consistency, Error};
+use agent_rpc::document::decode;
+use agent_rpc::{ByteStream, ConsulConnection};
+use agent_store::command::Secret;
+use bytes::{Buf, BytesMut};
+use serde::Deserialize;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::Context;
+use super::answer::Meta;
+use super::connection::{ReadError, read_document};
+use super::request::text;
+
+const SAVE: u8 = 0;
+const RESTORE: u8 = 1;
+/// The longest pause while an archive arrives.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+/// As for archives over HTTP.
+const ARCHIVE_BYTES_MAX: u64 = 4 << 30;
+const CHUNK_BYTES: usize = 64 << 10;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Request {
+    datacenter: String,
+    token: Secret,
+    allow_stale: bool,
+    op: u8,
+}
+
+/// Serves one request.
+pub(super) async fn serve(connection: ConsulConnection, context: &Context) {
+    let (mut stream, mut received) = (connection.stream, BytesMut::new());
+    let memory = Arc::new(Semaphore::new(0));
+    let request = match read_document(&mut stream, &mut received, &memory, &mut Vec::new(), false).await {
+        Ok(Some(request)) => request,
+        Ok(None) => return,
+        Err(error) => return error.count(),
+    };
+    let Ok(request) = decode::<Request>(&request) else { return ReadError::Garbage.count() };
+    metrics::counter!("consul.rpc.request").increment(1);
+    let backend = context.backend.with_sent_token(request.token.as_str());
+    let outcome = match request.op {
+        _ if request.datacenter != context.datacenter => Err("No path to datacenter".to_owned()),
+        SAVE => save(&mut stream, &backend, request.allow_stale).await,
+        RESTORE => restore(&mut stream, received, &backend).await,
+        op => Err(format!("unrecognized snapshot op type: {op}")),
+    };
+    if let Err(error) = outcome {
+        metrics::counter!("consul.rpc.request_error").increment(1);
+        answer(&mut stream, Meta { index: 1, known_leader: false, last_contact_ms: 0 }, &error).await;
+    }
+    let _ = timeout(IDLE_MAX, stream.shutdown()).await;
+}
+
+async fn answer(stream: &mut Box<dyn ByteStream>, meta: Meta, error: &str) -> bool {
+    let answer = meta.write().field("Error", error).finish();
+    agent_rpc::flush(stream, &mut BytesMut::from(&*answer)).await
+}
+
+/// Sends the archive after the answer. An error ends the connection, so that the client does not take a part for the
+/// whole.
+async fn save(stream: &mut Box<dyn ByteStream>, backend: &Backend, allow_stale: bool) -> Result<(), String> {
+    let consistency = if allow_stale { Consistency::Stale } else { Consistency::Default };
+    let reply = backend.save_snapshot(consistency).await.map_err(text)?;
+    let mut is_open = answer(stream, Meta::new(&reply), "").await;
+    let mut archive = reply.answer;
+    while is_open {
+        match archive.next().await {
+            Ok(Some(chunk)) => is_open = agent_rpc::flush(stream, &mut BytesMut::from(chunk)).await,
+            Ok(None) => break,
+            Err(error) => {
+                tracing::warn!(target: "agent.server.snapshot", %error, "failed to send a snapshot");
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn restore(stream: &mut Box<dyn ByteStream>, received: BytesMut, backend: &Backend) -> Result<(), String> {
+    let token = backend.authorizer().await.map_err(text)?;
+    if !token.allows_scope(Scope::Acl, Access::Write) {
+        return Err(Error::PermissionDenied.to_string());
+    }
+    let archive = receive(stream, received).await?;
+    let unused = backend.restore_snapshot(archive).await.map_err(|error| error.to_string())?;
+    tracing::info!(target: "agent.server.snapshot", "restored snapshot");
+    if let Some(warning) = unused.warning() {
+        tracing::warn!(target: "agent.server.snapshot", "{warning}");
+    }
+    answer(stream, Meta { index: 1, known_leader: true, last_contact_ms: 0 }, "").await;
+    Ok(())
+}
+
+/// Writes the archive to a temporary file without a name, until the client ends its half of the connection.
+async fn receive(stream: &mut Box<dyn ByteStream>, mut received: BytesMut) -> Result<File, String> {
+    let failed = |error: std::io::Error| format!("receive the snapshot: {error}");
+    let mut file = tokio::fs::File::from_std(tempfile::tempfile().map_err(failed)?);
+    let mut length = 0;
+    loop {
+        length += received.len() as u64;
+        if length > ARCHIVE_BYTES_MAX {
+            return Err(format!("the snapshot is larger than {} GiB", ARCHIVE_BYTES_MAX >> 30));
+        }
+        while received.has_remaining() {
+            file.write_buf(&mut received).await.map_err(failed)?;
+        }
+        received.reserve(CHUNK_BYTES);
+        match timeout(IDLE_MAX, stream.read_buf(&mut received)).await {
+            Ok(Ok(0)) => break,
+            Ok(read) => read.map(drop).map_err(failed)?,
+            Err(_) => return Err("receive the snapshot: timed out".to_owned()),
+        }
+    }
+    file.flush().await.map_err(failed)?;
+    Ok(file.into_std().await)
+}

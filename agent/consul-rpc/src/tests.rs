@@ -1,0 +1,394 @@
+//! The bytes of genuine clients, and of peers that violate the protocol.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use agent_acl::{AclTokens, DefaultPolicy, DownPolicy};
+use agent_backend::agent_tokens::AgentTokens;
+use agent_backend::testing::{PATIENCE, Server, soon};
+use agent_backend::{AccessControl, AccessSettings, Options, ServerPool};
+use agent_rpc::Limits;
+use agent_rpc::document::{Json, decode, encode};
+use agent_store::command::{AclBuiltin, AclCommand};
+use agent_swim::timing::Timing;
+use agent_tls::settings::TlsInterface;
+use agent_tls::testing::{Files, open};
+use agent_tls::{Certificates, Outgoing, RpcClient};
+use bytes::BytesMut;
+use serde_json::{Value, json};
+use shared_events::Pool;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::connection::{ReadError, read_document};
+use super::*;
+
+struct Fixture {
+    server: Server,
+    context: Context,
+}
+
+fn copy(context: &Context) -> Context {
+    let Context { backend, lan, wan, datacenter } = context;
+    Context { backend: backend.clone(), lan: lan.clone(), wan: wan.clone(), datacenter: datacenter.clone() }
+}
+
+impl Fixture {
+    async fn new() -> Self {
+        let server = Server::alone().await;
+        let options = agent_gossip::Options {
+            seal: agent_gossip::seal::Seal::new(Vec::new(), true, true),
+            coordinates: true,
+            pool: Pool::Lan,
+            name: "one".to_owned(),
+            bind: ([127, 0, 0, 1], 0).into(),
+            advertise: [127, 0, 0, 1].into(),
+            advertise_port: 0,
+            tags: Default::default(),
+            timing: Timing::lan(),
+            server: true,
+            admission: None,
+            snapshot: None,
+            keyring_file: None,
+            serf_events: mpsc::channel(1).0,
+        };
+        let lan = Gossip::open(options, &server.tasks, mpsc::channel(1).0).await.expect("a pool on loopback");
+        let context = Context { backend: server.backend.clone(), lan, wan: None, datacenter: "dc1".to_owned() };
+        Self { server, context }
+    }
+
+    fn enable_access_control(&mut self, default_policy: DefaultPolicy) {
+        let settings = AccessSettings {
+            default_policy,
+            down_policy: DownPolicy::ExtendCache,
+            ttl: Duration::from_secs(30),
+            needs_list: false,
+            is_secondary: false,
+        };
+        let (server, tokens) = (&self.server, AgentTokens::new(&AclTokens::default()));
+        self.context.backend = Backend::server(
+            server.raft.clone(),
+            server.watches.clone(),
+            ServerPool::empty(&server.tasks),
+            Options::default(),
+            AccessControl::new(Some(settings), tokens, "one", "dc1", &server.tasks),
+        );
+    }
+
+    async fn call(&self, method: &str, arguments: Value) -> Result<Value, String> {
+        let mut all = json!({"Datacenter": "dc1"});
+        all.as_object_mut().expect("an object").extend(arguments.as_object().expect("an object").clone());
+        let answer = soon(methods::call(&self.context, method, encode(&all).into())).await?;
+        Ok(decode::<Json>(&answer).expect("a document").0)
+    }
+
+    async fn register(&self, service: Value) {
+        let definition = json!({"Node": "cli1", "Address": "10.0.0.1", "Service": service});
+        assert_eq!(self.call("Catalog.Register", definition).await, Ok(json!({})));
+    }
+
+    /// Serves connections on a port of its own. They have this time to name their protocol.
+    async fn listen(&self, handshake: Duration, certificates: Certificates) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let handler = handler(copy(&self.context), &self.server.tasks);
+        let limits = Limits { handshake, connections_per_address_max: 0 };
+        agent_rpc::serve(listener, Vec::new(), Some(handler), limits, certificates, &self.server.tasks);
+        address
+    }
+}
+
+fn bytes(hex: &str) -> Vec<u8> {
+    let digits: Vec<u8> = hex.bytes().filter(u8::is_ascii_hexdigit).collect();
+    let pair = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("hexadecimal");
+    digits.chunks(2).map(pair).collect()
+}
+
+/// Sends bytes, and returns the given number of bytes of the answer; fewer if the connection ends.
+async fn exchange(address: SocketAddr, request: &[u8], length: u64) -> Vec<u8> {
+    let mut stream = TcpStream::connect(address).await.expect("connected");
+    stream.write_all(request).await.expect("sent");
+    let mut answer = Vec::new();
+    // An end by a reset is as good.
+    let _ = soon((&mut stream).take(length).read_to_end(&mut answer)).await;
+    answer
+}
+
+/// `Status.Ping`, as Consul 1.8.7 sends and answers it.
+const PING: &str = "82a353657101ad536572766963654d6574686f64ab5374617475732e50696e67 80";
+const PONG: &str = "83a54572726f72a0a353657101ad536572766963654d6574686f64ab5374617475732e50696e67 80";
+
+/// The first bytes of a connection with a new stream and a call on it, and those of the answer.
+fn first_bytes() -> (Vec<u8>, Vec<u8>) {
+    let (opened, accepted) = ("04 000100010000000100000000 000000000000000100000021", "000100020000000100000000");
+    (bytes(&[opened, PING].concat()), bytes(&[accepted, "000000000000000100000028", PONG].concat()))
+}
+
+#[tokio::test]
+async fn a_genuine_connection_is_answered_byte_for_byte() {
+    let fixture = Fixture::new().await;
+    let address = fixture.listen(PATIENCE, Certificates::default()).await;
+    let (request, expected) = first_bytes();
+    assert_eq!(exchange(address, &request, expected.len() as u64).await, expected);
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn a_server_that_demands_tls_refuses_plain_clients() {
+    let (fixture, files) = (Fixture::new().await, Files::new());
+    let agent = files.interface("server.dc1.consul", 0);
+    let certificates = open(&TlsInterface { verify_incoming: true, verify_outgoing: true, ..agent }).expect("loaded");
+    let address = fixture.listen(PATIENCE, certificates.clone()).await;
+    let (request, expected) = first_bytes();
+    assert_eq!(exchange(address, &request, 1_000).await, b"");
+    let Outgoing::Always(RpcClient { config, name }) = certificates.outgoing() else { panic!("no certificate") };
+    let mut stream = TcpStream::connect(address).await.expect("connected");
+    // This byte announces the handshake.
+    stream.write_all(b"\x03").await.expect("sent");
+    let mut stream = soon(TlsConnector::from(config).connect(name, stream)).await.expect("a handshake");
+    stream.write_all(&request).await.expect("sent");
+    let mut answer = vec![0; expected.len()];
+    soon(stream.read_exact(&mut answer)).await.expect("an answer");
+    assert_eq!(answer, expected);
+    fixture.server.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn answers_that_nobody_reads_end_the_stream() {
+    let fixture = Fixture::new().await;
+    let (mut client, stream) = tokio::io::duplex(256);
+    let memory = Arc::new(Semaphore::new(0));
+    let served = connection::serve_stream(stream, &fixture.context, &memory);
+    let calls = async { while client.write_all(&bytes(PING)).await.is_ok() {} };
+    tokio::join!(served, calls);
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn a_call_with_too_many_values_is_not_decoded() {
+    let memory = Arc::new(Semaphore::new(1_000));
+    for (count, expected) in [(100_000, Ok(())), (200_000, Err(ReadError::TooLarge))] {
+        let list = encode(&vec![0_u8; count]);
+        let (mut stream, mut received, mut permits) = (&list[..], BytesMut::new(), Vec::new());
+        let read = read_document(&mut stream, &mut received, &memory, &mut permits, false).await;
+        assert_eq!(read.map(drop), expected);
+    }
+}
+
+#[tokio::test]
+async fn connections_that_say_nothing_or_another_protocol_are_closed() {
+    let fixture = Fixture::new().await;
+    let address = fixture.listen(Duration::from_millis(200), Certificates::default()).await;
+    for request in [&b""[..], b"\x00\x80", b"\x01", b"\x02", b"\x07", b"\x04not frames of yamux", b"\x05\xc1"] {
+        let answer = exchange(address, request, 1_000).await;
+        // A connection with invalid frames may get a farewell.
+        assert!(answer.len() <= 12, "{request:?}: {answer:?}");
+    }
+    fixture.server.end().await;
+}
+
+/// A request to each method that is not of the service mesh, from a client of Consul 1.8.7.
+const RECORDED: &str = include_str!("golden/consul-1.8.7.txt");
+
+#[tokio::test]
+async fn recorded_requests_are_understood() {
+    let mut fixture = Fixture::new().await;
+    fixture.enable_access_control(DefaultPolicy::Allow);
+    for line in RECORDED.lines() {
+        let (method, arguments) = line.split_once(' ').expect("a method and its arguments");
+        // A blocking query waits in vain.
+        let answer =
+            timeout(Duration::from_millis(300), methods::call(&fixture.context, method, bytes(arguments).into()));
+        if let Ok(Err(error)) = answer.await {
+            assert!(!error.contains("decode") && !error.contains("can't find"), "{method}: {error}");
+        }
+    }
+    fixture.server.end().await;
+}
+
+/// The registration of a node by Consul 1.8.7.
+const REGISTRATION: &str = "8da741646472657373ac3137322e32302e32302e3131a5436865636bc0a6436865636b73c0ab43726561746549
+    6e64657800aa4461746163656e746572a3646331a24944da002436393438643563332d363839382d633263612d343732392d64663865383733
+    6236643564ab4d6f64696679496e64657800a44e6f6465a4636c6931a84e6f64654d65746181b6636f6e73756c2d6e6574776f726b2d736567
+    6d656e74a0a753657276696365c0ae536b69704e6f6465557064617465c2af54616767656441646472657373657384a86c616e5f69707634ac
+    3137322e32302e32302e3131a377616eac3137322e32302e32302e3131a877616e5f69707634ac3137322e32302e32302e3131a36c616eac31
+    37322e32302e32302e3131a5546f6b656ea0";
+
+#[tokio::test]
+async fn what_a_client_registered_comes_back_exactly() {
+    let fixture = Fixture::new().await;
+    let registered = methods::call(&fixture.context, "Catalog.Register", bytes(REGISTRATION).into()).await;
+    assert_eq!(registered, Ok(vec![0x80]));
+    let of_node = || fixture.call("Catalog.NodeServiceList", json!({"Node": "cli1"}));
+    let node = of_node().await.expect("an answer");
+    let address = "172.20.20.11";
+    let addresses = json!({"lan": address, "wan": address, "lan_ipv4": address, "wan_ipv4": address});
+    assert_eq!(node["NodeServices"]["Node"]["TaggedAddresses"], addresses);
+    assert_eq!(node["NodeServices"]["Node"]["Meta"], json!({"consul-network-segment": ""}));
+    assert_eq!(node["NodeServices"]["Services"], Value::Null);
+    let service = |id: &str, changes: Value| {
+        let mut service = json!({
+            "Kind": "", "ID": id, "Service": "web", "Tags": null, "Address": "", "TaggedAddresses": {}, "Meta": null,
+            "Port": 80, "Weights": {"Passing": 1, "Warning": 1}, "EnableTagOverride": false,
+        });
+        service.as_object_mut().expect("an object").extend(changes.as_object().expect("an object").clone());
+        service
+    };
+    let proxy = json!({"DestinationServiceName": "web", "LocalServicePort": 80, "Config": {"a": 5, "b": {"c": [0.5]}}});
+    for changes in [
+        json!({}),
+        json!({"Tags": [], "Meta": {}}),
+        json!({"Tags": ["b", "a"], "Meta": {"k": "v"}, "EnableTagOverride": true, "Weights": {"Passing": 5, "Warning": 0}}),
+        json!({"Kind": "connect-proxy", "Proxy": proxy}),
+        json!({"Kind": "connect-proxy", "Proxy": {"DestinationServiceName": "web", "Config": {}, "Upstreams": []}}),
+        json!({"Connect": {"Native": true}}),
+    ] {
+        let expected = service("w", changes);
+        fixture.register(expected.clone()).await;
+        let found = of_node().await.expect("an answer")["NodeServices"]["Services"][0].clone();
+        for (name, value) in expected.as_object().expect("an object") {
+            let is_same = match (value, &found[name]) {
+                // The zero values of a proxy may be missing.
+                (Value::Object(given), found) if name == "Proxy" => given.iter().all(|(name, of)| found[name] == *of),
+                (value, found) => value == found,
+            };
+            assert!(is_same, "{name}: {value} and {}", found[name]);
+        }
+    }
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn checks_have_the_tags_of_their_service_and_any_output() {
+    let fixture = Fixture::new().await;
+    let service = |tags: Value| json!({"ID": "w", "Service": "web", "Tags": tags, "Port": 80});
+    for tags in [json!(null), json!([]), json!(["a"])] {
+        fixture.register(service(tags.clone())).await;
+        let check = json!({"Node": "cli1", "CheckID": "c", "ServiceID": "w", "Status": "passing"});
+        let with_check = json!({"Node": "cli1", "Address": "10.0.0.1", "SkipNodeUpdate": true, "Check": check});
+        assert_eq!(fixture.call("Catalog.Register", with_check).await, Ok(json!({})));
+        let of_node = fixture.call("Health.NodeChecks", json!({"Node": "cli1"})).await.expect("an answer");
+        let of_service = fixture.call("Health.ServiceNodes", json!({"ServiceName": "web"})).await.expect("an answer");
+        assert_eq!(of_node["HealthChecks"][0]["ServiceTags"], tags);
+        assert_eq!(of_service["Nodes"][0]["Checks"][0]["ServiceTags"], tags);
+    }
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn keys_sessions_and_transactions_work_as_over_http() {
+    let fixture = Fixture::new().await;
+    fixture.register(json!(null)).await;
+    let session = json!({"Op": "create", "Session": {"Node": "cli1", "LockDelay": 0, "Behavior": "release"}});
+    let id = fixture.call("Session.Apply", session).await.expect("a session");
+    let apply = |op: &str, value: &str, session: &Value| json!({"Op": op, "DirEnt": {"Key": "k", "Value": value, "Flags": 7, "Session": session}});
+    assert_eq!(fixture.call("KVS.Apply", apply("lock", "v", &id)).await, Ok(json!(true)));
+    let entry = fixture.call("KVS.Get", json!({"Key": "k"})).await.expect("an answer");
+    assert_eq!((&entry["Entries"][0]["Session"], &entry["Entries"][0]["Value"]), (&id, &json!("v")));
+    assert_eq!(fixture.call("KVS.Apply", apply("unlock", "", &json!("nobody"))).await, Ok(json!(false)));
+    assert_eq!(fixture.call("KVS.Apply", apply("lock", "", &json!(""))).await, Err("missing session".to_owned()));
+    let operation = |verb: &str, key: &str| json!({"KV": {"Verb": verb, "DirEnt": {"Key": key, "Value": "x"}}});
+    let both = json!({"Ops": [operation("set", "a"), operation("get", "a")]});
+    let done = fixture.call("Txn.Apply", both).await.expect("an answer");
+    assert_eq!((&done["Results"][1]["KV"]["Value"], &done["Errors"]), (&json!("x"), &Value::Null));
+    let failed = fixture.call("Txn.Read", json!({"Ops": [operation("get", "none")]})).await.expect("an answer");
+    assert_eq!((&failed["Results"], &failed["Errors"][0]["OpIndex"]), (&Value::Null, &json!(0)));
+    let listed = fixture.call("KVS.ListKeys", json!({"Prefix": ""})).await.expect("an answer");
+    assert_eq!(listed["Keys"], json!(["a", "k"]));
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn a_blocking_query_returns_with_the_change() {
+    let fixture = Fixture::new().await;
+    let first = fixture.call("KVS.Get", json!({"Key": "k"})).await.expect("an answer");
+    assert_eq!((&first["Entries"], first["Index"].as_u64().is_some_and(|index| index >= 1)), (&Value::Null, true));
+    let wait = fixture.call("KVS.Get", json!({"Key": "k", "MinQueryIndex": first["Index"], "MaxQueryTime": 0}));
+    let change = async {
+        fixture.server.waiting(1).await;
+        fixture.call("KVS.Apply", json!({"Op": "set", "DirEnt": {"Key": "k", "Value": "v"}})).await
+    };
+    let (found, changed) = tokio::join!(wait, change);
+    assert_eq!((found.expect("an answer")["Entries"][0]["Value"].clone(), changed), (json!("v"), Ok(json!(false))));
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn refusals_have_the_texts_that_clients_look_for() {
+    let fixture = Fixture::new().await;
+    for (method, arguments, text) in [
+        ("Nonsense.Method", json!({}), "rpc: can't find method Nonsense.Method"),
+        ("Catalog.ListNodes", json!({"Datacenter": ""}), "No path to datacenter"),
+        ("ConnectCA.Roots", json!({}), "Connect must be enabled in order to use this endpoint"),
+        ("ACL.TokenRead", json!({}), "ACL support disabled"),
+        ("PreparedQuery.Execute", json!({"QueryIDOrName": "none"}), "Query not found"),
+        ("Catalog.Register", json!({"Node": ""}), "Must provide node"),
+        ("Catalog.ListNodes", json!({"Filter": "Bogus == 1"}), "Failed to create boolean expression evaluator: "),
+    ] {
+        let error = fixture.call(method, arguments).await.expect_err(method);
+        assert!(error.starts_with(text), "{method}: {error}");
+    }
+    fixture.server.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn incomplete_and_too_large_calls_end_the_stream() {
+    let read = async |sent: &[u8], is_open: bool| {
+        let (mut client, mut stream) = tokio::io::duplex(1 << 20);
+        client.write_all(sent).await.expect("sent");
+        let kept = is_open.then_some(client);
+        let memory = Arc::new(Semaphore::new(1));
+        let read = read_document(&mut stream, &mut BytesMut::new(), &memory, &mut Vec::new(), false).await;
+        drop(kept);
+        read.map(|document| document.map(|document| document.len()))
+    };
+    assert_eq!(read(b"\x80rest", true).await, Ok(Some(1)));
+    assert_eq!(read(b"\x81\xa1a", true).await, Err(ReadError::Stalled));
+    assert_eq!(read(b"\x81\xa1a", false).await, Err(ReadError::Cut));
+    assert_eq!(read(b"\xc1", true).await, Err(ReadError::Garbage));
+    let large = encode(&"x".repeat(100_000));
+    assert_eq!(read(&large, true).await, Ok(Some(large.len())));
+    assert_eq!(read(&encode(&"x".repeat(300_000)), true).await, Err(ReadError::TooLarge));
+}
+
+#[tokio::test]
+async fn the_raft_configuration_needs_the_right_to_read_as_operator() {
+    let mut fixture = Fixture::new().await;
+    fixture.enable_access_control(DefaultPolicy::Deny);
+    for token in ["", "unknown"] {
+        let answer = fixture.call("Operator.RaftGetConfiguration", json!({"Token": token})).await;
+        assert!(answer.is_err(), "{token}: {answer:?}");
+    }
+    assert!(fixture.call("Status.Peers", json!({})).await.is_ok());
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn a_port_out_of_range_is_refused() {
+    let fixture = Fixture::new().await;
+    for service in
+        [json!({"Service": "web", "Port": 70_000}), json!({"Service": "web", "TaggedAddresses": {"lan": {"Port": -1}}})]
+    {
+        let answer = fixture.call("Catalog.Register", json!({"Node": "n", "Address": "a", "Service": service})).await;
+        assert!(answer.expect_err("refused").starts_with("Invalid Port"));
+    }
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn no_token_is_of_an_authentication_method() {
+    let mut fixture = Fixture::new().await;
+    for what in [AclBuiltin::ManagementPolicy, AclBuiltin::AnonymousToken] {
+        fixture.server.backend.write(AclCommand::AddBuiltin(what).into()).await.expect("written");
+    }
+    fixture.enable_access_control(DefaultPolicy::Deny);
+    let token = fixture.call("ACL.BootstrapTokens", json!({})).await.expect("a token")["SecretID"].clone();
+    let listed = fixture.call("ACL.TokenList", json!({"Token": token, "AuthMethod": "m"})).await;
+    assert_eq!(listed.expect("a list")["Tokens"], json!([]));
+    let both = fixture.call("ACL.TokenList", json!({"Token": token, "AuthMethod": "m", "Role": "r"})).await;
+    assert!(both.expect_err("refused").starts_with("can only filter by one"));
+    fixture.server.end().await;
+}

@@ -1,0 +1,110 @@
+//! Joins a gossip pool after the start: `start_join` once, `retry_join` until it succeeds, and the
+//! members from before a restart. The root starts it for each pool.
+
+mod backoff;
+mod providers;
+mod rejoin;
+
+use std::time::Duration;
+
+use agent_config::JoinTarget;
+use agent_gossip::{Gossip, JoinOutcome};
+use agent_runtime::tasks::Tasks;
+use shared_events::Pool;
+
+use self::backoff::{Backoff, NextAttempt};
+use self::providers::Finder;
+pub use self::rejoin::rejoin;
+
+/// Settings of `retry_join` for one pool.
+#[derive(Clone, Debug)]
+pub struct RetryJoin {
+    pub pool: Pool,
+    pub entries: Vec<JoinTarget>,
+    /// Longest pause between two attempts.
+    pub interval_max: Duration,
+    /// 0: no limit.
+    pub attempts_max: u32,
+}
+
+/// Joins `addresses` once. Returns how many answered, or Consul's error text when none did.
+pub async fn start_join(gossip: &Gossip, addresses: Vec<String>) -> Result<usize, String> {
+    let joined = gossip.join(addresses).await;
+    match joined.contacted {
+        0 => Err(joined.error_text().unwrap_or_default()),
+        contacted => {
+            tracing::info!(target: "agent", agent_count = contacted, "Join completed. Initial agents synced with");
+            Ok(contacted)
+        }
+    }
+}
+
+impl RetryJoin {
+    /// Starts the attempts. Consul: after the last one the agent stops.
+    pub fn start(self, gossip: Gossip, tasks: &Tasks) {
+        let (token, failing) = (tasks.token(), tasks.clone());
+        tasks.spawn("retry join", async move {
+            if let Some(Err(error)) = token.run_until_cancelled(self.run(&gossip)).await {
+                tracing::error!(target: "agent", error = %error, "Retry join failed");
+                failing.fail(error);
+            }
+        });
+    }
+
+    /// Returns when an address has answered and another member is known. Neither is enough: this agent may be in its own
+    /// list, and a member that joined it may not know the pool either.
+    async fn run(self, gossip: &Gossip) -> Result<(), String> {
+        let cluster = cluster(self.pool);
+        tracing::info!(
+            target: "agent", cluster, discovery_methods = JoinTarget::provider_names(),
+            "Retry join is supported for the following discovery methods"
+        );
+        tracing::info!(target: "agent", cluster, "Joining cluster...");
+        let mut backoff = Backoff::new(self.interval_max, self.attempts_max);
+        let mut finder = Finder::new(self.entries.clone());
+        let mut completed = false;
+        let mut is_warned = false;
+        loop {
+            let addresses = finder.addresses(cluster).await;
+            let has_no_addresses = addresses.is_empty();
+            let joined = if has_no_addresses { JoinOutcome::default() } else { gossip.join(addresses).await };
+            if let Some(foreign_server) = joined.foreign_server {
+                return Err(foreign_server);
+            }
+            if joined.contacted > 0 && !completed {
+                completed = true;
+                tracing::info!(
+                    target: "agent", cluster, num_agents = joined.contacted,
+                    "Join cluster completed. Synced with initial agents"
+                );
+            }
+            if completed && gossip.has_live_peers() {
+                return Ok(());
+            }
+            match backoff.next() {
+                NextAttempt::GiveUp if gossip.has_live_peers() => return Ok(()),
+                NextAttempt::GiveUp => return Err(format!("agent: max join {cluster} retry exhausted, exiting")),
+                NextAttempt::Pause(pause) => {
+                    // Warn once only: for a while the list may contain only this server.
+                    if joined.contacted == 0 && !is_warned {
+                        is_warned = true;
+                        let retry_interval = shared_go::duration::format(self.interval_max);
+                        tracing::warn!(target: "agent", cluster, retry_interval, error = if has_no_addresses { "No servers to join" } else { "<nil>" }, "Join cluster failed, will retry");
+                    }
+                    tokio::time::sleep(pause).await;
+                }
+            }
+            // Another member may have joined this agent during the pause.
+            if completed && gossip.has_live_peers() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+fn cluster(pool: Pool) -> &'static str {
+    match pool {
+        Pool::Lan => "LAN",
+        Pool::Wan => "WAN",
+    }
+}

@@ -1,0 +1,114 @@
+//! `provider=aliyun`: instances of Alibaba Cloud with a tag.
+
+use agent_runtime::clock;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ring::hmac;
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::context::Context;
+use super::http::{Request, items, string};
+use super::instance_role;
+
+/// At most 100.
+const PAGE: u64 = 100;
+const UNESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+
+struct Credentials {
+    id: String,
+    secret: String,
+    token: Option<String>,
+}
+
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+    let (endpoint, region) = (context.url("endpoint", "https")?, context.need("region")?);
+    let (key, value) = (context.need("tag_key")?, context.need("tag_value")?);
+    let credentials = credentials(context).await?;
+    let request = |page: &u64| {
+        let now = Timestamp::from_microsecond(clock::wall().micros()).unwrap_or(Timestamp::UNIX_EPOCH);
+        let (size, page) = (PAGE.to_string(), page.to_string());
+        let (time, nonce) = (now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(), Uuid::new_v4().to_string());
+        let pairs = [
+            ("Action", "DescribeInstances"),
+            ("RegionId", region),
+            ("Status", "Running"),
+            ("Tag.1.Key", key),
+            ("Tag.1.Value", value),
+            ("PageSize", &size),
+            ("PageNumber", &page),
+            ("Format", "JSON"),
+            ("Version", "2014-05-26"),
+            ("Timestamp", &time),
+            ("SignatureNonce", &nonce),
+        ];
+        Request::get("ecs DescribeInstances", format!("{endpoint}/?{}", signed(&credentials, &pairs)))
+            .advice("the key needs ecs:DescribeInstances")
+    };
+    context
+        .http
+        .pages(1, request, |page, answer| {
+            let json = answer.json()?;
+            let has_more = json["TotalCount"].as_u64().is_some_and(|total| total > page * PAGE);
+            Ok((read_instances(&json), has_more.then_some(page + 1)))
+        })
+        .await
+}
+
+async fn credentials(context: &Context<'_>) -> Result<Credentials, String> {
+    if let Some(id) = context.get("access_key_id") {
+        let (secret, token) = (context.need("access_key_secret")?, context.get("security_token"));
+        return Ok(Credentials { id: id.to_owned(), secret: secret.to_owned(), token: token.map(str::to_owned) });
+    }
+    let list = format!("{}/latest/meta-data/ram/security-credentials/", context.url("metadata_endpoint", "http")?);
+    let advice = "give this instance a RAM role, or set access_key_id and access_key_secret";
+    let role = instance_role::credentials(context, &list, &[], advice).await?;
+    let found = string(&role, "/AccessKeyId").zip(string(&role, "/AccessKeySecret"));
+    let (id, secret) = found.ok_or_else(|| format!("the role of this instance has no credentials: {advice}"))?;
+    Ok(Credentials { id, secret, token: string(&role, "/SecurityToken") })
+}
+
+/// The query string with a signature of version 1.
+fn signed(credentials: &Credentials, pairs: &[(&str, &str)]) -> String {
+    let mut pairs = pairs.to_vec();
+    pairs.extend([("AccessKeyId", &*credentials.id), ("SignatureMethod", "HMAC-SHA1"), ("SignatureVersion", "1.0")]);
+    pairs.extend(credentials.token.as_deref().map(|token| ("SecurityToken", token)));
+    pairs.sort_unstable();
+    let escape = |text: &str| utf8_percent_encode(text, UNESCAPED).to_string();
+    let query =
+        pairs.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value))).collect::<Vec<_>>().join("&");
+    let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, format!("{}&", credentials.secret).as_bytes());
+    let signature = hmac::sign(&key, format!("GET&%2F&{}", escape(&query)).as_bytes());
+    format!("{query}&Signature={}", escape(&STANDARD.encode(signature)))
+}
+
+fn read_instances(json: &Value) -> Vec<String> {
+    let addresses = |instance| match string(instance, "/InstanceNetworkType").as_deref() {
+        Some("classic") => items(instance, "/InnerIpAddress/IpAddress"),
+        _ => items(instance, "/VpcAttributes/PrivateIpAddress/IpAddress"),
+    };
+    let instances = items(json, "/Instances/Instance").iter();
+    instances.flat_map(addresses).filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The example in the reference of the API.
+    #[test]
+    fn signature_is_that_of_the_published_example() {
+        let credentials = Credentials { id: "testid".to_owned(), secret: "testsecret".to_owned(), token: None };
+        let pairs = [
+            ("Timestamp", "2016-02-23T12:46:24Z"),
+            ("Format", "XML"),
+            ("Action", "DescribeRegions"),
+            ("SignatureNonce", "3ee8c1b8-83d3-44af-a94f-4e0ad82fd6cf"),
+            ("Version", "2014-05-26"),
+        ];
+        let query = signed(&credentials, &pairs);
+        assert!(query.ends_with("&Signature=OLeaidS1JvxuMvnyHOwuJ%2BuX5qY%3D"), "{query}");
+    }
+}

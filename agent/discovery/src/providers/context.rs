@@ -1,0 +1,110 @@
+//! The inputs of a provider: the arguments of its entry, the environment, and the HTTP client.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agent_config::ProviderEntry;
+
+use super::http::{Http, Tls};
+
+/// Environment variables: those of the process, or those of a test.
+#[derive(Default)]
+pub(super) struct Environment(BTreeMap<String, String>);
+
+impl Environment {
+    pub(super) fn of_process() -> Self {
+        let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        };
+        Self(std::env::vars_os().filter_map(text).collect())
+    }
+
+    #[cfg(test)]
+    pub(super) fn of(variables: &[(&str, String)]) -> Self {
+        Self(variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect())
+    }
+
+    /// An empty variable counts as missing.
+    fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+}
+
+pub(super) struct Context<'a> {
+    entry: &'a ProviderEntry,
+    environment: &'a Environment,
+    pub http: Http,
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn new(entry: &'a ProviderEntry, environment: &'a Environment) -> Self {
+        Self { entry, environment, http: Http::new(Tls::default()) }
+    }
+
+    /// The same with another HTTP client.
+    #[must_use]
+    pub(super) fn with_tls(&self, tls: Tls) -> Self {
+        Self { entry: self.entry, environment: self.environment, http: Http::new(tls) }
+    }
+
+    /// The argument as written in the entry.
+    pub(super) fn written(&self, name: &str) -> Option<&str> {
+        self.entry.value(name)
+    }
+
+    pub(super) fn variable(&self, name: &str) -> Option<&str> {
+        self.environment.get(name)
+    }
+
+    /// The argument, else its environment variable, else its default.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        let argument = self.entry.provider.argument(name)?;
+        let from_variable = || argument.variables.iter().find_map(|name| self.variable(name));
+        let default = || Some(argument.default).filter(|text| !text.is_empty());
+        self.written(name).or_else(from_variable).or_else(default)
+    }
+
+    /// As [`Self::get`], empty if missing.
+    pub(super) fn text(&self, name: &str) -> &str {
+        self.get(name).unwrap_or_default()
+    }
+
+    pub(super) fn is_on(&self, name: &str) -> bool {
+        self.get(name).and_then(agent_config::parse_bool).unwrap_or(false)
+    }
+
+    pub(super) fn duration(&self, name: &str) -> Result<Duration, String> {
+        shared_go::duration::parse(self.need(name)?).map_err(|error| format!("{name}: {error}"))
+    }
+
+    pub(super) fn need(&self, name: &str) -> Result<&str, String> {
+        self.get(name).ok_or_else(|| {
+            let variables = self.entry.provider.argument(name).map_or(&[][..], |argument| argument.variables);
+            let or = variables.first().map_or_else(String::new, |name| format!(" or the environment variable {name}"));
+            format!("provider={} needs {name}=…{or}", self.entry.provider.name)
+        })
+    }
+
+    /// A URL without a slash at its end. One without a scheme gets `scheme`.
+    pub(super) fn url(&self, name: &str, scheme: &str) -> Result<String, String> {
+        Ok(with_scheme(self.need(name)?, scheme))
+    }
+
+    /// A file in the home directory.
+    pub(super) fn in_home(&self, path: &str) -> Option<PathBuf> {
+        self.variable("HOME").map(|home| PathBuf::from(home).join(path))
+    }
+
+    /// Removes the values of secret arguments from an error.
+    pub(super) fn without_secrets(&self, text: String) -> String {
+        let names = self.entry.provider.arguments.iter().map(|argument| argument.name);
+        let secrets = names.filter(|name| ProviderEntry::is_secret(name)).filter_map(|name| self.get(name));
+        secrets.filter(|secret| secret.len() > 3).fold(text, |text, secret| text.replace(secret, "hidden"))
+    }
+}
+
+pub(super) fn with_scheme(url: &str, scheme: &str) -> String {
+    let url = url.trim_end_matches('/');
+    if url.contains("://") { url.to_owned() } else { format!("{scheme}://{url}") }
+}

@@ -1,0 +1,71 @@
+//! `provider=file`: a file with addresses, read again for each attempt.
+
+use std::path::Path;
+
+use tokio::io::AsyncReadExt;
+
+use super::context::Context;
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+    let path = context.need("path")?;
+    parse_addresses(&read(path).await?).map_err(|error| format!("{path}: {error}"))
+}
+
+/// Reads a text file. Also for the credentials of other providers.
+pub(super) async fn read(path: impl AsRef<Path>) -> Result<String, String> {
+    let path = path.as_ref();
+    let failed = |error: std::io::Error| format!("read {}: {error}", path.display());
+    let mut bytes = Vec::new();
+    let file = tokio::fs::File::open(path).await.map_err(failed)?;
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).await.map_err(failed)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(format!("{} is longer than {FILE_BYTES_MAX} bytes", path.display()));
+    }
+    shared_text::encoding::decode(bytes).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Reads one address per line, with comments after `#`, or a JSON list of strings.
+fn parse_addresses(text: &str) -> Result<Vec<String>, String> {
+    if text.trim_start().starts_with('[') && text.trim_end().ends_with(']') && text.contains('"') {
+        return serde_json::from_str(text).map_err(|error| format!("invalid JSON list: {error}"));
+    }
+    let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
+    lines
+        .filter(|line| !line.is_empty())
+        .map(|line| match line.contains(char::is_whitespace) {
+            true => Err(format!("{line:?} is not one address: write one per line")),
+            false => Ok(line.to_owned()),
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(text: &str, expected: &[&str]) {
+        assert_eq!(parse_addresses(text), Ok(expected.iter().map(ToString::to_string).collect()));
+    }
+
+    #[test]
+    fn file_has_one_address_per_line_or_a_json_list() {
+        check(
+            "10.0.0.1\n\n# all of them\n node-b:9000  # the second\n[::1]:8301\n",
+            &["10.0.0.1", "node-b:9000", "[::1]:8301"],
+        );
+        check("[\"10.0.0.1\", \"10.0.0.2:8301\"]\n", &["10.0.0.1", "10.0.0.2:8301"]);
+        check("", &[]);
+        assert!(parse_addresses("[\"10.0.0.1\" 5]").is_err());
+        assert!(parse_addresses("10.0.0.1 10.0.0.2").is_err());
+    }
+
+    #[tokio::test]
+    async fn missing_file_is_named() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let error = read(dir.path().join("none")).await.expect_err("no such file");
+        assert!(error.contains("none: No such file"), "{error}");
+    }
+}

@@ -1,0 +1,169 @@
+//! `provider=gce`: instances of Google Compute Engine with a network tag or a label.
+
+use agent_runtime::clock;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject;
+use serde_json::{Value, json};
+use shared_go::quote::Quoted;
+
+use super::context::Context;
+use super::file;
+use super::http::{Request, items, query, string};
+
+const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
+/// Issues tokens for the credentials of a person.
+const TOKEN_URL: &str = "https://oauth2.googleapis.com/token";
+/// At most 500.
+const PAGE: &str = "200";
+/// The parts of a page that are needed. The metadata of one instance alone may have 512 KiB.
+const FIELDS: &str = "nextPageToken,items/*/instances(tags/items,networkInterfaces/networkIP)";
+
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+    let token = token(context).await?;
+    let project = match context.get("project_name") {
+        Some(project) => project.to_owned(),
+        None => {
+            let advice = "set project_name=…, unless this is an instance of Google Compute Engine";
+            context.http.send(|| metadata(context, "project/project-id").advice(advice)).await?.text()
+        }
+    };
+    let endpoint = context.url("endpoint", "https")?;
+    let zones = context.get("zone_pattern").map(|pattern| regex_lite::Regex::new(&format!("^(?:{pattern})$")));
+    let zones = zones.transpose().map_err(|error| format!("zone_pattern: {error}"))?;
+    let tag = context.get("tag_value");
+    // The API filters by labels, not by network tags.
+    let label = context.get("label_key").map(|key| format!("labels.{key} = {}", Quoted(context.text("label_value"))));
+    let request = |page: &String| {
+        let mut pairs = vec![("maxResults", PAGE), ("returnPartialSuccess", "true"), ("fields", FIELDS)];
+        pairs.extend(label.as_deref().map(|label| ("filter", label)));
+        pairs.push(("pageToken", page));
+        let query = query(&pairs);
+        // One list for all zones needs neither a request for each zone nor the right to list them.
+        Request::get(
+            "compute instances.aggregatedList",
+            format!("{endpoint}/projects/{project}/aggregated/instances?{query}"),
+        )
+        .bearer(&token)
+        .advice("the service account needs compute.instances.list")
+    };
+    let is_wanted = |zone: &str| zones.as_ref().is_none_or(|zones| zones.is_match(zone));
+    context.http.pages(String::new(), request, |_, answer| Ok(read_instances(&answer.json()?, tag, is_wanted))).await
+}
+
+fn read_instances(json: &Value, tag: Option<&str>, is_wanted: impl Fn(&str) -> bool) -> (Vec<String>, Option<String>) {
+    let zones = json["items"].as_object().into_iter().flatten();
+    let zones = zones.filter(|(name, _)| is_wanted(name.trim_start_matches("zones/")));
+    let instances = zones.flat_map(|(_, zone)| items(zone, "/instances"));
+    let tagged = instances
+        .filter(|instance| tag.is_none_or(|tag| items(instance, "/tags/items").iter().any(|known| known == tag)));
+    let addresses = tagged.filter_map(|instance| string(instance, "/networkInterfaces/0/networkIP")).collect();
+    (addresses, string(json, "/nextPageToken"))
+}
+
+fn metadata(context: &Context<'_>, path: &str) -> Request {
+    let url = context.url("metadata_endpoint", "http").unwrap_or_default();
+    Request::metadata(format!("{url}/computeMetadata/v1/{path}")).header("metadata-flavor", "Google")
+}
+
+/// An access token: for the key of a service account, for the login of `gcloud`, or for this instance.
+async fn token(context: &Context<'_>) -> Result<String, String> {
+    let folder = context.variable("CLOUDSDK_CONFIG").map(std::path::PathBuf::from);
+    let folder = folder.or_else(|| context.in_home(".config/gcloud"));
+    let default =
+        folder.map(|folder| folder.join("application_default_credentials.json")).filter(|path| path.is_file());
+    let path = context.get("credentials_file").map(std::path::PathBuf::from).or(default);
+    let answer = match path {
+        Some(path) => {
+            let key = serde_json::from_str(&file::read(&path).await?)
+                .map_err(|error| format!("{}: {error}", path.display()))?;
+            let now = clock::wall().micros() / 1_000_000;
+            // Built once to report what is wrong with the file.
+            let request = token_request(&key, now).map_err(|error| format!("{}: {error}", path.display()))?;
+            context.http.send(|| request.clone()).await?
+        }
+        None => {
+            let advice = "set credentials_file=…, unless this is an instance with a service account";
+            context.http.send(|| metadata(context, "instance/service-accounts/default/token").advice(advice)).await?
+        }
+    };
+    string(&answer.json()?, "/access_token").ok_or_else(|| "the answer to the request for a token has none".to_owned())
+}
+
+/// `now` in seconds since 1970.
+fn token_request(key: &Value, now: i64) -> Result<Request, String> {
+    let need = |name: &str| string(key, &format!("/{name}")).ok_or_else(|| format!("{name} is missing"));
+    let url = string(key, "/token_uri").unwrap_or_else(|| TOKEN_URL.to_owned());
+    match key["type"].as_str().unwrap_or_default() {
+        "service_account" => {
+            let claims =
+                json!({ "iss": need("client_email")?, "scope": SCOPE, "aud": url, "iat": now, "exp": now + 600 });
+            let token = signed_token(&json!({ "alg": "RS256", "typ": "JWT" }), &claims, &need("private_key")?)?;
+            let pairs = [("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", &*token)];
+            Ok(Request::form("the token of the service account", url, &pairs))
+        }
+        "authorized_user" => {
+            let (id, secret, token) = (need("client_id")?, need("client_secret")?, need("refresh_token")?);
+            let pairs = [
+                ("grant_type", "refresh_token"),
+                ("client_id", &*id),
+                ("client_secret", &*secret),
+                ("refresh_token", &*token),
+            ];
+            Ok(Request::form("the token of the gcloud login", url, &pairs))
+        }
+        other => Err(format!("credentials of the type {other:?} are not supported: use the key of a service account")),
+    }
+}
+
+/// A JSON Web Token, signed with an RSA key in PEM.
+fn signed_token(header: &Value, claims: &Value, pem: &str) -> Result<String, String> {
+    let invalid = |_| "private_key is not an RSA key in PEM".to_owned();
+    let key = match PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| invalid(()))? {
+        PrivateKeyDer::Pkcs8(key) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()).map_err(|_| invalid(()))?,
+        PrivateKeyDer::Pkcs1(key) => RsaKeyPair::from_der(key.secret_pkcs1_der()).map_err(|_| invalid(()))?,
+        _ => return Err(invalid(())),
+    };
+    let text = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let mut signature = vec![0; key.public().modulus_len()];
+    key.sign(&RSA_PKCS1_SHA256, &ring::rand::SystemRandom::new(), text.as_bytes(), &mut signature)
+        .map_err(|_| "cannot sign with private_key".to_owned())?;
+    Ok(format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature)))
+}
+
+#[cfg(test)]
+mod tests {
+    use ring::signature::{RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
+
+    use super::*;
+
+    #[test]
+    fn service_account_signs_its_request_for_a_token() {
+        let pem = include_str!("../../../../shared/client/tests/certificates/rsa-pkcs8.key");
+        let key =
+            json!({ "type": "service_account", "client_email": "a@b", "private_key": pem, "token_uri": "http://c/" });
+        let request = token_request(&key, 1_000).expect("a complete key");
+        let (_, token) = request.body.rsplit_once("assertion=").expect("a form");
+        let parts: Vec<_> = token.split('.').map(|part| URL_SAFE_NO_PAD.decode(part).expect("base64")).collect();
+        let claims: Value = serde_json::from_slice(&parts[1]).expect("JSON");
+        assert_eq!(claims, json!({ "iss": "a@b", "scope": SCOPE, "aud": "http://c/", "iat": 1_000, "exp": 1_600 }));
+        let PrivateKeyDer::Pkcs8(der) = PrivateKeyDer::from_pem_slice(pem.as_bytes()).expect("PEM") else {
+            panic!("PKCS 8")
+        };
+        let pair = RsaKeyPair::from_pkcs8(der.secret_pkcs8_der()).expect("RSA");
+        let public = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, pair.public().as_ref());
+        let signed = token.rsplit_once('.').expect("three parts").0;
+        assert!(public.verify(signed.as_bytes(), &parts[2]).is_ok());
+    }
+
+    #[test]
+    fn unusable_credentials_are_explained() {
+        let error = |key: Value| token_request(&key, 0).err().unwrap_or_default();
+        assert_eq!(error(json!({ "type": "service_account" })), "client_email is missing");
+        let key = json!({ "type": "service_account", "client_email": "a", "private_key": "b" });
+        assert_eq!(error(key), "private_key is not an RSA key in PEM");
+        assert!(error(json!({ "type": "external_account" })).contains("use the key of a service account"));
+    }
+}

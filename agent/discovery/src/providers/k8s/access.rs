@@ -1,0 +1,177 @@
+//! Finds the API server and the credentials: from a kubeconfig file as `kubectl` does, or else from the service account of
+//! this pod.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+use shared_go::addr;
+use tokio::io::AsyncReadExt;
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use super::kubeconfig::{self, Content, Kubeconfig, Plugin};
+use crate::providers::context::Context;
+use crate::providers::file;
+use crate::providers::http::{Tls, string};
+
+const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// For a program that gets a token from a cloud.
+const PLUGIN_TIME_MAX: Duration = Duration::from_secs(30);
+const PLUGIN_BYTES_MAX: u64 = 1 << 20;
+
+pub(super) struct Access {
+    pub server: String,
+    pub tls: Tls,
+    /// The header `authorization`.
+    pub authorization: Option<String>,
+}
+
+pub(super) async fn find(context: &Context<'_>) -> Result<Access, String> {
+    if let Some(path) = context.written("kubeconfig") {
+        return from_file(Path::new(path)).await;
+    }
+    // `kubectl` merges several files; here the first one counts.
+    let listed = context.get("kubeconfig").unwrap_or_default().split(':').map(Path::new).find(|path| path.is_file());
+    let default = context.in_home(".kube/config").filter(|path| path.is_file());
+    match listed.or(default.as_deref()) {
+        Some(path) => from_file(path).await,
+        None => from_pod(context, Path::new(SERVICE_ACCOUNT)).await,
+    }
+}
+
+async fn from_pod(context: &Context<'_>, folder: &Path) -> Result<Access, String> {
+    let variables = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(|name| context.variable(name));
+    let [Some(host), Some(port)] = variables else {
+        return Err("no kubeconfig file, and this is not a pod: set kubeconfig=…".to_owned());
+    };
+    let port = port.parse().map_err(|_| format!("KUBERNETES_SERVICE_PORT={port} is not a port"))?;
+    let token = file::read(folder.join("token")).await?;
+    let authorities = Some(file::read(folder.join("ca.crt")).await?.into_bytes());
+    Ok(Access {
+        server: format!("https://{}", addr::host_port(host, port)),
+        tls: Tls { authorities, ..Tls::default() },
+        authorization: Some(format!("Bearer {}", token.trim())),
+    })
+}
+
+async fn from_file(path: &Path) -> Result<Access, String> {
+    let within = |error: String| format!("{}: {error}", path.display());
+    let config = kubeconfig::parse(&file::read(path).await?).map_err(within)?;
+    let folder = path.parent().unwrap_or(Path::new(""));
+    let Kubeconfig { server, is_insecure, server_name, .. } = config;
+    let authorities = load(config.authorities, folder).await?;
+    let (mut certificate, mut key) = (load(config.certificate, folder).await?, load(config.key, folder).await?);
+    let mut token = load(config.token, folder).await?.map(|token| String::from_utf8_lossy(&token).trim().to_owned());
+    if let Some(plugin) = config.plugin {
+        let status = run(&plugin, folder).await.map_err(within)?;
+        token = string(&status, "/token");
+        certificate = string(&status, "/clientCertificateData").map(String::into_bytes);
+        key = string(&status, "/clientKeyData").map(String::into_bytes);
+    }
+    let identity = certificate.zip(key).map(|(certificate, key)| [certificate, key].join(&b'\n'));
+    let basic = config.user.map(|(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))));
+    let authorization = token.map(|token| format!("Bearer {token}")).or(basic);
+    Ok(Access { server, tls: Tls { authorities, identity, is_insecure, server_name }, authorization })
+}
+
+/// Paths are relative to the folder of the kubeconfig file.
+async fn load(content: Option<Content>, folder: &Path) -> Result<Option<Vec<u8>>, String> {
+    match content {
+        Some(Content::Data(data)) => Ok(Some(data)),
+        Some(Content::File(path)) => file::read(folder.join(path)).await.map(|text| Some(text.into_bytes())),
+        None => Ok(None),
+    }
+}
+
+/// Runs the program that gets credentials for a cluster in a cloud, and returns the `status` that it prints.
+async fn run(plugin: &Plugin, folder: &Path) -> Result<Value, String> {
+    let name = &plugin.command;
+    let failed = |error: std::io::Error| format!("run {name}: {error}");
+    let info = json!({ "apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": { "interactive": false } });
+    // As in `kubectl`, a path is relative to the kubeconfig file, and a plain name is searched in `PATH`.
+    let mut child = Command::new(if name.contains('/') { folder.join(name) } else { name.into() })
+        .args(&plugin.arguments)
+        .envs(plugin.environment.iter().map(|(name, value)| (name, value)))
+        .env("KUBERNETES_EXEC_INFO", info.to_string())
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(failed)?;
+    let mut output = Vec::new();
+    let stdout = child.stdout.take().ok_or_else(|| format!("run {name}: no output"))?;
+    let mut stdout = stdout.take(PLUGIN_BYTES_MAX);
+    let exit = timeout(PLUGIN_TIME_MAX, async {
+        stdout.read_to_end(&mut output).await?;
+        child.wait().await
+    });
+    let exit = exit.await.map_err(|_| format!("{name} did not end within {PLUGIN_TIME_MAX:?}"))?.map_err(failed)?;
+    if !exit.success() {
+        return Err(format!("{name} failed with {exit}: run it by hand to see why"));
+    }
+    let credential: Value =
+        serde_json::from_slice(&output).map_err(|error| format!("the output of {name}: {error}"))?;
+    Ok(credential["status"].clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_config::JoinTarget;
+
+    use super::*;
+    use crate::providers::context::Environment;
+
+    #[tokio::test]
+    async fn pod_uses_its_service_account() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::write(dir.path().join("token"), "abc\n").expect("written");
+        std::fs::write(dir.path().join("ca.crt"), "pem").expect("written");
+        let Ok(JoinTarget::Provider(entry)) = JoinTarget::parse("provider=k8s") else { panic!("a valid entry") };
+        let pod = [("KUBERNETES_SERVICE_HOST", "fd00::1".to_owned()), ("KUBERNETES_SERVICE_PORT", "443".to_owned())];
+        let environment = Environment::of(&pod);
+        let access = from_pod(&Context::new(&entry, &environment), dir.path()).await.expect("a pod");
+        assert_eq!(
+            (access.server.as_str(), access.authorization.as_deref()),
+            ("https://[fd00::1]:443", Some("Bearer abc"))
+        );
+        assert_eq!(access.tls.authorities.as_deref(), Some(&b"pem"[..]));
+        let environment = Environment::of(&[]);
+        let outside = from_pod(&Context::new(&entry, &environment), dir.path()).await.err().unwrap_or_default();
+        assert!(outside.contains("this is not a pod: set kubeconfig="), "{outside}");
+    }
+
+    #[tokio::test]
+    async fn program_of_the_kubeconfig_gets_the_token() {
+        let run_shell = async |script: &str| {
+            let (arguments, environment) =
+                (vec!["-c".to_owned(), script.to_owned()], vec![("A".to_owned(), "x".to_owned())]);
+            let plugin = Plugin { command: "sh".to_owned(), arguments, environment, api_version: "v1".to_owned() };
+            run(&plugin, Path::new("/nonexistent")).await
+        };
+        let status = run_shell(r#"echo note >&2; echo "{\"status\":{\"token\":\"$A\"}}""#).await;
+        assert_eq!(status, Ok(json!({ "token": "x" })));
+        let failed = run_shell("exit 3").await.expect_err("a failure");
+        assert!(failed.contains("sh failed with exit status: 3"), "{failed}");
+    }
+
+    #[tokio::test]
+    async fn path_of_the_program_is_relative_to_the_kubeconfig() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::os::unix::fs::symlink("/bin/sh", dir.path().join("sh")).expect("a link");
+        let exec = json!({"command": "./sh", "args": ["-c", r#"echo '{"status":{"token":"t"}}'"#]});
+        let config = json!({"current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "k", "user": "u"}}],
+            "clusters": [{"name": "k", "cluster": {"server": "https://127.0.0.1:1", "tls-server-name": "api"}}],
+            "users": [{"name": "u", "user": {"exec": exec}}]});
+        std::fs::write(dir.path().join("config"), config.to_string()).expect("written");
+        let access = from_file(&dir.path().join("config")).await.expect("credentials");
+        assert_eq!(
+            (access.authorization.as_deref(), access.tls.server_name.as_deref()),
+            (Some("Bearer t"), Some("api"))
+        );
+    }
+}

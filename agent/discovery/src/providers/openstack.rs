@@ -1,0 +1,93 @@
+//! `provider=os`: active servers of an OpenStack project with a key and value in their metadata.
+
+use serde_json::{Value, json};
+
+use super::context::Context;
+use super::http::{Request, Tls, items, query, string};
+
+const PAGE: &str = "200";
+
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+    let is_insecure = context.get("insecure").is_some_and(|text| agent_config::parse_bool(text) != Some(false));
+    let context = &context.with_tls(Tls { is_insecure, ..Tls::default() });
+    // An argument comes before a variable.
+    let id = context
+        .written("project_id")
+        .or(context.get("project_id").filter(|_| context.written("project_name").is_none()));
+    let project = match (id, context.get("project_name")) {
+        (Some(id), _) => json!({ "id": id }),
+        (None, Some(name)) => json!({ "name": name, "domain": domain(context) }),
+        (None, None) => json!({ "id": own_project(context).await? }),
+    };
+    let mut identity = context.url("auth_url", "https")?;
+    if !identity.ends_with("/v3") {
+        identity += "/v3";
+    }
+    let body = login(context, &project)?.to_string();
+    let request =
+        || Request::post("the OpenStack login", format!("{identity}/auth/tokens"), "application/json", body.clone());
+    let answer = context.http.send(request).await?;
+    let token = answer.header("x-subject-token").ok_or("the answer to the OpenStack login has no token")?;
+    let region = context.text("region");
+    let compute = compute_url(&answer.json()?, region)
+        .ok_or_else(|| format!("OpenStack has no public compute service in the region {region}: check region"))?;
+    let (key, value) = (context.need("tag_key")?, context.need("tag_value")?);
+    let request = |marker: &String| {
+        let mut pairs = vec![("status", "ACTIVE")];
+        pairs.extend(project["id"].as_str().map(|id| ("project_id", id)));
+        pairs.push(("limit", PAGE));
+        if !marker.is_empty() {
+            pairs.push(("marker", marker));
+        }
+        let request = Request::get("openstack list servers", format!("{compute}/servers/detail?{}", query(&pairs)));
+        request.header("x-auth-token", token).advice("the user needs a role in the project that can list servers")
+    };
+    context.http.pages(String::new(), request, |_, answer| Ok(read_servers(&answer.json()?, key, value))).await
+}
+
+async fn own_project(context: &Context<'_>) -> Result<String, String> {
+    const ADVICE: &str = "set project_id=…, unless this is an instance of OpenStack";
+    let url = format!("{}/openstack/latest/meta_data.json", context.url("metadata_endpoint", "http")?);
+    let metadata = context.http.send(|| Request::metadata(url.clone()).advice(ADVICE)).await?.json()?;
+    string(&metadata, "/project_id").ok_or_else(|| format!("the metadata of this instance names no project: {ADVICE}"))
+}
+
+/// The body of the request for a token that is valid for the project.
+fn login(context: &Context<'_>, project: &Value) -> Result<Value, String> {
+    let identity = if let Some(token) = context.get("token") {
+        json!({ "methods": ["token"], "token": { "id": token } })
+    } else {
+        let (name, password) = (context.need("user_name")?, context.need("password")?);
+        json!({ "methods": ["password"], "password": { "user": { "name": name, "password": password, "domain": domain(context) } } })
+    };
+    Ok(json!({ "auth": { "identity": identity, "scope": { "project": project } } }))
+}
+
+fn domain(context: &Context<'_>) -> Value {
+    match (context.get("domain_id"), context.get("domain_name")) {
+        (Some(id), _) => json!({ "id": id }),
+        (None, Some(name)) => json!({ "name": name }),
+        (None, None) => json!({ "id": "default" }),
+    }
+}
+
+fn compute_url(json: &Value, region: &str) -> Option<String> {
+    let services = items(json, "/token/catalog").iter().filter(|service| service["type"] == "compute");
+    let mut endpoints = services.flat_map(|service| items(service, "/endpoints"));
+    let is_wanted = |endpoint: &&Value| {
+        endpoint["interface"] == "public" && (endpoint["region"] == region || endpoint["region_id"] == region)
+    };
+    string(endpoints.find(is_wanted)?, "/url").map(|url| url.trim_end_matches('/').to_owned())
+}
+
+/// The fixed addresses of the servers with the metadata, and the last server if there are more.
+fn read_servers(json: &Value, key: &str, value: &str) -> (Vec<String>, Option<String>) {
+    let servers = items(json, "/servers");
+    let tagged = servers.iter().filter(|server| server["metadata"][key] == value);
+    let networks = tagged.filter_map(|server| server["addresses"].as_object()).flat_map(|networks| networks.values());
+    let addresses = networks.filter_map(Value::as_array).flatten();
+    let fixed = addresses.filter(|address| address["OS-EXT-IPS:type"] == "fixed");
+    let has_more = items(json, "/servers_links").iter().any(|link| link["rel"] == "next");
+    let last = servers.last().filter(|_| has_more).and_then(|server| string(server, "/id"));
+    (fixed.filter_map(|address| string(address, "/addr")).collect(), last)
+}

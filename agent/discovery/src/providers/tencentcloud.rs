@@ -1,0 +1,121 @@
+//! `provider=tencentcloud`: running instances of Tencent Cloud with a tag.
+
+use agent_runtime::clock;
+use jiff::Timestamp;
+use serde_json::json;
+use shared_time::WallTime;
+
+use super::context::Context;
+use super::http::{Request, items, string};
+use super::{instance_role, signature};
+
+/// At most 100.
+const PAGE: u64 = 100;
+
+struct Credentials {
+    id: String,
+    key: String,
+    token: Option<String>,
+}
+
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+    let (endpoint, region) = (context.url("endpoint", "https")?, context.need("region")?);
+    let tag = format!("tag:{}", context.need("tag_key")?);
+    let filters = json!([
+        { "Name": "instance-state", "Values": ["RUNNING"] },
+        { "Name": tag, "Values": [context.need("tag_value")?] },
+    ]);
+    let addresses =
+        if context.text("address_type") == "public_v4" { "/PublicIpAddresses/0" } else { "/PrivateIpAddresses/0" };
+    let credentials = credentials(context).await?;
+    let request = |offset: &u64| {
+        let body = json!({ "Filters": filters, "Offset": offset, "Limit": PAGE }).to_string();
+        let request =
+            Request::post("cvm DescribeInstances", format!("{endpoint}/"), "application/json; charset=utf-8", body);
+        let request = sign(&credentials, request, clock::wall());
+        request
+            .header("x-tc-action", "DescribeInstances")
+            .header("x-tc-version", "2017-03-12")
+            .header("x-tc-region", region)
+    };
+    context
+        .http
+        .pages(0, request, |offset, answer| {
+            let json = answer.json()?;
+            // Errors have the status 200.
+            if let Some(code) = string(&json, "/Response/Error/Code") {
+                return Err(refusal(&code, &string(&json, "/Response/Error/Message").unwrap_or_default()));
+            }
+            let found = items(&json, "/Response/InstanceSet").iter().filter_map(|instance| string(instance, addresses));
+            let has_more = json["Response"]["TotalCount"].as_u64().is_some_and(|total| total > offset + PAGE);
+            Ok((found.collect(), has_more.then_some(offset + PAGE)))
+        })
+        .await
+}
+
+fn refusal(code: &str, message: &str) -> String {
+    let advice = match code {
+        _ if code.starts_with("UnauthorizedOperation") => "the key needs cvm:DescribeInstances",
+        _ if code.starts_with("AuthFailure") => "check access_key_id and access_key_secret",
+        "UnsupportedRegion" => "check region",
+        _ => "",
+    };
+    let separator = if advice.is_empty() { "" } else { ": " };
+    format!("{code} from cvm DescribeInstances{separator}{advice} ({message})")
+}
+
+async fn credentials(context: &Context<'_>) -> Result<Credentials, String> {
+    if let Some(id) = context.get("access_key_id") {
+        let (key, token) = (context.need("access_key_secret")?, context.get("security_token"));
+        return Ok(Credentials { id: id.to_owned(), key: key.to_owned(), token: token.map(str::to_owned) });
+    }
+    let list = format!("{}/latest/meta-data/cam/security-credentials/", context.url("metadata_endpoint", "http")?);
+    let advice = "give this instance a CAM role, or set access_key_id and access_key_secret";
+    let role = instance_role::credentials(context, &list, &[], advice).await?;
+    let found = string(&role, "/TmpSecretId").zip(string(&role, "/TmpSecretKey"));
+    let (id, key) = found.ok_or_else(|| format!("the role of this instance has no credentials: {advice}"))?;
+    Ok(Credentials { id, key, token: string(&role, "/Token") })
+}
+
+/// Signs the host and the headers that are set, with a signature of version 3.
+fn sign(credentials: &Credentials, request: Request, at: WallTime) -> Request {
+    let at = Timestamp::from_microsecond(at.micros()).unwrap_or(Timestamp::UNIX_EPOCH);
+    let (time, date) = (at.as_second().to_string(), at.strftime("%Y-%m-%d").to_string());
+    let (canonical, headers) = signature::canonical(&request);
+    let scope = format!("{date}/cvm/tc3_request");
+    let text = format!("TC3-HMAC-SHA256\n{time}\n{scope}\n{}", signature::sha256(&canonical));
+    let parts = [&*date, "cvm", "tc3_request", &*text];
+    let signature = signature::hex(&signature::chain(&format!("TC3{}", credentials.key), &parts));
+    let credential = format!("Credential={}/{scope}", credentials.id);
+    let request = request.header("x-tc-timestamp", time).header(
+        "authorization",
+        format!("TC3-HMAC-SHA256 {credential}, SignedHeaders={headers}, Signature={signature}"),
+    );
+    credentials.token.iter().fold(request, |request, token| request.header("x-tc-token", token))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The example in the reference of the API.
+    #[test]
+    fn signature_is_that_of_the_published_example() {
+        let key = "Gu5t9xGARNpq86cd98joQYCN3*******".to_owned();
+        let credentials = Credentials { id: "id".to_owned(), key, token: None };
+        let body = r#"{"Limit": 1, "Filters": [{"Values": ["\u672a\u547d\u540d"], "Name": "instance-name"}]}"#;
+        let url = "https://cvm.tencentcloudapi.com/".to_owned();
+        let request = Request::post("DescribeInstances", url, "application/json; charset=utf-8", body.to_owned());
+        let signed = sign(&credentials, request, WallTime::from_micros(1_551_113_065_000_000));
+        let header = signed.headers.iter().find(|(name, _)| *name == "authorization").expect("a signature");
+        let expected = "Signature=2230eefd229f582d8b1b891af7107b91597240707d778ab3738f756258d7652c";
+        assert!(header.1.ends_with(expected), "{}", header.1);
+    }
+
+    #[test]
+    fn refusals_say_what_to_change() {
+        let text = refusal("UnauthorizedOperation", "no");
+        assert_eq!(text, "UnauthorizedOperation from cvm DescribeInstances: the key needs cvm:DescribeInstances (no)");
+        assert_eq!(refusal("RequestLimitExceeded", "slow"), "RequestLimitExceeded from cvm DescribeInstances (slow)");
+    }
+}

@@ -1,0 +1,44 @@
+//! `provider=triton`: instances at Joyent Triton, whose requests an SSH agent signs.
+
+mod ssh_agent;
+
+use agent_runtime::clock;
+use serde_json::Value;
+
+use super::context::Context;
+use super::http::{Request, items, query, string};
+
+/// At most 1,000.
+const PAGE: usize = 200;
+
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+    let (url, account) = (context.url("url", "https")?, context.need("account")?);
+    let socket =
+        context.variable("SSH_AUTH_SOCK").ok_or("provider=triton needs an SSH agent: SSH_AUTH_SOCK is not set")?;
+    let date = clock::wall().http_date();
+    let key = ssh_agent::sign(socket, context.need("key_id")?, &format!("date: {date}")).await?;
+    let authorization = format!(
+        "Signature keyId=\"/{account}/keys/{}\",algorithm=\"rsa-sha256\",headers=\"date\",signature=\"{}\"",
+        key.fingerprint, key.signature
+    );
+    let tag = context.get("tag_key").map(|name| (format!("tag.{name}"), context.text("tag_value")));
+    let request = |offset: &usize| {
+        let (limit, offset) = (PAGE.to_string(), offset.to_string());
+        let mut pairs = vec![("limit", &*limit), ("offset", &*offset)];
+        pairs.extend(tag.as_ref().map(|(name, value)| (name.as_str(), *value)));
+        Request::get("triton ListMachines", format!("{url}/{account}/machines?{}", query(&pairs)))
+            .header("date", &date)
+            .header("authorization", &authorization)
+            .header("accept-version", "~8")
+            .advice("the key must belong to the account")
+    };
+    context
+        .http
+        .pages(0, request, |offset, answer| {
+            let json: Value = answer.json()?;
+            let machines = items(&json, "");
+            let next = (machines.len() == PAGE).then_some(offset + PAGE);
+            Ok((machines.iter().filter_map(|machine| string(machine, "/primaryIp")).collect(), next))
+        })
+        .await
+}

@@ -1,0 +1,551 @@
+//! PURE: builds a response from a query and the catalog's answer: the records, their order, and how many fit.
+//!
+//! [`super::responder`] reads the catalog, resolves aliases and hands in the random generator.
+
+use std::collections::{BTreeMap, HashSet};
+use std::net::IpAddr;
+
+use agent_store::command::CheckStatus;
+use agent_store::query::{InstanceHealth, Node, NodeServices};
+use hickory_proto::rr::RecordType;
+use rand::{Rng, RngCore};
+
+use super::domain::Name;
+use super::record::{Data, Record, Soa};
+use super::request::Request;
+use super::wire::{self, Response, ResponseCode, Transport, UDP_SIZE_MIN};
+
+/// Consul: the most servers in an NS answer.
+const NAME_SERVERS_MAX: usize = 3;
+/// Consul: the most answers for a client without EDNS, whatever `udp_answer_limit` is.
+const PLAIN_UDP_ANSWERS_MAX: usize = 8;
+/// Consul: the most records of a resolved alias for such a client.
+const PLAIN_ALIAS_RECORDS_MAX: usize = 5;
+/// A TCP message cannot hold more.
+const TCP_ANSWERS_MAX: usize = 2048;
+const TCP_SRV_MAX: usize = 640;
+/// The smallest answer: a name pointer, ten fixed bytes and an IPv4 address.
+const ANSWER_SIZE_MIN: usize = 16;
+/// Consul: bytes of the 512 that stay free when the number of answers was limited.
+const NUMBER_LIMIT_SPARE: usize = 7;
+
+/// Settings of the answers. TTLs are in seconds.
+#[derive(Clone, Debug)]
+pub(super) struct AnswerConfig {
+    pub(super) node_ttl: u32,
+    /// By service name. `*` and a prefix that ends in `*` are patterns.
+    pub(super) service_ttl: BTreeMap<String, u32>,
+    pub(super) only_passing: bool,
+    pub(super) udp_answer_limit: usize,
+    /// 0: no limit.
+    pub(super) a_record_limit: usize,
+    pub(super) enable_truncate: bool,
+    pub(super) compress: bool,
+    pub(super) node_meta_txt: bool,
+    pub(super) soa_refresh: u32,
+    pub(super) soa_retry: u32,
+    pub(super) soa_expire: u32,
+    pub(super) soa_min_ttl: u32,
+}
+
+/// Builds the response to one query.
+pub(super) struct AnswerBuilder<'a> {
+    pub(super) request: &'a Request,
+    pub(super) transport: Transport,
+    pub(super) config: &'a AnswerConfig,
+    /// The domain of the names in the answer, with the final dot.
+    pub(super) domain: &'a str,
+    /// The datacenter that the query names, or the agent's.
+    pub(super) datacenter: &'a str,
+    /// Unix time in seconds: the serial of the SOA record.
+    pub(super) now: u32,
+    /// The records of resolved aliases, by name in lower case.
+    pub(super) aliases: &'a BTreeMap<String, Vec<Record>>,
+}
+
+impl AnswerConfig {
+    /// Consul: an exact name wins over patterns, and the longest pattern over others.
+    pub(super) fn service_ttl(&self, service: &str) -> u32 {
+        if let Some(ttl) = self.service_ttl.get(service) {
+            return *ttl;
+        }
+        let patterns = self.service_ttl.iter().filter_map(|(name, ttl)| Some((name.strip_suffix('*')?, ttl)));
+        let longest = patterns.filter(|(prefix, _)| service.starts_with(prefix)).max_by_key(|(prefix, _)| prefix.len());
+        longest.map_or(0, |(_, ttl)| *ttl)
+    }
+}
+
+impl AnswerBuilder<'_> {
+    pub(super) fn node(&self, found: Option<&NodeServices>) -> Response {
+        let record_type = self.request.record_type;
+        let Some(found) = found else { return self.no_such_name() };
+        let mut response = authoritative(ResponseCode::NoError);
+        if record_type != RecordType::TXT {
+            self.push_node_records(&found.node, record_type, &self.request.name, &mut response.answers);
+        }
+        let section = match record_type {
+            RecordType::ANY | RecordType::TXT => &mut response.answers,
+            _ if self.config.node_meta_txt => &mut response.additionals,
+            _ => return response,
+        };
+        self.push_meta(&found.node, &self.request.name, self.config.node_ttl, section);
+        response
+    }
+
+    /// Consul: queries of other types for a node get an empty answer, whether the node exists or not.
+    pub(super) fn answers_node(record_type: RecordType) -> bool {
+        matches!(record_type, RecordType::ANY | RecordType::A | RecordType::AAAA | RecordType::TXT)
+    }
+
+    pub(super) fn service(&self, service: &str, instances: &[InstanceHealth], rng: &mut dyn RngCore) -> Response {
+        let serving = Shuffled::new(instances, self.config.only_passing, rng);
+        self.instances(serving, self.config.service_ttl(service))
+    }
+
+    /// The answer of a prepared query, whose instances are selected and in order. `ttl` is the query's own.
+    pub(super) fn prepared_query(&self, service: &str, ttl: Option<u32>, instances: &[InstanceHealth]) -> Response {
+        self.instances(instances.iter(), ttl.unwrap_or_else(|| self.config.service_ttl(service)))
+    }
+
+    fn instances<'i>(&self, instances: impl Iterator<Item = &'i InstanceHealth>, ttl: u32) -> Response {
+        let mut serving = instances.peekable();
+        if serving.peek().is_none() {
+            return self.no_such_name();
+        }
+        let mut response = authoritative(ResponseCode::NoError);
+        if self.request.record_type == RecordType::SRV {
+            self.srv_answers(serving, ttl, &mut response);
+        } else {
+            self.address_answers(serving, ttl, &mut response);
+        }
+        if response.answers.is_empty() && !response.truncated {
+            response.authorities.push(self.soa_record());
+        }
+        response
+    }
+
+    pub(super) fn soa(&self, servers: &[InstanceHealth], rng: &mut dyn RngCore) -> Response {
+        let servers = self.name_servers(servers, rng);
+        Response {
+            answers: vec![self.soa_record()],
+            authorities: servers.answers,
+            additionals: servers.additionals,
+            ..authoritative(ResponseCode::NoError)
+        }
+    }
+
+    pub(super) fn name_servers(&self, servers: &[InstanceHealth], rng: &mut dyn RngCore) -> Response {
+        let mut response = authoritative(ResponseCode::NoError);
+        let Some(owner) = Name::from_parts(&[self.domain]) else { return response };
+        for server in Shuffled::new(servers, self.config.only_passing, rng) {
+            let node = &server.node;
+            let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '-';
+            if !node.fields.name.chars().all(is_valid) {
+                continue;
+            }
+            let Some(name) = self.node_name(node, &node.fields.datacenter).map(|name| name.to_lowercase()) else {
+                continue;
+            };
+            let ttl = self.config.node_ttl;
+            self.push_node_records(node, RecordType::ANY, &name, &mut response.additionals);
+            response.answers.push(Record { owner: owner.clone(), ttl, data: Data::Ns(name) });
+            if response.answers.len() == NAME_SERVERS_MAX {
+                break;
+            }
+        }
+        response
+    }
+
+    /// Consul: the answer is an address record whatever type was asked for, with its name in lower case and under
+    /// the first domain. `subdomain` is the name up to the domain.
+    pub(super) fn address(&self, subdomain: &str, ip: Option<IpAddr>) -> Response {
+        let owner = Name::from_parts(&[subdomain, self.domain]).unwrap_or_else(|| self.request.name.to_lowercase());
+        let record = |ip| Record { owner, ttl: self.config.node_ttl, data: Data::address(ip) };
+        Response { answers: ip.map(record).into_iter().collect(), ..authoritative(ResponseCode::NoError) }
+    }
+
+    pub(super) fn no_such_name(&self) -> Response {
+        Response { authorities: vec![self.soa_record()], ..authoritative(ResponseCode::NameError) }
+    }
+
+    /// `found` is the node with the address, or a node with the one service that has the address.
+    pub(super) fn pointer(&self, found: Option<&NodeServices>) -> Option<Response> {
+        let found = found?;
+        let target = match found.services.first() {
+            None => self.node_name(&found.node, self.datacenter),
+            Some(service) => Name::from_parts(&[&service.fields.name, "service", self.datacenter, self.domain]),
+        };
+        let record = Record { owner: self.request.name.clone(), ttl: 0, data: Data::Ptr(target?) };
+        let authorities = Vec::from_iter((self.request.record_type == RecordType::SOA).then(|| self.soa_record()));
+        Some(Response { answers: vec![record], authorities, ..authoritative(ResponseCode::NoError) })
+    }
+
+    /// An upper bound for the instances in the answer.
+    fn instances_max(&self) -> usize {
+        let limit = wire::size_limit(self.request, self.transport);
+        match self.transport {
+            Transport::Tcp if self.request.record_type == RecordType::SRV => TCP_SRV_MAX,
+            Transport::Tcp => TCP_ANSWERS_MAX,
+            // Consul: a response of 512 bytes is limited by number, a larger one by size.
+            Transport::Udp if self.is_limited_by_number() => self.config.udp_answer_limit.min(PLAIN_UDP_ANSWERS_MAX),
+            Transport::Udp => limit / ANSWER_SIZE_MIN,
+        }
+    }
+
+    /// Whether the response is limited by the number of its answers before its size.
+    fn is_limited_by_number(&self) -> bool {
+        self.transport == Transport::Udp && wire::size_limit(self.request, self.transport) == UDP_SIZE_MIN
+    }
+
+    /// How many of `units` fit. Consul: after a limit by number, sizes are measured as if names were not
+    /// compressed.
+    fn fitting<'r>(&self, units: impl Iterator<Item = (&'r Record, &'r [Record])>, is_truncated: bool) -> usize {
+        let limit = wire::size_limit(self.request, self.transport);
+        if is_truncated && self.is_limited_by_number() {
+            return wire::fitting_plain(self.request, units, limit - NUMBER_LIMIT_SPARE);
+        }
+        wire::fitting(self.request, units, limit, self.config.compress)
+    }
+
+    /// Whether all of `response` fits.
+    fn fits(&self, response: &Response) -> bool {
+        let limit = wire::size_limit(self.request, self.transport);
+        wire::size_max(self.request, response) <= limit
+            || wire::size(self.request, response, self.config.compress) <= limit
+    }
+
+    fn address_answers<'i>(
+        &self,
+        instances: impl Iterator<Item = &'i InstanceHealth>,
+        ttl: u32,
+        response: &mut Response,
+    ) {
+        let record_limit = match self.config.a_record_limit {
+            0 => usize::MAX,
+            limit => limit,
+        };
+        let answers_max = self.instances_max();
+        let mut seen = HashSet::new();
+        let mut alias = Vec::new();
+        let mut is_truncated = false;
+        let (mut records, mut none) = (Vec::new(), Vec::new());
+        for instance in instances {
+            records.clear();
+            self.push_instance(instance, ttl, &mut records, &mut none);
+            match records.first().map(|record| &record.data) {
+                None => continue,
+                // Consul: one alias is the whole answer, and only when no instance has an address.
+                Some(Data::Cname(_)) => {
+                    if alias.is_empty() {
+                        std::mem::swap(&mut alias, &mut records);
+                    }
+                    continue;
+                }
+                Some(Data::A(ip)) if !seen.insert(IpAddr::V4(*ip)) => continue,
+                Some(Data::Aaaa(ip)) if !seen.insert(IpAddr::V6(*ip)) => continue,
+                Some(_) => {}
+            }
+            if response.answers.len() >= answers_max {
+                is_truncated = true;
+                break;
+            }
+            response.answers.append(&mut records);
+            if response.answers.len() == record_limit {
+                break;
+            }
+        }
+        if response.answers.is_empty() {
+            is_truncated = alias.len() > answers_max;
+            alias.truncate(answers_max);
+            response.answers = alias;
+        }
+        if is_truncated || !self.fits(response) {
+            let units = response.answers.iter().map(|record| (record, &[][..]));
+            let count = self.fitting(units, is_truncated);
+            is_truncated |= count < response.answers.len();
+            response.answers.truncate(count);
+        }
+        response.truncated = is_truncated && self.config.enable_truncate;
+    }
+
+    fn srv_answers<'i>(&self, instances: impl Iterator<Item = &'i InstanceHealth>, ttl: u32, response: &mut Response) {
+        let answers_max = self.instances_max();
+        let mut seen = HashSet::new();
+        // The end of each answer's records in `additionals`.
+        let mut ends = Vec::new();
+        let mut is_truncated = false;
+        let Response { answers, additionals, .. } = &mut *response;
+        for instance in instances {
+            let fields = &instance.service.fields;
+            if !seen.insert((&instance.node.fields.name, &fields.address, fields.port)) {
+                continue;
+            }
+            is_truncated = answers.len() == answers_max;
+            if is_truncated {
+                break;
+            }
+            self.push_instance(instance, ttl, answers, additionals);
+            if answers.len() == ends.len() {
+                continue;
+            }
+            if self.config.node_meta_txt
+                && !instance.node.fields.meta.is_empty()
+                && let Some(owner) = self.node_name(&instance.node, self.datacenter)
+            {
+                self.push_meta(&instance.node, &owner, ttl, additionals);
+            }
+            ends.push(additionals.len());
+        }
+        let mut is_over_size = false;
+        if is_truncated || !self.fits(response) {
+            // Consul: in a truncated response each target keeps one additional record, its address.
+            is_over_size = self.truncate_srv(&ends, is_truncated, response);
+        }
+        response.truncated = (is_truncated || is_over_size) && self.config.enable_truncate;
+    }
+
+    /// Keeps the answers that fit, each with its first additional record. Returns whether any were dropped.
+    fn truncate_srv(&self, ends: &[usize], is_truncated: bool, response: &mut Response) -> bool {
+        let begins = std::iter::once(&0).chain(ends);
+        let first = begins.zip(ends).map(|(begin, end)| *begin..*end.min(&(begin + 1)));
+        let Response { answers, additionals, .. } = response;
+        let units = answers.iter().zip(first.clone()).map(|(answer, one)| (answer, &additionals[one]));
+        let count = self.fitting(units, is_truncated);
+        let is_over_size = count < answers.len();
+        *additionals = first.take(count).flatten().map(|at| additionals[at].clone()).collect();
+        answers.truncate(count);
+        is_over_size
+    }
+
+    /// Appends the answers for one instance and their additional records.
+    fn push_instance(
+        &self,
+        instance: &InstanceHealth,
+        ttl: u32,
+        answers: &mut Vec<Record>,
+        additionals: &mut Vec<Record>,
+    ) {
+        let InstanceHealth { node, service, .. } = instance;
+        let node_address = || node.ip().map_or(InstanceAddress::Name(&node.fields.address), InstanceAddress::Node);
+        let address = match (service.fields.address.as_str(), service.ip()) {
+            ("", _) => node_address(),
+            (_, Some(ip)) => InstanceAddress::Service(ip),
+            // Consul: an address equal to the query's name would be an alias of itself.
+            (name, None) if node.ip().is_some() && self.is_query_name(name) => node_address(),
+            (name, None) => InstanceAddress::Name(name),
+        };
+        match address {
+            InstanceAddress::Node(ip) | InstanceAddress::Service(ip)
+                if !accepts_address(self.request.record_type, ip) => {}
+            InstanceAddress::Node(ip) | InstanceAddress::Service(ip) if self.request.record_type != RecordType::SRV => {
+                answers.push(Record { owner: self.request.name.clone(), ttl, data: Data::address(ip) });
+            }
+            InstanceAddress::Node(ip) => {
+                self.push_srv(instance, ip, ttl, self.node_name(&instance.node, self.datacenter), answers, additionals);
+            }
+            InstanceAddress::Service(ip) => {
+                let target = Name::from_parts(&[&hex(ip), "addr", self.datacenter, self.domain]);
+                self.push_srv(instance, ip, ttl, target, answers, additionals);
+            }
+            InstanceAddress::Name(name) => self.push_alias(instance, name, ttl, answers, additionals),
+        }
+    }
+
+    /// Consul: this comparison is case-sensitive.
+    fn is_query_name(&self, name: &str) -> bool {
+        Name::from_parts(&[name]).is_some_and(|name| name == self.request.name)
+    }
+
+    fn push_srv(
+        &self,
+        instance: &InstanceHealth,
+        ip: IpAddr,
+        ttl: u32,
+        target: Option<Name>,
+        answers: &mut Vec<Record>,
+        additionals: &mut Vec<Record>,
+    ) {
+        let Some(target) = target else { return };
+        answers.push(self.srv_record(instance, ttl, target.clone()));
+        additionals.push(Record { owner: target, ttl, data: Data::address(ip) });
+    }
+
+    fn push_alias(
+        &self,
+        instance: &InstanceHealth,
+        name: &str,
+        ttl: u32,
+        answers: &mut Vec<Record>,
+        additionals: &mut Vec<Record>,
+    ) {
+        let Some(target) = Name::from_parts(&[name]).filter(|target| !target.is_root()) else { return };
+        // Consul: the alias's records up to the first that is neither an address nor a CNAME.
+        let is_address = |record: &&Record| matches!(record.data, Data::Cname(_) | Data::A(_) | Data::Aaaa(_));
+        let records_max = if self.request.edns.is_some() { usize::MAX } else { PLAIN_ALIAS_RECORDS_MAX };
+        let found = self.alias_records(name).iter().take_while(is_address).take(records_max);
+        let found = found.map(|record| Record { ttl, ..record.clone() });
+        if self.request.record_type == RecordType::SRV {
+            answers.push(self.srv_record(instance, ttl, target));
+            additionals.extend(found);
+        } else {
+            answers.push(Record { owner: self.request.name.clone(), ttl, data: Data::Cname(target) });
+            answers.extend(found);
+        }
+    }
+
+    fn srv_record(&self, instance: &InstanceHealth, ttl: u32, target: Name) -> Record {
+        let port = instance.service.fields.port;
+        let data = Data::Srv { priority: 1, weight: weight(instance), port, target };
+        Record { owner: self.request.name.clone(), ttl, data }
+    }
+
+    fn push_node_records(&self, node: &Node, record_type: RecordType, owner: &Name, out: &mut Vec<Record>) {
+        let address = node.fields.address.as_str();
+        let record = |data| Record { owner: owner.clone(), ttl: self.config.node_ttl, data };
+        match node.ip() {
+            Some(ip) if accepts_address(record_type, ip) => out.push(record(Data::address(ip))),
+            Some(_) => {}
+            None => {
+                let alias = Name::from_parts(&[address]).filter(|target| !target.is_root());
+                out.extend(alias.map(|target| record(Data::Cname(target))));
+                out.extend(self.alias_records(address).iter().cloned());
+            }
+        }
+    }
+
+    fn alias_records(&self, name: &str) -> &[Record] {
+        self.aliases.get(&name.to_ascii_lowercase()).map_or(&[], Vec::as_slice)
+    }
+
+    fn push_meta(&self, node: &Node, owner: &Name, ttl: u32, out: &mut Vec<Record>) {
+        let text = |(key, value): (&String, &String)| match key.to_ascii_lowercase().starts_with("rfc1035-") {
+            true => value.clone(),
+            false => attribute(key, value),
+        };
+        let record = |text| Record { owner: owner.clone(), ttl, data: Data::Txt(text) };
+        out.extend(node.fields.meta.iter().map(text).map(record));
+    }
+
+    fn node_name(&self, node: &Node, datacenter: &str) -> Option<Name> {
+        let datacenter = if datacenter.is_empty() { self.datacenter } else { datacenter };
+        Name::from_parts(&[&node.fields.name, "node", datacenter, self.domain])
+    }
+
+    fn soa_record(&self) -> Record {
+        let name = |before: &str| Name::from_parts(&[before, self.domain]).unwrap_or_else(Name::root);
+        let soa = Soa {
+            primary: name("ns"),
+            mailbox: name("hostmaster"),
+            serial: self.now,
+            refresh: self.config.soa_refresh,
+            retry: self.config.soa_retry,
+            expire: self.config.soa_expire,
+            minimum: self.config.soa_min_ttl,
+        };
+        Record { owner: name(""), ttl: self.config.soa_min_ttl, data: Data::Soa(Box::new(soa)) }
+    }
+}
+
+/// An authoritative response without records.
+pub(super) fn authoritative(code: ResponseCode) -> Response {
+    Response { code, authoritative: true, with_edns: true, ..Response::default() }
+}
+
+/// Consul: queries of these types are answered with address records, A and AAAA with those of their family.
+fn accepts_address(record_type: RecordType, ip: IpAddr) -> bool {
+    match record_type {
+        RecordType::SRV | RecordType::ANY | RecordType::NS | RecordType::TXT => true,
+        RecordType::A => ip.is_ipv4(),
+        RecordType::AAAA => ip.is_ipv6(),
+        _ => false,
+    }
+}
+
+/// The address of a node that is a name and has to be resolved.
+pub(super) fn node_alias(node: &Node) -> Option<&str> {
+    let address = node.fields.address.as_str();
+    node.ip().is_none().then_some(address).filter(|address| !address.is_empty())
+}
+
+/// The address of an instance that is a name and has to be resolved.
+pub(super) fn instance_alias(instance: &InstanceHealth) -> Option<&str> {
+    match instance.service.fields.address.as_str() {
+        "" => node_alias(&instance.node),
+        address => instance.service.ip().is_none().then_some(address),
+    }
+}
+
+/// The effective address of a service instance.
+enum InstanceAddress<'a> {
+    /// Its node's address.
+    Node(IpAddr),
+    /// An address of its own.
+    Service(IpAddr),
+    Name(&'a str),
+}
+
+fn weight(instance: &InstanceHealth) -> u16 {
+    let is = |status| instance.checks.iter().any(|check| check.fields.status == status);
+    let (passing, warning) = instance.service.fields.weights;
+    let weight = match (is(CheckStatus::Critical), is(CheckStatus::Warning)) {
+        (true, _) => 0,
+        (false, true) => warning,
+        (false, false) => passing,
+    };
+    u16::try_from(weight).unwrap_or(u16::MAX)
+}
+
+fn hex(ip: IpAddr) -> String {
+    match ip {
+        IpAddr::V4(ip) => format!("{:08x}", u32::from(ip)),
+        IpAddr::V6(ip) => format!("{:032x}", u128::from(ip)),
+    }
+}
+
+/// A TXT attribute by RFC 1464: backquotes, an `=` in the name and spaces around the name are quoted.
+fn attribute(key: &str, value: &str) -> String {
+    let inner = key.trim_matches(' ');
+    let leading = key.len() - key.trim_start_matches(' ').len();
+    let trailing = if inner.is_empty() { 0 } else { key.len() - leading - inner.len() };
+    let inner = inner.replace('`', "``").replace('=', "`=");
+    format!("{}{inner}{}={}", "` ".repeat(leading), "` ".repeat(trailing), value.replace('`', "``"))
+}
+
+/// Yields the serving instances in random order. Lazy, so that a large service costs only what its answer needs.
+struct Shuffled<'a, 'd> {
+    instances: &'a [InstanceHealth],
+    /// Indexes of the instances that were not yielded yet.
+    remaining: Vec<u32>,
+    only_passing: bool,
+    rng: &'d mut dyn RngCore,
+}
+
+impl<'a, 'd> Shuffled<'a, 'd> {
+    fn new(instances: &'a [InstanceHealth], only_passing: bool, rng: &'d mut dyn RngCore) -> Self {
+        let count = u32::try_from(instances.len()).unwrap_or(u32::MAX);
+        Self { instances, remaining: (0..count).collect(), only_passing, rng }
+    }
+
+    fn is_serving(&self, instance: &InstanceHealth) -> bool {
+        instance.checks.iter().all(|check| match check.fields.status {
+            CheckStatus::Passing => true,
+            CheckStatus::Warning => !self.only_passing,
+            CheckStatus::Critical => false,
+        })
+    }
+}
+
+impl<'a> Iterator for Shuffled<'a, '_> {
+    type Item = &'a InstanceHealth;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while !self.remaining.is_empty() {
+            let index = self.rng.random_range(0..self.remaining.len());
+            let instance = &self.instances[self.remaining.swap_remove(index) as usize];
+            if self.is_serving(instance) {
+                return Some(instance);
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,292 @@
+//! Sends queries for names outside the domain to the configured recursors, one after the other.
+//!
+//! [`super::upstream`] encodes the queries and validates the responses. Each query has a socket of its own: a forged
+//! response must guess its port and its ID, and the kernel drops packets from other addresses. The addresses of
+//! these sockets reveal loops: a query that arrives from one of them is the agent's own.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use agent_runtime::clock;
+use hickory_proto::rr::RecordType;
+use parking_lot::Mutex;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::time::timeout;
+
+use super::counters::Counters;
+use super::domain::Name;
+use super::record::Record;
+use super::request::Request;
+use super::upstream::{self, Verdict};
+use super::wire::{TCP_SIZE_MAX, Transport};
+
+/// Queries in flight to recursors. Half of the queries that one UDP socket holds, so that recursors that hang leave
+/// room for queries within the domain.
+const IN_FLIGHT_MAX: usize = 512;
+/// Equal queries in flight. More of them are a loop through another server, or a flood.
+const EQUAL_QUERIES_MAX: usize = 64;
+/// The time-out that Consul's DNS library uses for 0.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
+
+/// The configured recursors.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Recursors {
+    pub(super) addrs: Vec<SocketAddr>,
+    pub(super) timeout: Duration,
+}
+
+/// Resolves the configured recursors to socket addresses. Hosts may be names.
+pub async fn recursors(configured: &[String]) -> Result<Vec<SocketAddr>, String> {
+    let mut found = Vec::new();
+    for text in configured {
+        let invalid = |reason: String| format!("Invalid recursor address: {reason}");
+        let (host, port) = upstream::parse_address(text).map_err(invalid)?;
+        let address = match host.parse::<IpAddr>() {
+            Ok(ip) => Some(SocketAddr::new(ip, port)),
+            Err(_) => {
+                let looked_up = timeout(TIMEOUT_DEFAULT, tokio::net::lookup_host((host.as_str(), port))).await;
+                let addresses = looked_up
+                    .map_err(|_| invalid(format!("lookup {host}: i/o timeout")))?
+                    .map_err(|error| invalid(format!("lookup {host}: {error}")))?;
+                // Go's order: an IPv4 address first, if there is one.
+                let (four, six): (Vec<_>, Vec<_>) = addresses.partition(SocketAddr::is_ipv4);
+                four.first().or(six.first()).copied()
+            }
+        };
+        found.push(address.ok_or_else(|| invalid(format!("lookup {host}: no such host")))?);
+    }
+    Ok(found)
+}
+
+/// The queries in flight to recursors.
+#[derive(Debug, Default)]
+pub(super) struct InFlight {
+    state: Mutex<InFlightState>,
+}
+
+#[derive(Debug, Default)]
+struct InFlightState {
+    total: usize,
+    by_question: HashMap<(Name, RecordType), usize>,
+    sockets: HashSet<SocketAddr>,
+}
+
+/// Counts one query as in flight until dropped.
+struct Permit<'a> {
+    in_flight: &'a InFlight,
+    key: (Name, RecordType),
+}
+
+/// Registers the address of a query's socket until dropped.
+struct RegisteredSocket<'a> {
+    in_flight: &'a InFlight,
+    addr: SocketAddr,
+}
+
+impl InFlight {
+    fn with<T>(&self, change: impl FnOnce(&mut InFlightState) -> T) -> T {
+        change(&mut self.state.lock())
+    }
+
+    /// Whether `client` is the address of a socket from which this agent queries a recursor.
+    pub(super) fn is_own_socket(&self, client: SocketAddr) -> bool {
+        self.with(|state| state.sockets.contains(&client))
+    }
+
+    fn acquire(&self, request: &Request) -> Option<Permit<'_>> {
+        let key = (request.name.to_lowercase(), request.record_type);
+        let is_allowed = self.with(|state| {
+            let equal = state.by_question.get(&key).copied().unwrap_or(0);
+            let is_allowed = state.total < IN_FLIGHT_MAX && equal < EQUAL_QUERIES_MAX;
+            if is_allowed {
+                state.total += 1;
+                state.by_question.insert(key.clone(), equal + 1);
+            }
+            is_allowed
+        });
+        // Created only after counting, since its drop decrements the counters.
+        is_allowed.then(|| Permit { in_flight: self, key })
+    }
+
+    fn register_socket(&self, addr: SocketAddr) -> RegisteredSocket<'_> {
+        self.with(|state| state.sockets.insert(addr));
+        RegisteredSocket { in_flight: self, addr }
+    }
+}
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        self.in_flight.with(|state| {
+            state.total -= 1;
+            match state.by_question.get_mut(&self.key) {
+                Some(equal) if *equal > 1 => *equal -= 1,
+                _ => {
+                    state.by_question.remove(&self.key);
+                }
+            }
+        });
+    }
+}
+
+impl Drop for RegisteredSocket<'_> {
+    fn drop(&mut self) {
+        self.in_flight.with(|state| state.sockets.remove(&self.addr));
+    }
+}
+
+/// Sends the queries of one request.
+pub(super) struct RecursorClient<'a> {
+    pub(super) recursors: &'a Recursors,
+    pub(super) in_flight: &'a InFlight,
+    pub(super) counters: &'a Counters,
+}
+
+impl RecursorClient<'_> {
+    /// The response of the first recursor that answers with NOERROR or NXDOMAIN.
+    pub(super) async fn forward(&self, request: &Request, transport: Transport) -> Option<Vec<u8>> {
+        let _permit = self.acquire(request)?;
+        let question = question_text(request);
+        for recursor in &self.recursors.addrs {
+            let start = clock::now();
+            let answer = self.exchange(*recursor, request, transport).await;
+            let rtt = clock::now().since(start);
+            match answer {
+                Ok((Verdict::Answer { .. }, packet)) => {
+                    tracing::debug!(target: "agent.dns", question, ?rtt, %recursor, "recurse succeeded for question");
+                    return Some(packet);
+                }
+                Ok((verdict, _)) => {
+                    let rcode = match verdict {
+                        Verdict::Failure(code) => code_text(code),
+                        _ => String::new(),
+                    };
+                    tracing::debug!(target: "agent.dns", question, ?rtt, %recursor, rcode, "recurse failed for question");
+                }
+                Err(error) => tracing::error!(target: "agent.dns", %error, %recursor, "recurse failed"),
+            }
+        }
+        None
+    }
+
+    /// The records of an alias outside the domain. Consul: the first response counts, even a failure.
+    pub(super) async fn resolve_alias(&self, name: &str) -> Vec<Record> {
+        let Some(owner) = Name::from_parts(&[name]).filter(|_| !self.recursors.addrs.is_empty()) else {
+            return Vec::new();
+        };
+        let request = Request { recursion_desired: true, ..Request::internal(owner, RecordType::A) };
+        let Some(_permit) = self.acquire(&request) else { return Vec::new() };
+        let name = request.name.to_string();
+        for recursor in &self.recursors.addrs {
+            let start = clock::now();
+            let mut answer = self.exchange(*recursor, &request, Transport::Udp).await;
+            if let Ok((Verdict::Answer { is_truncated: true }, _)) = answer {
+                answer = self.exchange(*recursor, &request, Transport::Tcp).await;
+            }
+            match answer {
+                Ok((_, packet)) => {
+                    let rtt = clock::now().since(start);
+                    tracing::debug!(target: "agent.dns", name, ?rtt, "cname recurse RTT for name");
+                    return upstream::alias_records(&packet);
+                }
+                Err(error) => {
+                    tracing::error!(target: "agent.dns", name, %error, %recursor, "cname recurse failed for name");
+                }
+            }
+        }
+        tracing::error!(target: "agent.dns", name, "all resolvers failed for name");
+        Vec::new()
+    }
+
+    fn acquire(&self, request: &Request) -> Option<Permit<'_>> {
+        let permit = self.in_flight.acquire(request);
+        match &permit {
+            Some(_) => self.counters.count(&self.counters.recursed, "quorate.dns.recursed"),
+            None => self.counters.count(&self.counters.recursor_dropped, "quorate.dns.recursor_dropped"),
+        }
+        permit
+    }
+
+    async fn exchange(
+        &self,
+        recursor: SocketAddr,
+        request: &Request,
+        transport: Transport,
+    ) -> io::Result<(Verdict, Vec<u8>)> {
+        let limit = match self.recursors.timeout {
+            Duration::ZERO => TIMEOUT_DEFAULT,
+            limit => limit,
+        };
+        // Unpredictable, so that a forged response has to guess it.
+        let id = SmallRng::from_os_rng().random::<u16>();
+        let exchanged = match transport {
+            Transport::Udp => timeout(limit, self.over_udp(recursor, request, id)).await,
+            Transport::Tcp => timeout(limit, self.over_tcp(recursor, request, id)).await,
+        };
+        exchanged.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "i/o timeout")))
+    }
+
+    async fn over_udp(&self, recursor: SocketAddr, request: &Request, id: u16) -> io::Result<(Verdict, Vec<u8>)> {
+        let any = match recursor {
+            SocketAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+            SocketAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+        };
+        let socket = UdpSocket::bind((any, 0)).await?;
+        socket.connect(recursor).await?;
+        let _registered = self.in_flight.register_socket(socket.local_addr()?);
+        socket.send(&upstream::encode_query(request, id)).await?;
+        let mut packet = vec![0; TCP_SIZE_MAX];
+        loop {
+            let length = socket.recv(&mut packet).await?;
+            match upstream::classify(request, id, &packet[..length]) {
+                // The real response may still arrive.
+                Verdict::Unrelated => {
+                    self.counters.count(&self.counters.recursor_unrelated, "quorate.dns.recursor_noise")
+                }
+                verdict => {
+                    packet.truncate(length);
+                    return Ok((verdict, packet));
+                }
+            }
+        }
+    }
+
+    async fn over_tcp(&self, recursor: SocketAddr, request: &Request, id: u16) -> io::Result<(Verdict, Vec<u8>)> {
+        let mut stream = TcpStream::connect(recursor).await?;
+        let _registered = self.in_flight.register_socket(stream.local_addr()?);
+        let query = upstream::encode_query(request, id);
+        let length = u16::try_from(query.len()).map_err(io::Error::other)?;
+        stream.write_all(&[&length.to_be_bytes()[..], &query].concat()).await?;
+        let mut packet = vec![0; usize::from(stream.read_u16().await?)];
+        stream.read_exact(&mut packet).await?;
+        match upstream::classify(request, id, &packet) {
+            Verdict::Unrelated => {
+                self.counters.count(&self.counters.recursor_unrelated, "quorate.dns.recursor_noise");
+                Err(io::Error::new(io::ErrorKind::InvalidData, "the response does not match the query"))
+            }
+            verdict => Ok((verdict, packet)),
+        }
+    }
+}
+
+/// The question of a request in logs, as Go formats it: name, type and class.
+pub(super) fn question_text(request: &Request) -> String {
+    format!("{{{} {} {}}}", request.name, u16::from(request.record_type), u16::from(request.class))
+}
+
+/// The name of a response code in logs.
+fn code_text(code: u16) -> String {
+    let known = match code {
+        1 => "FORMERR",
+        2 => "SERVFAIL",
+        4 => "NOTIMP",
+        5 => "REFUSED",
+        16 => "BADVERS",
+        _ => return code.to_string(),
+    };
+    known.to_owned()
+}

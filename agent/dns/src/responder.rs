@@ -1,0 +1,518 @@
+//! Turns a query into a response: parses it, reads the catalog or asks recursors, and encodes the answer.
+//!
+//! [`super::server`] and [`super::tcp`] bring the packets. [`super::request`] chooses the response codes of
+//! rejected packets, this file and [`super::answer`] the others; relayed responses keep the recursor's.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use agent_backend::{Backend, Consistency, ReadOptions, Reply};
+use agent_prepared_query::{Executed, Execution, PreparedQueries};
+use agent_runtime::clock;
+use agent_store::query::{Answer, NodeServices, Query};
+use arc_swap::ArcSwap;
+use futures_util::future::{BoxFuture, join_all};
+use hickory_proto::rr::RecordType;
+use metrics::Histogram;
+use rand::rngs::SmallRng;
+use rand::{RngCore, SeedableRng};
+use shared_time::Moment;
+
+use super::answer::{AnswerBuilder, AnswerConfig, authoritative, instance_alias, node_alias};
+use super::cache::{ServiceCache, ServiceInstances};
+use super::counters::Counters;
+use super::domain::Name;
+use super::lookup::{Lookup, Zone};
+use super::record::Record;
+use super::recursor::{InFlight, RecursorClient, Recursors, question_text};
+use super::request::{Edns, HEADER_LENGTH, Rejection, Request};
+use super::upstream;
+use super::wire::{self, Response, ResponseCode, Transport};
+
+/// The service whose instances are the domain's name servers.
+const SERVER_SERVICE: &str = "consul";
+/// Consul: the longest chain of aliases within the domain.
+const ALIAS_DEPTH_MAX: u8 = 3;
+/// Aliases resolved for one response.
+const ALIASES_MAX: usize = 16;
+
+/// The dependencies and settings of the DNS interface.
+pub struct Context {
+    pub backend: Backend,
+    pub prepared_queries: PreparedQueries,
+    pub settings: agent_config::Dns,
+    /// The addresses of `settings.recursors`.
+    pub recursors: Vec<SocketAddr>,
+    pub datacenter: String,
+}
+
+pub(super) struct Responder {
+    backend: Backend,
+    prepared_queries: PreparedQueries,
+    zone: Zone,
+    live: ArcSwap<LiveSettings>,
+    datacenter: String,
+    in_flight: InFlight,
+    cache: ServiceCache,
+    pub(super) counters: Counters,
+    seed: u64,
+    /// Response times, under Consul's names.
+    domain_query: Histogram,
+    ptr_query: Histogram,
+}
+
+/// Settings that a reload replaces. Each query uses one version of them throughout.
+#[derive(Clone)]
+struct LiveSettings {
+    answers: AnswerConfig,
+    allow_stale: bool,
+    max_stale: Duration,
+    recursors: Recursors,
+}
+
+impl LiveSettings {
+    fn new(settings: &agent_config::Dns, recursors: Vec<SocketAddr>) -> Self {
+        Self {
+            answers: answer_config(settings),
+            allow_stale: settings.allow_stale,
+            max_stale: settings.max_stale,
+            recursors: Recursors { addrs: recursors, timeout: settings.recursor_timeout },
+        }
+    }
+
+    /// Whether a stale answer is allowed from a server that has had no leader for this long.
+    fn allows_age(&self, last_contact_ms: u64) -> bool {
+        Duration::from_millis(last_contact_ms) <= self.max_stale
+    }
+
+    fn has_recursors(&self) -> bool {
+        !self.recursors.addrs.is_empty()
+    }
+}
+
+/// Where a query came from.
+#[derive(Clone, Copy)]
+struct Origin {
+    client: IpAddr,
+    transport: Transport,
+}
+
+impl Origin {
+    /// A query of the agent itself, to resolve an alias.
+    const AGENT: Self = Self { client: IpAddr::V4(Ipv4Addr::UNSPECIFIED), transport: Transport::Udp };
+
+    /// The client's address as its resolver names it (RFC 7871), or as the packet has it.
+    fn client_address(self, request: &Request) -> IpAddr {
+        request.edns.as_ref().and_then(Edns::client_address).unwrap_or(self.client)
+    }
+}
+
+impl Responder {
+    pub(super) fn new(context: Context) -> Self {
+        let Context { backend, prepared_queries, settings, recursors, datacenter } = context;
+        let live = LiveSettings::new(&settings, recursors);
+        if live.has_recursors() {
+            tracing::debug!(target: "agent.dns", "recursor enabled");
+        }
+        Self {
+            backend,
+            prepared_queries,
+            zone: Zone::new(&settings.domain, settings.alt_domain.as_deref(), &datacenter),
+            live: ArcSwap::from_pointee(live),
+            datacenter,
+            in_flight: InFlight::default(),
+            cache: ServiceCache::default(),
+            counters: Counters::default(),
+            seed: SmallRng::from_os_rng().next_u64(),
+            domain_query: metrics::histogram!("consul.dns.domain_query"),
+            ptr_query: metrics::histogram!("consul.dns.ptr_query"),
+        }
+    }
+
+    pub(super) fn reload(&self, settings: &agent_config::Dns, recursors: Vec<SocketAddr>) {
+        let live = Arc::new(LiveSettings::new(settings, recursors));
+        let before = self.live.swap(Arc::clone(&live));
+        match (before.has_recursors(), live.has_recursors()) {
+            (_, true) => tracing::debug!(target: "agent.dns", "recursor enabled"),
+            (true, false) => tracing::debug!(target: "agent.dns", "recursor disabled"),
+            (false, false) => {}
+        }
+    }
+
+    /// A random generator for one query. Shuffling needs no secret, and one generator for all would need a lock.
+    fn rng(&self) -> SmallRng {
+        SmallRng::seed_from_u64(self.seed.wrapping_add(self.counters.questions()))
+    }
+
+    /// Parses a query. An error holds the header to send back, if any.
+    pub(super) fn parse(&self, packet: &[u8]) -> Result<Request, Option<[u8; HEADER_LENGTH]>> {
+        Request::parse(packet).map_err(|rejection| {
+            self.counters.count(&self.counters.refused, "quorate.dns.refused");
+            match rejection {
+                Rejection::Ignore => None,
+                Rejection::Respond(header) => Some(header),
+            }
+        })
+    }
+
+    /// The response to a query, encoded for the client.
+    pub(super) async fn respond(&self, request: &Request, client: SocketAddr, transport: Transport) -> Vec<u8> {
+        let start = clock::now();
+        self.counters.questions.fetch_add(1, Ordering::Relaxed);
+        let live = self.live.load_full();
+        let local = match request.record_type {
+            // DS records of a zone are in its parent zone.
+            RecordType::DS if live.has_recursors() => None,
+            _ => self.answer(&live, request, Origin { client: client.ip(), transport }, ALIAS_DEPTH_MAX).await,
+        };
+        let is_local = local.is_some();
+        let response = match local {
+            Some(response) => response,
+            None => match self.recurse(&live, request, client, transport).await {
+                Ok(packet) => {
+                    log_recursion(request, start, client, transport);
+                    return packet;
+                }
+                Err(response) => response,
+            },
+        };
+        if response.code == ResponseCode::ServerFailure {
+            self.counters.count(&self.counters.failed, "quorate.dns.failed");
+        }
+        let recursion_available = response.recursion_available || is_local && live.has_recursors();
+        let response = Response { recursion_available, ..response };
+        let limit = wire::size_limit(request, transport);
+        let bytes = wire::encode(request, &response, limit, live.answers.compress);
+        let latency = clock::now().since(start);
+        let latencies = if request.record_type == RecordType::PTR { &self.ptr_query } else { &self.domain_query };
+        latencies.record(latency.as_secs_f64() * 1000.0);
+        match (is_local, response.code) {
+            // Consul has no handler for such names, and so logs nothing.
+            (false, ResponseCode::Refused) => {}
+            (false, _) => log_recursion(request, start, client, transport),
+            (true, _) => tracing::debug!(
+                target: "agent.dns",
+                name = %request.name, r#type = %request.record_type, class = %request.class,
+                ?latency, %client,
+                client_network = network(transport),
+                "request served from client"
+            ),
+        }
+        bytes
+    }
+
+    /// Asks the recursors about a name outside the domain. Returns the packet for the client, or an error response.
+    async fn recurse(
+        &self,
+        live: &LiveSettings,
+        request: &Request,
+        client: SocketAddr,
+        transport: Transport,
+    ) -> Result<Vec<u8>, Response> {
+        let is_reverse = request.name.labels().last().is_some_and(|label| label.eq_ignore_ascii_case(b"arpa"));
+        let refused = Response { code: ResponseCode::Refused, ..Response::default() };
+        if !live.has_recursors() && !is_reverse {
+            return Err(refused);
+        }
+        if self.in_flight.is_own_socket(client) {
+            self.counters.count(&self.counters.recursor_loops, "quorate.dns.recursor_loops");
+            tracing::warn!(target: "agent.dns", name = %request.name, "a recursor sent the query back to this agent: remove it from recursors");
+            return Err(refused);
+        }
+        if live.has_recursors()
+            && let Some(packet) = self.recursor_client(live).forward(request, transport).await
+        {
+            let limit = wire::size_limit(request, transport);
+            return Ok(upstream::relay(request, packet, limit, live.answers.compress));
+        }
+        tracing::error!(
+            target: "agent.dns",
+            question = question_text(request), %client, client_network = network(transport),
+            "all resolvers failed for question from client"
+        );
+        // Consul: an unknown reverse name is a server failure, with and without recursors.
+        let code = ResponseCode::ServerFailure;
+        Err(Response { code, recursion_available: true, with_edns: true, ..Response::default() })
+    }
+
+    fn recursor_client<'a>(&'a self, live: &'a LiveSettings) -> RecursorClient<'a> {
+        RecursorClient { recursors: &live.recursors, in_flight: &self.in_flight, counters: &self.counters }
+    }
+
+    /// The answer from the catalog; none when the name is in no zone of this agent.
+    /// Boxed, since an alias within the domain is answered recursively, up to `depth` times.
+    fn answer<'a>(
+        &'a self,
+        live: &'a LiveSettings,
+        request: &'a Request,
+        origin: Origin,
+        depth: u8,
+    ) -> BoxFuture<'a, Option<Response>> {
+        Box::pin(async move {
+            let lookup = self.zone.parse(&request.name, request.record_type);
+            let mut response = self.look_up(live, request, origin, depth, lookup).await.unwrap_or_else(|error| {
+                tracing::error!(target: "agent.dns", %error, "rpc error");
+                Some(authoritative(ResponseCode::ServerFailure))
+            })?;
+            if response.code == ResponseCode::NameError && self.zone.has_names_below(&request.name) {
+                response.code = ResponseCode::NoError;
+            }
+            Some(response)
+        })
+    }
+
+    async fn look_up(
+        &self,
+        live: &LiveSettings,
+        request: &Request,
+        origin: Origin,
+        depth: u8,
+        lookup: Lookup,
+    ) -> Result<Option<Response>, Error> {
+        let datacenter = match &lookup {
+            Lookup::Service { datacenter, .. }
+            | Lookup::Node { datacenter, .. }
+            | Lookup::PreparedQuery { datacenter, .. }
+            | Lookup::Unsupported { datacenter } => datacenter.clone(),
+            _ => self.datacenter.clone(),
+        };
+        let no_aliases = BTreeMap::new();
+        let builder = AnswerBuilder {
+            request,
+            transport: origin.transport,
+            config: &live.answers,
+            domain: self.zone.domain(),
+            datacenter: &datacenter,
+            now: u32::try_from(clock::wall().micros() / 1_000_000).unwrap_or(u32::MAX),
+            aliases: &no_aliases,
+        };
+        if datacenter != self.datacenter {
+            if !self.backend.knows_servers() {
+                return Err(agent_backend::Error::NoServers.into());
+            }
+            // Consul asks the other datacenter's servers. Without a path to them the name does not exist.
+            tracing::error!(target: "agent.dns", error = "No path to datacenter", "rpc error");
+            return Ok(Some(builder.no_such_name()));
+        }
+        Ok(Some(match lookup {
+            Lookup::Service { service, .. } if service.is_empty() => return Err(Error::NoServiceName),
+            Lookup::Service { service, tag, .. } => {
+                let found = self.service(live, &service, tag).await?;
+                let aliases = self.resolve_aliases(live, found.aliases.iter().map(String::as_str), depth).await;
+                AnswerBuilder { aliases: &aliases, ..builder }.service(&service, &found.instances, &mut self.rng())
+            }
+            Lookup::Node { .. } if !AnswerBuilder::answers_node(request.record_type) => {
+                authoritative(ResponseCode::NoError)
+            }
+            Lookup::Node { node, .. } => {
+                let found = self.node(live, Query::Node { node }).await?;
+                // A TXT query returns metadata alone, so the address is not resolved.
+                let nodes = found.iter().filter(|_| request.record_type != RecordType::TXT);
+                let names = nodes.filter_map(|found| node_alias(&found.node));
+                let aliases = self.resolve_aliases(live, names, depth).await;
+                AnswerBuilder { aliases: &aliases, ..builder }.node(found.as_ref())
+            }
+            Lookup::PreparedQuery { name, .. } => self.prepared_query(live, builder, origin, depth, &name).await?,
+            // Consul: when the servers cannot be read, the SOA record is returned without them.
+            Lookup::StartOfAuthority => builder.soa(&self.name_servers(live).await.instances, &mut self.rng()),
+            Lookup::NameServers => builder.name_servers(&self.name_servers(live).await.instances, &mut self.rng()),
+            Lookup::Unsupported { .. } => {
+                // Consul reads the catalog here, and fails where it cannot.
+                self.read(live, Query::Node { node: String::new() }).await?;
+                builder.no_such_name()
+            }
+            Lookup::Address(ip) => builder.address(&self.zone.subdomain(&request.name), ip),
+            Lookup::Reverse(ip) => return Ok(self.reverse(live, &builder, ip).await),
+            Lookup::Invalid => self.invalid(&builder),
+            Lookup::ZoneTransfer => authoritative(ResponseCode::NotImplemented),
+            Lookup::OutsideZone => return Ok(None),
+        }))
+    }
+
+    fn invalid(&self, builder: &AnswerBuilder<'_>) -> Response {
+        let name = &builder.request.name;
+        if !self.zone.has_names_below(name) {
+            tracing::warn!(target: "agent.dns", qname = self.zone.subdomain(name), "QName invalid");
+        }
+        builder.no_such_name()
+    }
+
+    async fn prepared_query(
+        &self,
+        live: &LiveSettings,
+        builder: AnswerBuilder<'_>,
+        origin: Origin,
+        depth: u8,
+        name: &str,
+    ) -> Result<Response, Error> {
+        let client = origin.client_address(builder.request);
+        let Some(executed) = self.execute(live, name, client).await? else { return Ok(builder.no_such_name()) };
+        let names = executed.instances.iter().filter_map(instance_alias);
+        let aliases = self.resolve_aliases(live, names, depth).await;
+        let fields = &executed.query.fields;
+        let ttl = shared_go::duration::parse_signed(&fields.dns_ttl).ok().map(seconds);
+        let builder = AnswerBuilder { aliases: &aliases, ..builder };
+        Ok(builder.prepared_query(&fields.service.service, ttl, &executed.instances))
+    }
+
+    async fn reverse(&self, live: &LiveSettings, builder: &AnswerBuilder<'_>, ip: Option<IpAddr>) -> Option<Response> {
+        // Consul: a failed read counts as an unknown address.
+        let found = self.node(live, Query::AtAddress { address: ip? }).await.ok()?;
+        builder.pointer(found.as_ref())
+    }
+
+    /// Resolves addresses that are names: those in the domain from the catalog, others by the recursors.
+    async fn resolve_aliases(
+        &self,
+        live: &LiveSettings,
+        names: impl Iterator<Item = &str>,
+        depth: u8,
+    ) -> BTreeMap<String, Vec<Record>> {
+        let mut wanted = BTreeMap::new();
+        for name in names {
+            let is_local = self.zone.contains(name);
+            let is_resolvable = if is_local { depth > 0 } else { live.has_recursors() };
+            if is_resolvable && wanted.len() < ALIASES_MAX {
+                wanted.entry(name.to_ascii_lowercase()).or_insert((name, is_local));
+            }
+        }
+        if wanted.is_empty() {
+            return BTreeMap::new();
+        }
+        let resolved = wanted.into_iter().map(move |(key, (name, is_local))| async move {
+            let records = match is_local {
+                true => self.resolve_alias(live, name, depth.saturating_sub(1)).await,
+                false => self.recursor_client(live).resolve_alias(name).await,
+            };
+            (key, records)
+        });
+        join_all(resolved).await.into_iter().collect()
+    }
+
+    async fn resolve_alias(&self, live: &LiveSettings, name: &str, depth: u8) -> Vec<Record> {
+        let Some(name) = Name::from_parts(&[name]) else { return Vec::new() };
+        let request = Request::internal(name, RecordType::ANY);
+        self.answer(live, &request, Origin::AGENT, depth).await.map_or(Vec::new(), |response| response.answers)
+    }
+
+    async fn name_servers(&self, live: &LiveSettings) -> Arc<ServiceInstances> {
+        self.service(live, SERVER_SERVICE, None).await.unwrap_or_else(|error| {
+            tracing::warn!(target: "agent.dns", %error, "Unable to get list of servers");
+            Arc::default()
+        })
+    }
+
+    async fn service(
+        &self,
+        live: &LiveSettings,
+        service: &str,
+        tag: Option<String>,
+    ) -> Result<Arc<ServiceInstances>, Error> {
+        let query = Query::ServiceHealth { service: service.to_owned(), tag, passing_only: false };
+        if live.allow_stale
+            && let Some((index, cached)) = self.cache.get(&query)
+            && self.backend.revalidate(&query, index).is_some_and(|last_contact_ms| live.allows_age(last_contact_ms))
+        {
+            return Ok(cached);
+        }
+        // Asked before and after the read, in case the rights change meanwhile.
+        let is_whole = self.backend.reads_whole(&query);
+        let Reply { index, answer: Answer::Health(instances), .. } = self.read(live, query.clone()).await? else {
+            return Err(Error::Mismatch);
+        };
+        let instances = Arc::new(ServiceInstances::new(instances));
+        if is_whole && self.backend.revalidate(&query, index).is_some() {
+            self.cache.put(query, index, &instances);
+        }
+        Ok(instances)
+    }
+
+    /// Executes a prepared query. None if there is none with this name.
+    async fn execute(&self, live: &LiveSettings, name: &str, client: IpAddr) -> Result<Option<Executed>, Error> {
+        let run = |consistency| {
+            let options = ReadOptions { consistency, ..ReadOptions::default() };
+            self.prepared_queries.execute(Execution { id_or_name: name, near: "", client, options })
+        };
+        let mut executed = run(if live.allow_stale { Consistency::Stale } else { Consistency::Default }).await;
+        if executed.as_ref().is_ok_and(|executed| live.allow_stale && !live.allows_age(executed.last_contact_ms)) {
+            executed = run(Consistency::Default).await;
+        }
+        match executed {
+            Ok(executed) => Ok(Some(executed)),
+            Err(agent_prepared_query::Error::NotFound) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn node(&self, live: &LiveSettings, query: Query) -> Result<Option<NodeServices>, Error> {
+        match self.read(live, query).await?.answer {
+            Answer::Node(node) => Ok(node),
+            _ => Err(Error::Mismatch),
+        }
+    }
+
+    async fn read(&self, live: &LiveSettings, query: Query) -> Result<Reply, Error> {
+        if live.allow_stale {
+            let stale = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
+            let reply = self.backend.read(query.clone(), stale).await?;
+            if live.allows_age(reply.last_contact_ms) {
+                return Ok(reply);
+            }
+            // Consul: an answer older than `max_stale` is read again from the leader.
+        }
+        Ok(self.backend.read(query, ReadOptions::default()).await?)
+    }
+}
+
+fn network(transport: Transport) -> &'static str {
+    match transport {
+        Transport::Udp => "udp",
+        Transport::Tcp => "tcp",
+    }
+}
+
+fn log_recursion(request: &Request, start: Moment, client: SocketAddr, transport: Transport) {
+    let latency = clock::now().since(start);
+    let network = network(transport);
+    tracing::debug!(
+        target: "agent.dns",
+        question = question_text(request), network, ?latency, %client, client_network = network,
+        "request served from client"
+    );
+}
+
+fn seconds(ttl: Duration) -> u32 {
+    u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Backend(#[from] agent_backend::Error),
+    #[error(transparent)]
+    PreparedQuery(#[from] agent_prepared_query::Error),
+    #[error("Must provide service name")]
+    NoServiceName,
+    #[error("the backend answered another query")]
+    Mismatch,
+}
+
+fn answer_config(settings: &agent_config::Dns) -> AnswerConfig {
+    AnswerConfig {
+        node_ttl: seconds(settings.node_ttl),
+        service_ttl: settings.service_ttl.iter().map(|(name, ttl)| (name.clone(), seconds(*ttl))).collect(),
+        only_passing: settings.only_passing,
+        udp_answer_limit: settings.udp_answer_limit,
+        a_record_limit: settings.a_record_limit,
+        enable_truncate: settings.enable_truncate,
+        compress: !settings.disable_compression,
+        node_meta_txt: settings.enable_additional_node_meta_txt,
+        soa_refresh: settings.soa.refresh,
+        soa_retry: settings.soa.retry,
+        soa_expire: settings.soa.expire,
+        soa_min_ttl: settings.soa.min_ttl,
+    }
+}

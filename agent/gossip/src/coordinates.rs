@@ -1,0 +1,70 @@
+//! Reads and sets the network coordinates of a pool's members through its handle. Each call asks the pool's task, so
+//! that the state machine has the only copy.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use agent_swim::coordinate::is_valid;
+use shared_api::coordinate::Coordinate;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::Gossip;
+use super::request::{PoolCoordinates, Request};
+
+/// Distances of nodes from one of them.
+pub struct Distances {
+    from: Coordinate,
+    /// By name in lower case.
+    coordinates: HashMap<String, Coordinate>,
+}
+
+impl Distances {
+    /// Sorts by distance. Nodes without a coordinate come last. The sort is stable.
+    pub fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
+        let distance = |row: &T| {
+            let coordinate = self.coordinates.get(&node(row).to_lowercase());
+            coordinate.map_or(f64::INFINITY, |coordinate| self.from.distance_to(coordinate))
+        };
+        rows.sort_by(|a, b| distance(a).total_cmp(&distance(b)));
+    }
+}
+
+impl Gossip {
+    /// None if the node has no coordinate.
+    pub async fn distances_from(&self, node: &str) -> Option<Distances> {
+        let PoolCoordinates { members, non_members, .. } = self.coordinates().await;
+        let all = non_members.into_iter().chain(members);
+        let coordinates: HashMap<_, _> = all.map(|(name, coordinate)| (name.to_lowercase(), coordinate)).collect();
+        let from = *coordinates.get(&node.to_lowercase())?;
+        Some(Distances { from, coordinates })
+    }
+
+    /// Empty when the pool's task has ended.
+    pub async fn coordinates(&self) -> PoolCoordinates {
+        let (reply, coordinates) = oneshot::channel();
+        if self.requests.send(Request::Coordinates { reply }).await.is_err() {
+            return PoolCoordinates::default();
+        }
+        coordinates.await.unwrap_or_default()
+    }
+
+    /// Waits until the coordinates' index is above `index`, for `limit` at most.
+    pub async fn coordinates_after(&self, index: u64, limit: Duration) {
+        let mut stats = self.stats.clone();
+        // After a timeout the caller answers with the unchanged coordinates.
+        let _ = timeout(limit, stats.wait_for(|stats| stats.coordinate_index > index)).await;
+    }
+
+    /// Sets the coordinate of a node, as an external monitor measured it. False when the coordinate is invalid.
+    pub async fn set_coordinate(&self, name: String, coordinate: Coordinate) -> bool {
+        if !is_valid(&coordinate) {
+            return false;
+        }
+        // Consul: a coordinate without a node name is accepted and ignored.
+        if !name.is_empty() {
+            let _ = self.requests.send(Request::SetCoordinate { name, coordinate }).await;
+        }
+        true
+    }
+}

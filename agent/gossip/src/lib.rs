@@ -1,0 +1,399 @@
+//! Runs `swim` on real sockets and clocks, with one task for each pool.
+//!
+//! [`Gossip`] is the handle for the rest of the agent. `driver` owns the state machine, `streams` and `tcp` serve TCP,
+//! `seal` encrypts, and `snapshot` remembers the members for a restart.
+
+mod coordinates;
+mod decrypt_failures;
+mod driver;
+pub mod keyring_file;
+pub mod keys;
+mod log_lines;
+mod preflight;
+mod rejoin;
+mod request;
+mod resolve;
+pub mod seal;
+#[cfg(test)]
+mod seal_tests;
+mod serf_events;
+pub mod snapshot;
+pub mod snapshot_format;
+mod streams;
+mod tcp;
+#[cfg(test)]
+mod tests;
+mod traffic;
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::clock;
+use agent_runtime::sockets::{self, Datagrams};
+use agent_runtime::tasks::Tasks;
+use agent_swim::admission::AdmissionPolicy;
+use agent_swim::query::QueryParams;
+use agent_swim::timing::Timing;
+use agent_swim::{ForceLeaveRefusal, Output, Stats, Swim};
+pub use coordinates::Distances;
+use driver::{Driver, DriverParts};
+use keys::Keyring;
+use log_lines::Scope;
+use preflight::JoinError;
+use rand::{RngCore, TryRngCore};
+pub use rejoin::ForeignServerError;
+use request::Request;
+use seal::Seal;
+use serf_events::SerfEventSender;
+pub use serf_events::{FireError, NEW_LEADER, SerfEvent};
+use shared_events::{MemberEvent, MemberState, Pool};
+use snapshot_format::{Clocks, PoolSnapshot, PreviousNode};
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::timeout;
+
+/// Requests that wait for the pool's task. When the queue is full, callers wait.
+const REQUESTS_MAX: usize = 64;
+/// The same size as memberlist's.
+const UDP_BUFFER_BYTES: usize = 2 << 20;
+/// More than all phases of a leave take together.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Clone, Debug)]
+pub struct Options {
+    pub pool: Pool,
+    /// Node name; `node.datacenter` in the WAN pool.
+    pub name: String,
+    pub bind: SocketAddr,
+    pub advertise: IpAddr,
+    /// 0: the port that was bound.
+    pub advertise_port: u16,
+    pub tags: BTreeMap<String, String>,
+    pub timing: Timing,
+    /// Affects the names of the loggers only.
+    pub server: bool,
+    /// Encryption keys; without any, messages are sent in plain text.
+    pub seal: Arc<Seal>,
+    /// Stores changed keys.
+    pub keyring_file: Option<PathBuf>,
+    /// Receives user events and queries. When it is full, they are dropped and counted.
+    pub serf_events: mpsc::Sender<SerfEvent>,
+    /// Send our network coordinate, and use those of others.
+    pub coordinates: bool,
+    /// Without a policy every node is admitted.
+    pub admission: Option<AdmissionPolicy>,
+    /// Stores the members for the next start.
+    pub snapshot: Option<snapshot::Options>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error("bind the {pool} gossip socket {address}")]
+    Bind { pool: &'static str, address: SocketAddr, source: std::io::Error },
+    /// The name or the tags exceed memberlist's limits.
+    #[error("{0}")]
+    Refused(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ForceLeaveError {
+    #[error("agent: No node found with name '{0}'")]
+    UnknownNode(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ForceLeaveOutcome {
+    Left,
+    /// Nothing changed, because the member is alive or suspect. Consul accepts the request, and can leave the member
+    /// stuck in leaving.
+    StillAlive,
+}
+
+/// Result of a join with several addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JoinOutcome {
+    pub contacted: usize,
+    /// One error for each failed address, with Consul's text.
+    pub errors: Vec<String>,
+    /// Set when a HashiCorp server of the same datacenter was found. This server must not join it.
+    pub foreign_server: Option<String>,
+}
+
+impl JoinOutcome {
+    /// All errors in one text, as Consul prints them; none when there are none.
+    pub fn error_text(&self) -> Option<String> {
+        let head = match self.errors.len() {
+            0 => return None,
+            1 => "1 error occurred:".to_owned(),
+            count => format!("{count} errors occurred:"),
+        };
+        let lines: String = self.errors.iter().map(|error| format!("\t* {error}\n")).collect();
+        Some(format!("{head}\n{lines}\n"))
+    }
+}
+
+/// Handle to a pool that this agent is a member of.
+#[derive(Clone)]
+pub struct Gossip {
+    pool: Pool,
+    scope: Scope,
+    local: SocketAddr,
+    seal: Arc<Seal>,
+    requests: mpsc::Sender<Request>,
+    members: watch::Receiver<Arc<Vec<MemberState>>>,
+    stats: watch::Receiver<Stats>,
+    name: String,
+    advertised: SocketAddr,
+    admission: Option<AdmissionPolicy>,
+    snapshot_writer: Option<snapshot::Handle>,
+    previous_nodes: Arc<Vec<PreviousNode>>,
+}
+
+impl Gossip {
+    /// Binds UDP and TCP, and starts the pool's task with this agent as the only member.
+    pub async fn open(
+        options: Options,
+        tasks: &Tasks,
+        member_events: mpsc::Sender<MemberEvent>,
+    ) -> Result<Self, OpenError> {
+        check_sizes(&options)?;
+        let (udp, listener) = bind(&options)?;
+        let bound = listener.local_addr().unwrap_or(options.bind);
+        let port = if options.advertise_port == 0 { bound.port() } else { options.advertise_port };
+        let advertised = SocketAddr::new(options.advertise, port);
+        let scope = Scope::new(options.pool, options.server);
+        let seal = Arc::clone(&options.seal);
+        if !seal.is_on() && log_lines::is_public(options.advertise) {
+            log_lines::public_address(scope);
+        }
+        let snapshot = match &options.snapshot {
+            Some(options) => snapshot::load(options, scope).await,
+            None => PoolSnapshot::default(),
+        };
+        let previous_nodes = Arc::new(snapshot.previous_nodes(&options.name));
+        let (swim, initial_output) = new_swim(&options, advertised, snapshot.clocks);
+        // The list has this agent from the start.
+        let (members_sender, members) = watch::channel(Arc::new(swim.member_states()));
+        let (stats_sender, stats) = watch::channel(swim.stats());
+        let (requests_sender, requests) = mpsc::channel(REQUESTS_MAX);
+        let snapshot_writer = options
+            .snapshot
+            .map(|options| snapshot::start(options, snapshot, scope, members.clone(), stats.clone(), tasks));
+        let parts = DriverParts {
+            swim,
+            initial_output,
+            scope,
+            keyring: Keyring::new(Arc::clone(&seal), options.keyring_file, scope),
+            serf_events: SerfEventSender::new(scope, options.serf_events),
+            seal: Arc::clone(&seal),
+            udp,
+            listener,
+            members: members_sender,
+            stats: stats_sender,
+            member_events,
+            requests,
+        };
+        Driver::start(parts, tasks).await;
+        let (pool, name, local, admission) = (options.pool, options.name, bound, options.admission);
+        Ok(Self {
+            pool,
+            scope,
+            local,
+            seal,
+            requests: requests_sender,
+            members,
+            stats,
+            name,
+            advertised,
+            admission,
+            snapshot_writer,
+            previous_nodes,
+        })
+    }
+
+    /// The bound address.
+    pub fn local_address(&self) -> SocketAddr {
+        self.local
+    }
+
+    /// The encryption keys in use.
+    pub fn seal(&self) -> &Seal {
+        &self.seal
+    }
+
+    /// All listed members by name, including left and failed ones.
+    pub fn members(&self) -> watch::Receiver<Arc<Vec<MemberState>>> {
+        self.members.clone()
+    }
+
+    /// Health, Lamport times, queue lengths and counters.
+    pub fn stats(&self) -> Stats {
+        *self.stats.borrow()
+    }
+
+    /// Joins `host`, `host:port` or `[v6]:port`; without a port, the pool's own is used.
+    /// Consul: the agent's log lines.
+    pub async fn join(&self, addresses: Vec<String>) -> JoinOutcome {
+        let list = format!("[{}]", addresses.join(", "));
+        match self.pool {
+            Pool::Lan => tracing::info!(target: "agent", lan_addresses = %list, "(LAN) joining"),
+            Pool::Wan => tracing::info!(target: "agent", wan_addresses = %list, "(WAN) joining"),
+        }
+        // In parallel, so that one address without an answer does not delay the others.
+        let attempts = addresses.iter().map(|address| self.join_one(address));
+        let mut joined = JoinOutcome::default();
+        for outcome in futures_util::future::join_all(attempts).await {
+            joined.contacted += outcome.contacted;
+            joined.errors.extend(outcome.errors);
+            joined.foreign_server = joined.foreign_server.or(outcome.foreign_server);
+        }
+        let number_of_nodes = joined.contacted;
+        match (self.pool, joined.contacted, joined.error_text()) {
+            (Pool::Lan, 0, Some(error)) => {
+                tracing::warn!(target: "agent", number_of_nodes, error = %error, "(LAN) couldn't join");
+            }
+            (Pool::Wan, 0, Some(error)) => {
+                tracing::warn!(target: "agent", number_of_nodes, error = %error, "(WAN) couldn't join");
+            }
+            (Pool::Lan, ..) => tracing::info!(target: "agent", number_of_nodes, "(LAN) joined"),
+            (Pool::Wan, ..) => tracing::info!(target: "agent", number_of_nodes, "(WAN) joined"),
+        }
+        joined
+    }
+
+    async fn join_one(&self, text: &str) -> JoinOutcome {
+        let mut joined = JoinOutcome::default();
+        let resolved = match resolve::resolve(text, self.local.port()).await {
+            Ok(resolved) => resolved,
+            Err(error) => {
+                log_lines::resolve_failed(self.scope, &error);
+                joined.errors.push(error);
+                return joined;
+            }
+        };
+        for to in resolved {
+            match self.join_address(to).await {
+                Ok(()) => joined.contacted += 1,
+                Err(error) => {
+                    if let JoinError::ForeignServer(rejection) = &error {
+                        joined.foreign_server = Some(rejection.to_string());
+                    }
+                    let reason = error.to_string();
+                    let error = format!("Failed to join {}: {reason}", to.ip());
+                    log_lines::join_failed(self.scope, &error);
+                    joined.errors.push(error);
+                }
+            }
+        }
+        joined
+    }
+
+    /// Joins one address after a preflight check.
+    async fn join_address(&self, to: SocketAddr) -> Result<(), JoinError> {
+        self.preflight(to).await?;
+        let (reply, outcome) = oneshot::channel();
+        let sent = self.requests.send(Request::Join { to, reply }).await;
+        match (sent, outcome.await) {
+            (Ok(()), Ok(outcome)) => outcome.map_err(JoinError::Unreachable),
+            _ => Err(JoinError::Unreachable("the agent is stopping".to_owned())),
+        }
+    }
+
+    /// Leaves the pool and returns when the leave has spread, or after [`LEAVE_TIMEOUT`].
+    pub async fn leave(&self) {
+        if let Some(snapshot_writer) = &self.snapshot_writer {
+            snapshot_writer.leave().await;
+        }
+        let (reply, left) = oneshot::channel();
+        if self.requests.send(Request::Leave { reply }).await.is_ok() {
+            // After a timeout the agent stops anyway.
+            let _ = timeout(LEAVE_TIMEOUT, left).await;
+        }
+    }
+
+    /// Changes a failed or leaving member to left; `prune` also removes it from the list. A member that has just
+    /// stopped may still be listed as alive, so it is pinged first.
+    pub async fn force_leave(&self, name: String, prune: bool) -> Result<ForceLeaveOutcome, ForceLeaveError> {
+        let mut outcome = self.request_force_leave(&name, prune, false).await;
+        if outcome == Err(ForceLeaveRefusal::Alive) && !self.answers_ping(&name).await {
+            outcome = self.request_force_leave(&name, prune, true).await;
+        }
+        match outcome {
+            Err(ForceLeaveRefusal::Unknown) => Err(ForceLeaveError::UnknownNode(name)),
+            Err(ForceLeaveRefusal::Alive) => Ok(ForceLeaveOutcome::StillAlive),
+            Ok(()) => Ok(ForceLeaveOutcome::Left),
+        }
+    }
+
+    async fn request_force_leave(&self, name: &str, prune: bool, unresponsive: bool) -> Result<(), ForceLeaveRefusal> {
+        let (reply, outcome) = oneshot::channel();
+        let request = Request::ForceLeave { name: name.to_owned(), prune, unresponsive, reply };
+        // The pool's task has ended, so there is nothing to change.
+        if self.requests.send(request).await.is_err() {
+            return Ok(());
+        }
+        outcome.await.unwrap_or(Ok(()))
+    }
+}
+
+/// A state machine that continues the Lamport times of the last run, and its first output.
+fn new_swim(options: &Options, advertised: SocketAddr, clocks: Clocks) -> (Swim, Output) {
+    let config = agent_swim::Config {
+        pool: options.pool,
+        name: options.name.clone(),
+        address: advertised,
+        tags: options.tags.clone(),
+        timing: options.timing.clone(),
+        seal_bytes: if options.seal.is_on() { seal::SEAL_OVERHEAD_BYTES } else { 0 },
+        coordinates: options.coordinates,
+    };
+    let mut output = Output::default();
+    // The only real randomness: the state machine derives its own from this seed.
+    let seed = rand::rngs::OsRng.unwrap_err().next_u64();
+    let mut swim = Swim::new(config, clock::now(), seed, &mut output);
+    if let Some(policy) = &options.admission {
+        swim.set_admission_policy(policy.clone());
+    }
+    swim.restore_clocks(clocks.member, clocks.event, clocks.query);
+    (swim, output)
+}
+
+/// Binds UDP and TCP to the same port.
+fn bind(options: &Options) -> Result<(Datagrams, TcpListener), OpenError> {
+    let pool = match options.pool {
+        Pool::Lan => "LAN",
+        Pool::Wan => "WAN",
+    };
+    let failed = |source| OpenError::Bind { pool, address: options.bind, source };
+    // With port 0 the kernel chooses a free TCP port, which may be in use for UDP. Then try another one.
+    let tries = if options.bind.port() == 0 { 10 } else { 1 };
+    let mut last = None;
+    for _ in 0..tries {
+        let listener = sockets::listen(options.bind).map_err(failed)?;
+        let address = listener.local_addr().map_err(failed)?;
+        match Datagrams::bind(address) {
+            Ok(udp) => {
+                // The kernel's default of 200 KiB is too small for bursts in a large pool. The kernel may grant less.
+                let _ = socket2::SockRef::from(&udp).set_recv_buffer_size(UDP_BUFFER_BYTES);
+                return Ok((udp, listener));
+            }
+            Err(error) => last = Some(error),
+        }
+    }
+    Err(failed(last.unwrap_or_else(|| std::io::ErrorKind::AddrInUse.into())))
+}
+
+fn check_sizes(options: &Options) -> Result<(), OpenError> {
+    use agent_swim::codec::{META_BYTES_MAX, NAME_BYTES_MAX};
+    if options.name.is_empty() || options.name.len() > NAME_BYTES_MAX {
+        return Err(OpenError::Refused(format!("node name '{}' must be 1 to {NAME_BYTES_MAX} bytes", options.name)));
+    }
+    let length = agent_swim::member::to_meta(&options.tags).len();
+    if length > META_BYTES_MAX {
+        return Err(OpenError::Refused(format!("encoded length of tags exceeds limit of {META_BYTES_MAX} bytes")));
+    }
+    Ok(())
+}

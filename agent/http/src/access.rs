@@ -1,0 +1,135 @@
+//! The token of a request, and what it may do on this agent. Requests to the state carry the token to the servers,
+//! which decide themselves.
+
+use std::sync::Arc;
+
+use agent_acl::{Access, Authorizer, Resource, Scope};
+use agent_store::command::Secret;
+use axum::http::header::{AUTHORIZATION, HeaderMap};
+
+use super::error::Error;
+use super::event_access::StreamAccess;
+use super::request::{ApiRequest, Params};
+
+/// The rights that all requests to an endpoint need. `router` checks them before the handler runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Needs {
+    /// Anybody may ask, even with a token that does not exist.
+    Nothing,
+    /// Depends on the request: the handler, or the server that has the state, refuses it or leaves out what the token
+    /// may not read.
+    ByRequest,
+    /// Access to the agent that is asked, by the name of its node.
+    AgentRead,
+    AgentWrite,
+    OperatorRead,
+    OperatorWrite,
+}
+
+/// The token that a request has; empty if there is none. Consul: in this order.
+pub(super) fn token<'a>(params: &'a Params, headers: &'a HeaderMap) -> &'a str {
+    let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).filter(|text| !text.is_empty());
+    let bearer = || {
+        let (scheme, token) = header(AUTHORIZATION.as_str())?.split_once(' ')?;
+        scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+    };
+    params.non_empty("token").or_else(|| header("x-consul-token")).or_else(bearer).unwrap_or_default()
+}
+
+impl ApiRequest {
+    /// The secret of the token that counts: the request's, or else the agent's `default` token. Empty: the anonymous
+    /// one.
+    pub(super) fn token(&self) -> Arc<str> {
+        self.backend.secret()
+    }
+
+    /// The token that the request itself has, for what it registers. Empty: the agent's `default` token counts, also if
+    /// it changes later.
+    pub(super) fn own_token(&self) -> Secret {
+        token(&self.params, &self.headers).into()
+    }
+
+    /// The rights of the token on this agent. Everything if access control is off.
+    pub(super) async fn authorizer(&self) -> Result<Arc<Authorizer>, Error> {
+        Ok(self.backend.authorizer().await?)
+    }
+
+    /// The rights of a response that does not end.
+    pub(super) async fn stream_access(&self) -> Result<StreamAccess, Error> {
+        let token = self.authorizer().await?;
+        Ok(StreamAccess::new(self.backend.clone(), self.context.node_name.clone(), token))
+    }
+
+    /// Refuses the request unless its token has this access to a resource.
+    pub(super) async fn require(&self, resource: Resource, name: &str, access: Access) -> Result<(), Error> {
+        refuse_unless(self.authorizer().await?.allows(resource, name, access))
+    }
+
+    /// Refuses the request unless its token has this access to access control, the keyring or the operator's endpoints.
+    pub(super) async fn require_scope(&self, scope: Scope, access: Access) -> Result<(), Error> {
+        refuse_unless(self.authorizer().await?.allows_scope(scope, access))
+    }
+
+    /// The error for a request with invalid contents that a server would find. Consul: the server looks at the token
+    /// first, so one that is unknown, or that `may` not do this, is refused instead.
+    pub(super) async fn invalid_contents(&self, error: Error, may: impl FnOnce(&Authorizer) -> bool) -> Error {
+        let error = match self.authorizer().await {
+            Ok(token) if may(&token) => error,
+            Ok(_) => agent_backend::Error::PermissionDenied.into(),
+            Err(unknown) => unknown,
+        };
+        self.as_leader_error(error)
+    }
+
+    /// Refuses the request unless its token has the rights that every request to the endpoint needs.
+    pub(super) async fn require_needed(&self, needs: Needs) -> Result<(), Error> {
+        let (agent, node) = (Resource::Agent, &self.context.node_name);
+        match needs {
+            Needs::Nothing | Needs::ByRequest => Ok(()),
+            Needs::AgentRead => self.require(agent, node, Access::Read).await,
+            Needs::AgentWrite => self.require(agent, node, Access::Write).await,
+            Needs::OperatorRead => self.require_scope(Scope::Operator, Access::Read).await,
+            Needs::OperatorWrite => self.require_scope(Scope::Operator, Access::Write).await,
+        }
+    }
+}
+
+fn refuse_unless(is_allowed: bool) -> Result<(), Error> {
+    if is_allowed { Ok(()) } else { Err(agent_backend::Error::PermissionDenied.into()) }
+}
+
+/// Refuses a change of a service or of the node. Consul: the text names the missing right.
+pub(super) fn check_write(token: &Authorizer, resource: Resource, name: &str) -> Result<(), Error> {
+    match token.allows(resource, name, Access::Write) {
+        true => Ok(()),
+        false => Err(Error::MissingWrite(resource.name(), name.to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderName;
+
+    use super::*;
+
+    #[track_caller]
+    fn check(query: &str, headers: &[(&str, &str)], expected: &str) {
+        let header = |(name, value): &(&str, &str)| {
+            (HeaderName::try_from(*name).expect("a name"), value.parse().expect("a value"))
+        };
+        let headers = headers.iter().map(header).collect();
+        assert_eq!(token(&Params::parse(query).expect("a query"), &headers), expected, "{query} {headers:?}");
+    }
+
+    #[test]
+    fn parameter_counts_before_the_headers() {
+        let headers = [("x-consul-token", "header"), ("authorization", "Bearer bearer")];
+        check("token=query", &headers, "query");
+        check("token=", &headers, "header");
+        check("", &headers[1..], "bearer");
+        check("", &[("authorization", "bEARER b")], "b");
+        check("", &[("authorization", "Basic b")], "");
+        check("", &[("authorization", "b")], "");
+        check("", &[], "");
+    }
+}

@@ -1,0 +1,148 @@
+//! `/v1/agent/service/…`, `/v1/agent/check/…` and `/v1/agent/maintenance`: registers and deregisters services and
+//! checks of this agent, updates TTL checks and switches maintenance mode. `agent_definition` parses the bodies.
+
+use agent_acl::{Access, Resource};
+use agent_local::Change;
+use agent_store::command::CheckStatus;
+use axum::response::Response;
+
+use super::error::{Error, ErrorResponse};
+use super::go_json::decode::{self, Decoding, Struct, TEXT, field};
+use super::request::{ApiRequest, parse_bool};
+use super::{agent_definition, response};
+
+/// Size limit of a request body. Definitions are far smaller; every server stores them.
+const BODY_BYTES_MAX: usize = 1024 * 1024;
+
+static CHECK_UPDATE: Struct = Struct {
+    name: "checkUpdate",
+    go_type: "agent.checkUpdate",
+    decoding: Decoding::Inline,
+    fields: &[field("Status", TEXT), field("Output", TEXT)],
+};
+
+pub(super) async fn register_service(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &agent_definition::SERVICE).await?;
+    agent_definition::service_name(&fields)?;
+    // Consul: an unknown token is refused before the rest is validated.
+    request.authorizer().await?;
+    let service = agent_definition::service(&fields)?;
+    request.check_new_service(&service).await?;
+    let service = Box::new(service.with_token(&request.own_token()));
+    let replace_existing_checks =
+        request.params.get("replace-existing-checks").is_some_and(|value| matches!(value, "" | "true"));
+    request.context.local.change(Change::RegisterService { service, replace_existing_checks }).await?;
+    synced(&request).await
+}
+
+pub(super) async fn deregister_service(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let id = request.tail.clone();
+    request.check_service(&id).await?;
+    if id.is_empty() {
+        return Err(Error::MissingId("ServiceID missing").into());
+    }
+    let existed = request.context.local.change(Change::DeregisterService(id)).await?;
+    if !existed {
+        // Consul: the text shows the ID as a Go struct.
+        let error = format!("Service {{{:?} {{}}}} does not exist", request.tail);
+        tracing::warn!(target: "agent", service = %request.tail, %error, "Failed to deregister service");
+    }
+    synced(&request).await
+}
+
+fn parse_enable(request: &ApiRequest) -> Result<bool, Error> {
+    let Some(text) = request.params.get("enable") else {
+        return Err(Error::InvalidDefinition("Missing value for enable".to_owned()));
+    };
+    parse_bool(text).ok_or_else(|| Error::InvalidDefinition(format!("Invalid value for enable: {text:?}")))
+}
+
+pub(super) async fn service_maintenance(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let id = request.tail.clone();
+    if id.is_empty() {
+        return Err(Error::InvalidDefinition("Missing service ID".to_owned()).into());
+    }
+    let reason = maintenance_reason(&request)?;
+    request.check_service(&id).await?;
+    set_maintenance(&request, Some(id), reason).await
+}
+
+pub(super) async fn node_maintenance(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let reason = maintenance_reason(&request)?;
+    request.require(Resource::Node, &request.context.node_name, Access::Write).await?;
+    set_maintenance(&request, None, reason).await
+}
+
+/// The reason to start the maintenance mode, or none to end it.
+fn maintenance_reason(request: &ApiRequest) -> Result<Option<String>, Error> {
+    Ok(parse_enable(request)?.then(|| request.params.get("reason").unwrap_or_default().to_owned()))
+}
+
+async fn set_maintenance(
+    request: &ApiRequest,
+    service: Option<String>,
+    reason: Option<String>,
+) -> Result<Response, ErrorResponse> {
+    let token = request.own_token();
+    request.context.local.set_maintenance(service.as_deref(), reason.as_deref(), &token).await?;
+    synced(request).await
+}
+
+pub(super) async fn register_check(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &agent_definition::CHECK).await?;
+    agent_definition::check_name(&fields)?;
+    // Consul: as for a service.
+    request.authorizer().await?;
+    let mut check = agent_definition::standalone_check(&fields)?;
+    request.check_new_check(&check.id, &check.service_id).await?;
+    check.token = request.own_token();
+    request.context.local.change(Change::RegisterCheck(Box::new(check))).await?;
+    synced(&request).await
+}
+
+pub(super) async fn deregister_check(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let id = request.tail.clone();
+    request.check_check(&id).await?;
+    if id.is_empty() {
+        return Err(Error::MissingId("CheckID missing").into());
+    }
+    request.context.local.change(Change::DeregisterCheck(id)).await?;
+    synced(&request).await
+}
+
+pub(super) async fn pass(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let note = request.params.get("note").unwrap_or_default().to_owned();
+    update_ttl(&request, CheckStatus::Passing, note).await
+}
+
+pub(super) async fn warn(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let note = request.params.get("note").unwrap_or_default().to_owned();
+    update_ttl(&request, CheckStatus::Warning, note).await
+}
+
+pub(super) async fn fail(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let note = request.params.get("note").unwrap_or_default().to_owned();
+    update_ttl(&request, CheckStatus::Critical, note).await
+}
+
+pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &CHECK_UPDATE).await?;
+    let text = fields.text("Status");
+    let status = agent_definition::parse_status(&text).flatten();
+    let status = status.ok_or_else(|| Error::InvalidDefinition(format!("Invalid check status: '{text}'")))?;
+    update_ttl(&request, status, fields.text("Output")).await
+}
+
+async fn update_ttl(request: &ApiRequest, status: CheckStatus, output: String) -> Result<Response, ErrorResponse> {
+    let id = request.tail.clone();
+    request.check_check(&id).await?;
+    let renewed = request.context.local.run_blocking(move |local| local.renew(&id, status, output)).await;
+    renewed.ok_or(Error::ShuttingDown)?.map_err(Error::from)?;
+    synced(request).await
+}
+
+/// Answers once the catalog has the change, so that the client's next read finds it.
+async fn synced(request: &ApiRequest) -> Result<Response, ErrorResponse> {
+    request.stop.run_until_cancelled(request.context.local.sync_changes()).await;
+    Ok(response::empty())
+}

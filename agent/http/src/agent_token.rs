@@ -1,0 +1,38 @@
+//! `/v1/agent/token/…`: sets the tokens that this agent uses itself.
+
+use agent_backend::agent_tokens::TokenKind;
+use axum::response::Response;
+
+use super::error::{Error, ErrorResponse};
+use super::go_json::decode::{self, Decoding, Struct, TEXT, field};
+use super::request::ApiRequest;
+use super::response;
+
+/// Far above the size of a token.
+const BODY_BYTES_MAX: usize = 64 << 10;
+
+static BODY: Struct = Struct {
+    name: "AgentToken",
+    go_type: "api.AgentToken",
+    decoding: Decoding::Inline,
+    fields: &[field("Token", TEXT)],
+};
+
+pub(super) async fn set(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    if !request.backend.has_access_control() {
+        return Err(Error::AclsDisabled.into());
+    }
+    let body = decode::read_body(&mut request, BODY_BYTES_MAX, &BODY).await.map_err(|error| match error {
+        Error::DecodeBody(_) => Error::BadRequest(error.to_string()),
+        other => other,
+    })?;
+    let kind = TokenKind::parse(&request.tail).ok_or_else(|| Error::UnknownToken(request.tail.clone()))?;
+    let (tokens, secret) = (request.context.backend.agent_tokens().clone(), body.text("Token"));
+    let kept = tokio::task::spawn_blocking(move || tokens.set(kind, &secret)).await;
+    let kept = kept.map_err(std::io::Error::other).and_then(|kept| kept);
+    kept.map_err(|error| Error::Control(format!("failed to persist tokens to disk: {error}")))?;
+    tracing::info!(target: "agent", token = request.tail, "Updated agent's ACL token");
+    // Services and checks that the old token could not register may be registered now.
+    request.context.local.request_sync();
+    Ok(response::empty())
+}

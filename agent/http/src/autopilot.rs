@@ -1,0 +1,179 @@
+//! `/v1/operator/autopilot/…`: autopilot's configuration, and the health of the servers.
+
+use std::fmt;
+
+use agent_store::command::{AutopilotCommand, AutopilotFields, Outcome};
+use agent_store::query::{Answer, AutopilotEntry, Query};
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use serde_json::Value;
+use shared_api::operator::AutopilotConfiguration;
+use shared_go::duration;
+
+use super::error::{Error, ErrorResponse};
+use super::go_json::decode::{self, Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
+use super::go_json::encode;
+use super::request::ApiRequest;
+use super::response;
+
+/// Far above the size of any configuration.
+const BODY_BYTES_MAX: usize = 64 << 10;
+
+static CONFIGURATION: Struct = Struct {
+    name: "AutopilotConfiguration",
+    go_type: "api.AutopilotConfiguration",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("CleanupDeadServers", GoType::Bool),
+        field("LastContactThreshold", GoType::StrictDuration),
+        field("MaxTrailingLogs", INDEX),
+        field("MinQuorum", GoType::Integer("uint", 0, u64::MAX as i128)),
+        field("ServerStabilizationTime", GoType::StrictDuration),
+        field("RedundancyZoneTag", TEXT),
+        field("DisableUpgradeMigration", GoType::Bool),
+        field("UpgradeVersionTag", TEXT),
+        field("CreateIndex", INDEX),
+        field("ModifyIndex", INDEX),
+    ],
+};
+
+pub(super) async fn configuration(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    match request.method {
+        Method::PUT => set(request).await,
+        _ => get(&request).await,
+    }
+}
+
+async fn get(request: &ApiRequest) -> Result<Response, ErrorResponse> {
+    let params = request.read_params()?;
+    request.check_datacenter()?;
+    let reply = request.read(Query::Autopilot, params).await?;
+    let Answer::Autopilot(entry) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
+    let entry = entry.ok_or(Error::AutopilotNotInitialized)?;
+    response::json(request, &to_api(&entry))
+}
+
+async fn set(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let invalid = |what: &str, reason: &dyn fmt::Display| Error::BadRequest(format!("Error parsing {what}: {reason}"));
+    let body = decode::read_body(&mut request, BODY_BYTES_MAX, &CONFIGURATION).await;
+    let fields = body.and_then(|body| to_fields(&body).map_err(Error::DecodeBody)).map_err(|error| match error {
+        Error::DecodeBody(reason) => invalid("autopilot config", &reason),
+        other => other,
+    })?;
+    let cas = request.number("cas").map_err(|reason| invalid("cas value", &reason))?;
+    request.check_datacenter()?;
+    let command = match cas {
+        Some(index) => AutopilotCommand::Cas { fields, index },
+        None => AutopilotCommand::Set { fields },
+    };
+    let (_, outcome) = request.backend.write(command.into()).await?;
+    match outcome {
+        Outcome::Done => response::json(&request, &true),
+        Outcome::Cas(succeeded) => response::json(&request, &succeeded),
+        Outcome::Refused(reason) => Err(agent_backend::Error::Refused(reason).into()),
+        _ => Err(Error::WrongAnswerType.into()),
+    }
+}
+
+/// Consul: status 429 if a server is unhealthy, with the same body.
+pub(super) async fn health(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    request.check_consistency()?;
+    request.check_datacenter()?;
+    let health = request.backend.health().await?;
+    if health.healthy {
+        return response::json(&request, &health);
+    }
+    Ok(response::text(StatusCode::TOO_MANY_REQUESTS, encode::encode(&health, request.is_pretty())?))
+}
+
+fn to_api(entry: &AutopilotEntry) -> AutopilotConfiguration {
+    let fields = &entry.fields;
+    AutopilotConfiguration {
+        cleanup_dead_servers: fields.cleanup_dead_servers,
+        last_contact_threshold: duration::format(fields.last_contact_threshold),
+        max_trailing_logs: fields.max_trailing_logs,
+        min_quorum: fields.min_quorum,
+        server_stabilization_time: duration::format(fields.server_stabilization_time),
+        redundancy_zone_tag: fields.redundancy_zone_tag.clone(),
+        disable_upgrade_migration: fields.disable_upgrade_migration,
+        upgrade_version_tag: fields.upgrade_version_tag.clone(),
+        create_index: entry.create_index,
+        modify_index: entry.modify_index,
+    }
+}
+
+/// Converts the body to a complete configuration: missing fields get Go's zero value.
+fn to_fields(body: &Fields) -> Result<AutopilotFields, String> {
+    let is_negative = |name: &&&str| body.get(name).and_then(Value::as_i64).is_some_and(|nanos| nanos < 0);
+    if let Some(name) = ["LastContactThreshold", "ServerStabilizationTime"].iter().find(is_negative) {
+        return Err(format!("{name} is below zero or beyond 292 years"));
+    }
+    Ok(AutopilotFields {
+        cleanup_dead_servers: body.bool("CleanupDeadServers"),
+        last_contact_threshold: body.duration("LastContactThreshold"),
+        max_trailing_logs: body.number("MaxTrailingLogs"),
+        min_quorum: body.number("MinQuorum"),
+        server_stabilization_time: body.duration("ServerStabilizationTime"),
+        redundancy_zone_tag: body.text("RedundancyZoneTag"),
+        disable_upgrade_migration: body.bool("DisableUpgradeMigration"),
+        upgrade_version_tag: body.text("UpgradeVersionTag"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn parse(body: &[u8]) -> Result<AutopilotFields, String> {
+        to_fields(&decode::parse(body, &CONFIGURATION)?)
+    }
+
+    #[track_caller]
+    fn check_error(body: &str, reason: &str) {
+        assert_eq!(parse(body.as_bytes()), Err(reason.to_owned()), "{body}");
+    }
+
+    #[test]
+    fn configuration_is_parsed_as_by_go() {
+        let full = r#"{"cleanupdeadservers": true, "LastContactThreshold": "1m10.5s", "MaxTrailingLogs": 7,
+            "MinQuorum": 3, "ServerStabilizationTime": 1500, "RedundancyZoneTag": null, "UpgradeVersionTag": "v",
+            "ModifyIndex": 9} and more"#;
+        let expected = AutopilotFields {
+            cleanup_dead_servers: true,
+            last_contact_threshold: Duration::from_millis(70_500),
+            max_trailing_logs: 7,
+            min_quorum: 3,
+            server_stabilization_time: Duration::from_nanos(1500),
+            upgrade_version_tag: "v".to_owned(),
+            ..AutopilotFields::default()
+        };
+        assert_eq!(parse(full.as_bytes()), Ok(expected));
+        for nothing in ["{}", "null"] {
+            assert_eq!(parse(nothing.as_bytes()), Ok(AutopilotFields::default()));
+        }
+    }
+
+    #[test]
+    fn errors_have_gos_text() {
+        let field = |given: &str, name: &str, kind: &str| {
+            format!("json: cannot unmarshal {given} into Go struct field AutopilotConfiguration.{name} of type {kind}")
+        };
+        check_error("", "EOF");
+        check_error("{\"MinQuorum\": 1", "unexpected EOF");
+        check_error("x", "invalid character 'x' looking for beginning of value");
+        check_error("[]", "json: cannot unmarshal array into Go value of type api.AutopilotConfiguration");
+        check_error(r#"{"Nonsense": 1}"#, "json: unknown field \"Nonsense\"");
+        check_error(r#"{"CleanupDeadServers": "x"}"#, &field("string", "CleanupDeadServers", "bool"));
+        check_error(r#"{"MaxTrailingLogs": -1}"#, &field("number -1", "MaxTrailingLogs", "uint64"));
+        check_error(r#"{"MinQuorum": 1.5}"#, &field("number 1.5", "MinQuorum", "uint"));
+        check_error(r#"{"RedundancyZoneTag": 1}"#, &field("number", "RedundancyZoneTag", "string"));
+        check_error(r#"{"LastContactThreshold": "x"}"#, "time: invalid duration \"x\"");
+        check_error(r#"{"LastContactThreshold": true}"#, "strconv.ParseFloat: parsing \"true\": invalid syntax");
+        check_error(r#"{"Bogus": 1, "LastContactThreshold": "x"}"#, "time: invalid duration \"x\"");
+        let negative = "ServerStabilizationTime is below zero or beyond 292 years";
+        check_error(r#"{"ServerStabilizationTime": -5}"#, negative);
+        check_error(r#"{"ServerStabilizationTime": 1e30}"#, negative);
+    }
+}

@@ -1,0 +1,308 @@
+//! Every error of the HTTP API, with its status code and text. Consul's errors have Consul's texts.
+//!
+//! Handlers return an [`ErrorResponse`] with `?`. Only `router` and `event_stream` reject some requests with status codes of their own.
+
+use agent_gossip::ForceLeaveError;
+use axum::http::StatusCode;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error("method {0} not allowed")]
+    MethodNotAllowed(String),
+    /// The same from a handler, which knows the methods that are allowed.
+    #[error("method {method} not allowed")]
+    MethodNotAllowedHere { method: String, allowed: &'static str },
+    #[error("Endpoint is blocked by agent configuration")]
+    EndpointBlocked,
+    #[error("Access is restricted")]
+    WriteRestricted,
+    #[error("Missing {0}")]
+    Missing(&'static str),
+    #[error("Bad request: Must specify either ?id with the server's ID or ?address with IP:port of peer to remove")]
+    MissingPeer,
+    #[error("Bad request: Must specify only one of ?id or ?address")]
+    AmbiguousPeer,
+    /// The parameter, `id` or `address`, and its value.
+    #[error("{0} {1:?} was not found in the Raft configuration")]
+    UnknownPeer(&'static str, String),
+    #[error("Invalid index")]
+    InvalidIndex,
+    #[error("Invalid wait time")]
+    InvalidWait,
+    #[error("Invalid max_stale value {0:?}")]
+    InvalidMaxStale(String),
+    #[error("Invalid Cache-Control header.")]
+    InvalidCacheControl,
+    #[error("Cannot specify ?stale with ?consistent, conflicting semantics.")]
+    StaleAndConsistent,
+    #[error("Cannot specify ?cached with ?consistent, conflicting semantics.")]
+    CachedAndConsistent,
+    #[error("Invalid value for ?passing")]
+    InvalidPassing,
+    /// All parameters of the request, sorted and encoded.
+    #[error("Conflicting flags: {0}")]
+    ConflictingFlags(String),
+    /// Go's error for an invalid number.
+    #[error("strconv.ParseUint: parsing {text:?}: {reason}")]
+    InvalidNumber { text: String, reason: &'static str },
+    #[error(
+        "Request body({length} bytes) too large, max size: {limit} bytes. See https://www.consul.io/docs/agent/options.html#kv_max_value_size."
+    )]
+    ValueTooLarge { length: u64, limit: usize },
+    #[error(
+        "Request body too large, max size: {0} bytes. See https://www.consul.io/docs/agent/options.html#kv_max_value_size."
+    )]
+    BodyTooLarge(usize),
+    #[error(
+        "Request body({length} bytes) too large, max size: {limit} bytes. See https://www.consul.io/docs/agent/options.html#txn_max_req_len."
+    )]
+    TxnTooLarge { length: u64, limit: usize },
+    #[error(
+        "Request body too large, max size: {0} bytes. See https://www.consul.io/docs/agent/options.html#txn_max_req_len."
+    )]
+    TxnBodyTooLarge(usize),
+    #[error("Transaction contains too many operations ({count} > {limit})")]
+    TooManyOperations { count: usize, limit: usize },
+    /// The body of a transaction, with the reason.
+    #[error("Failed to parse body: {0}")]
+    ParseBody(String),
+    #[error("Could not receive the request body: {0}")]
+    ReceiveBody(String),
+    #[error("too many large requests and responses are in progress, try again later")]
+    NoMemory,
+    /// The directory, and the reason why the snapshot was not written there.
+    #[error("write the snapshot to a temporary file in {0}: {1}")]
+    TemporaryFile(String, std::io::Error),
+    #[error(transparent)]
+    Restore(agent_backend::RestoreError),
+    #[error("The key is not valid UTF-8")]
+    KeyNotText,
+    #[error("Bad request: Unknown log level: {0}")]
+    UnknownLogLevel(String),
+    #[error("Network segments are not supported in this version of Consul")]
+    SegmentsUnsupported,
+    #[error("Cannot provide a segment with wan=true")]
+    SegmentInWan,
+    #[error("Must be a server to join WAN cluster")]
+    NotInWanPool,
+    /// An invalid registration or parameter, in Consul's words.
+    #[error("{0}")]
+    InvalidDefinition(String),
+    #[error("Request body too large, max size: {0} bytes")]
+    DefinitionTooLarge(usize),
+    /// A missing ID. Consul responds with status 500 here.
+    #[error("{0}")]
+    MissingId(&'static str),
+    #[error(transparent)]
+    Registration(#[from] agent_local::RegistrationError),
+    #[error("unknown service ID: {0}")]
+    UnknownService(String),
+    /// Not one of the tokens that an agent has.
+    #[error("Token {0:?} is unknown")]
+    UnknownToken(String),
+    #[error("Coordinate support disabled")]
+    CoordinatesDisabled,
+    /// An invalid coordinate, in Consul's words.
+    #[error("{0}")]
+    InvalidCoordinate(&'static str),
+    /// A body with invalid JSON or a wrong type.
+    #[error("Request decode failed: {0}")]
+    DecodeBody(String),
+    /// An invalid request, in Consul's words.
+    #[error("Bad request: {0}")]
+    BadRequest(String),
+    #[error("Failed to create boolean expression evaluator: {0}")]
+    InvalidFilter(agent_filter::Error),
+    /// `?ns=`, which only Consul Enterprise supports.
+    #[error("Bad request: Invalid query parameter: {0:?} - Namespaces are a Consul Enterprise feature")]
+    Namespace(&'static str),
+    /// A write to a feature of Consul that is not implemented yet.
+    #[error("{0} are not supported by this agent yet")]
+    NotImplemented(&'static str),
+    #[error("ACL support disabled")]
+    AclsDisabled,
+    /// The kind and the name of what the token may not change.
+    #[error("Permission denied: Missing {0}:write on {1}")]
+    MissingWrite(&'static str, String),
+    /// There is a first token already, in the leader's words.
+    #[error("Permission denied: {0}")]
+    AclBootstrapped(String),
+    #[error("Connect must be enabled in order to use this endpoint")]
+    ConnectDisabled,
+    /// In the words of the agent that the client asked.
+    #[error("{0}")]
+    QueryNotFound(String),
+    #[error("Session id '{0}' not found")]
+    UnknownSession(String),
+    #[error("Intention not found")]
+    IntentionNotFound,
+    #[error("Config entry not found for {0:?} / {1:?}")]
+    ConfigEntryNotFound(String, String),
+    /// A request for something that does not exist or is invalid, which Consul's servers report with status 500.
+    #[error("{0}")]
+    RejectedByServer(String),
+    #[error(transparent)]
+    UserEvent(#[from] agent_user_events::Error),
+    /// Errors of members that did not execute a keyring operation.
+    #[error("{0}")]
+    Keyring(String),
+    #[error("No path to datacenter")]
+    UnknownDatacenter,
+    /// The same error, as a client agent gets it from a server.
+    #[error("rpc error making call: No path to datacenter")]
+    UnknownDatacenterAtServer,
+    #[error("autopilot config not initialized yet")]
+    AutopilotNotInitialized,
+    /// Why no address could be joined, in Consul's words.
+    #[error("{0}")]
+    Join(String),
+    #[error("the store returned an answer of the wrong type")]
+    WrongAnswerType,
+    #[error("the agent is shutting down")]
+    ShuttingDown,
+    #[error("{0}")]
+    Control(String),
+    #[error("encode response: {0}")]
+    Encode(#[from] serde_json::Error),
+    #[error(transparent)]
+    ForceLeave(#[from] ForceLeaveError),
+    #[error(transparent)]
+    Backend(#[from] agent_backend::Error),
+}
+
+impl Error {
+    pub(super) fn status(&self) -> StatusCode {
+        match self {
+            Self::MethodNotAllowed(_) | Self::MethodNotAllowedHere { .. } => StatusCode::METHOD_NOT_ALLOWED,
+            Self::EndpointBlocked | Self::WriteRestricted | Self::MissingWrite(..) | Self::AclBootstrapped(_) => {
+                StatusCode::FORBIDDEN
+            }
+            Self::Backend(error) | Self::Restore(agent_backend::RestoreError::Backend(error)) => backend_status(error),
+            Self::UnknownService(_)
+            | Self::UnknownToken(_)
+            | Self::Registration(agent_local::RegistrationError::UnknownService(_))
+            | Self::QueryNotFound(_)
+            | Self::UnknownSession(_)
+            | Self::IntentionNotFound
+            | Self::ConfigEntryNotFound(..) => StatusCode::NOT_FOUND,
+            Self::CoordinatesDisabled | Self::AclsDisabled => StatusCode::UNAUTHORIZED,
+            Self::Missing(_)
+            | Self::MissingPeer
+            | Self::AmbiguousPeer
+            | Self::InvalidIndex
+            | Self::InvalidWait
+            | Self::InvalidMaxStale(_)
+            | Self::InvalidCacheControl
+            | Self::StaleAndConsistent
+            | Self::CachedAndConsistent
+            | Self::InvalidPassing
+            | Self::ConflictingFlags(_)
+            | Self::ReceiveBody(_)
+            | Self::DecodeBody(_)
+            | Self::ParseBody(_)
+            | Self::InvalidDefinition(_)
+            | Self::BadRequest(_)
+            | Self::KeyNotText
+            | Self::Namespace(_)
+            | Self::SegmentInWan
+            | Self::UnknownLogLevel(_) => StatusCode::BAD_REQUEST,
+            Self::ValueTooLarge { .. }
+            | Self::BodyTooLarge(_)
+            | Self::DefinitionTooLarge(_)
+            | Self::TxnTooLarge { .. }
+            | Self::TxnBodyTooLarge(_)
+            | Self::TooManyOperations { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::NotImplemented(_) => StatusCode::NOT_IMPLEMENTED,
+            Self::ShuttingDown | Self::Registration(agent_local::RegistrationError::ShuttingDown) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::NoMemory | Self::Registration(agent_local::RegistrationError::QueueFull) => {
+                StatusCode::TOO_MANY_REQUESTS
+            }
+            Self::InvalidNumber { .. }
+            | Self::UnknownPeer(..)
+            | Self::MissingId(_)
+            | Self::Registration(_)
+            | Self::SegmentsUnsupported
+            | Self::NotInWanPool
+            | Self::UnknownDatacenter
+            | Self::UnknownDatacenterAtServer
+            | Self::AutopilotNotInitialized
+            | Self::InvalidCoordinate(_)
+            | Self::Join(_)
+            | Self::UserEvent(_)
+            | Self::InvalidFilter(_)
+            | Self::ConnectDisabled
+            | Self::RejectedByServer(_)
+            | Self::Keyring(_)
+            | Self::Control(_)
+            | Self::WrongAnswerType
+            | Self::Encode(_)
+            | Self::ForceLeave(_)
+            | Self::TemporaryFile(..)
+            | Self::Restore(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+
+    /// Whether the token is unknown, or may not do this.
+    pub(super) fn is_refused_token(&self) -> bool {
+        let Self::Backend(error) = self else { return false };
+        matches!(error.origin(), agent_backend::Error::PermissionDenied | agent_backend::Error::AclNotFound)
+    }
+
+    /// Whether Consul logs this error.
+    pub(super) fn is_logged(&self) -> bool {
+        !matches!(self.status(), StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE)
+            || matches!(self, Self::UnknownLogLevel(_))
+    }
+}
+
+fn backend_status(error: &agent_backend::Error) -> StatusCode {
+    match error.origin() {
+        agent_backend::Error::PermissionDenied | agent_backend::Error::AclNotFound => StatusCode::FORBIDDEN,
+        _ if error.is_too_many_requests() => StatusCode::TOO_MANY_REQUESTS,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+/// An error as the result of a handler.
+#[derive(Debug)]
+pub(super) struct ErrorResponse {
+    pub(super) error: Error,
+    /// Consul: errors of catalog queries have the `X-Consul-…` headers, with the values of an empty state.
+    pub(super) has_query_meta: bool,
+}
+
+impl ErrorResponse {
+    pub(super) fn with_query_meta(error: Error) -> Self {
+        Self { error, has_query_meta: true }
+    }
+}
+
+impl<E: Into<Error>> From<E> for ErrorResponse {
+    fn from(error: E) -> Self {
+        Self { error: error.into(), has_query_meta: false }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_and_status_codes_are_consuls() {
+        let check = |error: Error, status: u16, text: &str| {
+            assert_eq!(error.to_string(), text);
+            assert_eq!(error.status().as_u16(), status, "{text}");
+        };
+        check(Error::Missing("node name"), 400, "Missing node name");
+        check(Error::InvalidMaxStale("\"\n".into()), 400, r#"Invalid max_stale value "\"\n""#);
+        check(
+            Error::InvalidNumber { text: "x".into(), reason: "invalid syntax" },
+            500,
+            r#"strconv.ParseUint: parsing "x": invalid syntax"#,
+        );
+        check(agent_backend::Error::NoLeader.into(), 500, "No cluster leader");
+        check(ForceLeaveError::UnknownNode("x".into()).into(), 500, "agent: No node found with name 'x'");
+    }
+}

@@ -1,0 +1,183 @@
+//! `/v1/operator/keyring`: lists, installs, activates and removes the gossip encryption keys of all members.
+//!
+//! Keys of the LAN and the WAN pool change together. Only servers are in both pools, so client agents reject requests.
+
+use agent_acl::{Access, Scope};
+use agent_gossip::Gossip;
+use agent_swim::key_query::KeyAction;
+use axum::http::Method;
+use axum::response::Response;
+use shared_api::operator::KeyringResponse;
+
+use super::error::{Error, ErrorResponse};
+use super::go_json::decode::{self, Decoding, GoType, Struct, TEXT, field};
+use super::request::{ApiRequest, parse_bool};
+use super::response;
+
+/// Size limit of the request body. It has a single key, so real ones are far smaller.
+const BODY_BYTES_MAX: usize = 64 << 10;
+/// Consul's maximum of `?relay-factor=`: the number of members that relay a response.
+const RELAYS_MAX: i64 = 5;
+
+static BODY: Struct = Struct {
+    name: "keyringArgs",
+    go_type: "agent.keyringArgs",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("Key", TEXT),
+        field("Token", TEXT),
+        field("RelayFactor", GoType::Integer("uint8", 0, u8::MAX as i128)),
+        field("LocalOnly", GoType::Bool),
+    ],
+};
+
+pub(super) async fn keyring(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let action = match request.method {
+        Method::POST => KeyAction::Install,
+        Method::PUT => KeyAction::Use,
+        Method::DELETE => KeyAction::Remove,
+        _ => KeyAction::List,
+    };
+    let mut key = String::new();
+    if action != KeyAction::List {
+        let body = decode::read_body(&mut request, BODY_BYTES_MAX, &BODY).await.map_err(|error| match error {
+            Error::DecodeBody(_) => Error::BadRequest(error.to_string()),
+            other => other,
+        })?;
+        key = body.text("Key");
+    }
+    let relay_factor = relay_factor(&request).map_err(Error::BadRequest)?;
+    let local_only = local_only(&request, action == KeyAction::List).map_err(Error::BadRequest)?;
+    let responses = query_pools(&request, action, &key, relay_factor, local_only).await?;
+    if let Some(text) = error_text(&responses) {
+        return Err(Error::Keyring(text).into());
+    }
+    if action == KeyAction::List { response::json(&request, &responses) } else { Ok(response::empty()) }
+}
+
+/// Consul: WAN first. A failure in one pool does not prevent the request to the other.
+async fn query_pools(
+    request: &ApiRequest,
+    action: KeyAction,
+    key: &str,
+    relay_factor: u8,
+    local_only: bool,
+) -> Result<Vec<KeyringResponse>, Error> {
+    let context = &request.context;
+    if !context.server {
+        return Err(Error::Keyring("keyring operations must run against a server node".to_owned()));
+    }
+    let (access, denied) = match action {
+        KeyAction::List => (Access::Read, "Reading keyring denied by ACLs"),
+        _ => (Access::Write, "Modifying keyring denied due to ACLs"),
+    };
+    if !request.authorizer().await?.allows_scope(Scope::Keyring, access) {
+        return Err(Error::Keyring(denied.to_owned()));
+    }
+    let mut responses = Vec::new();
+    let wan = context.wan.as_ref().filter(|_| !local_only).map(|pool| (true, pool));
+    for (is_wan, pool) in wan.into_iter().chain([(false, &context.lan)]) {
+        let mut response = query_pool(pool, action, key, relay_factor).await;
+        response.wan = is_wan;
+        response.datacenter.clone_from(&context.datacenter);
+        responses.push(response);
+    }
+    Ok(responses)
+}
+
+async fn query_pool(pool: &Gossip, action: KeyAction, key: &str, relay_factor: u8) -> KeyringResponse {
+    match pool.keys(action, key, relay_factor).await {
+        Ok(report) => KeyringResponse {
+            error: report.error_text().unwrap_or_default(),
+            messages: report.messages,
+            keys: report.keys,
+            primary_keys: report.primary_keys,
+            num_nodes: report.nodes,
+            ..KeyringResponse::default()
+        },
+        Err(error) => KeyringResponse { error: error.to_string(), ..KeyringResponse::default() },
+    }
+}
+
+/// The errors of both pools in Consul's format and order; none without errors.
+fn error_text(responses: &[KeyringResponse]) -> Option<String> {
+    let mut errors = Vec::new();
+    for response in responses.iter().filter(|response| !response.error.is_empty()) {
+        let pool = if response.wan { "WAN".to_owned() } else { format!("{} (LAN)", response.datacenter) };
+        errors.push(format!("{pool} error: {}", response.error));
+        errors.extend(response.messages.iter().map(|(node, message)| format!("{node}: {message}")));
+    }
+    let head = match errors.len() {
+        0 => return None,
+        1 => "1 error occurred:".to_owned(),
+        count => format!("{count} errors occurred:"),
+    };
+    let lines: String = errors.iter().map(|error| format!("\t* {error}\n")).collect();
+    Some(format!("{head}\n{lines}\n"))
+}
+
+fn relay_factor(request: &ApiRequest) -> Result<u8, String> {
+    let Some(text) = request.params.non_empty("relay-factor") else { return Ok(0) };
+    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
+    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(format!("Error parsing relay factor: strconv.Atoi: parsing {text:?}: invalid syntax"));
+    }
+    let number: i64 = text
+        .parse()
+        .map_err(|_| format!("Error parsing relay factor: strconv.Atoi: parsing {text:?}: value out of range"))?;
+    match u8::try_from(number) {
+        Ok(factor) if number <= RELAYS_MAX => Ok(factor),
+        _ => Err("Invalid relay-factor: Relay factor must be in range: [0, 5]".to_owned()),
+    }
+}
+
+fn local_only(request: &ApiRequest, is_list: bool) -> Result<bool, String> {
+    let Some(text) = request.params.non_empty("local-only") else { return Ok(false) };
+    let Some(local) = parse_bool(text) else {
+        return Err(format!("Error parsing local-only: strconv.ParseBool: parsing {text:?}: invalid syntax"));
+    };
+    if local && !is_list {
+        return Err("Invalid use of local-only: local-only can only be set for list requests".to_owned());
+    }
+    Ok(local)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn errors_of_both_pools_are_combined() {
+        let failed = |wan, node: &str| KeyringResponse {
+            wan,
+            datacenter: "dc1".to_owned(),
+            messages: BTreeMap::from([(node.to_owned(), "no".to_owned())]),
+            error: "1/1 nodes reported failure".to_owned(),
+            ..KeyringResponse::default()
+        };
+        assert_eq!(
+            error_text(&[failed(true, "one.dc1"), failed(false, "one")]).as_deref(),
+            Some(
+                "4 errors occurred:\n\t* WAN error: 1/1 nodes reported failure\n\t* one.dc1: no\n\
+                 \t* dc1 (LAN) error: 1/1 nodes reported failure\n\t* one: no\n\n"
+            )
+        );
+        assert_eq!(error_text(&[KeyringResponse::default()]), None);
+    }
+
+    #[test]
+    fn key_is_read_from_the_body() {
+        let check = |body: &str, expected: Result<&str, &str>| {
+            let read = decode::parse(body.as_bytes(), &BODY).map(|body| body.text("Key"));
+            assert_eq!(read, expected.map(str::to_owned).map_err(str::to_owned), "{body}");
+        };
+        check(r#"{"kEY":"a","Token":"x","RelayFactor":5,"LocalOnly":false}"#, Ok("a"));
+        check("{}", Ok(""));
+        check("", Err("EOF"));
+        check(r#"{"Kex":1}"#, Err(r#"json: unknown field "Kex""#));
+        let wrong = "json: cannot unmarshal number 300 into Go struct field keyringArgs.RelayFactor of type uint8";
+        check(r#"{"RelayFactor":300}"#, Err(wrong));
+    }
+}

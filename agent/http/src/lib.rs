@@ -1,0 +1,152 @@
+//! The HTTP API: Consul's endpoints, parameters, headers, texts and JSON, and Quorate's event stream.
+//!
+//! The root creates a [`Context`] and calls [`serve`] for each listener. [`endpoints`] is the table of all endpoints,
+//! and says how to add one. A handler turns an `ApiRequest` into a response or an `ErrorResponse`. All state comes from
+//! the backend and from handles of other modules: nothing here knows Raft, SWIM or the tables of the store.
+
+mod access;
+mod acl;
+mod agent;
+mod agent_access;
+mod agent_definition;
+mod agent_health;
+mod agent_register;
+mod agent_services;
+mod agent_token;
+mod autopilot;
+mod catalog;
+mod catalog_read;
+mod catalog_register;
+mod check_definition;
+mod connection;
+mod content_hash;
+mod convert;
+mod coordinate;
+mod encoded_response;
+mod endpoints;
+mod error;
+mod event_access;
+mod event_stream;
+mod fast_path;
+mod go_json;
+mod health;
+mod host;
+mod http2;
+mod http2_target;
+mod https;
+mod keyring;
+mod kv;
+mod memory_budget;
+mod mesh_definition;
+mod metrics;
+mod monitor;
+mod operator;
+mod prepared_query;
+mod request;
+mod request_body;
+mod request_coalescing;
+mod request_target;
+mod response;
+mod response_cache;
+mod router;
+mod server;
+pub mod server_methods;
+mod session;
+mod shared_stream;
+mod snapshot;
+mod status;
+#[cfg(test)]
+mod tests;
+mod txn;
+mod txn_definition;
+pub mod unix_socket;
+mod unsupported;
+mod user_event;
+mod uuid_param;
+mod web_view;
+mod wire;
+
+use agent_backend::Backend;
+use agent_checks::Checks;
+use agent_gossip::Gossip;
+use agent_local::Local;
+use agent_prepared_query::PreparedQueries;
+use agent_runtime::connection_limit::ConnectionLimit;
+use agent_stream::Bus;
+use agent_telemetry::Telemetry;
+use agent_telemetry::logs::Logs;
+use agent_user_events::UserEvents;
+use axum::http::{HeaderName, HeaderValue};
+use futures_util::future::BoxFuture;
+use shared_go::network::Network;
+
+pub use self::event_access::may_read as may_read_event;
+pub use self::health::render_instances;
+pub use self::https::Https;
+pub use self::memory_budget::MemoryBudget;
+pub use self::metrics::push_gauges;
+pub use self::response_cache::ResponseCache;
+pub use self::router::respond;
+pub use self::server::{serve, serve_unix};
+pub use self::web_view::{ClientApi, Ui, WebView};
+
+/// Everything that handlers need from the agent. Immutable.
+pub struct Context {
+    /// Acts for the agent itself. Handlers use [`request::ApiRequest::backend`], which has the request's token.
+    pub backend: Backend,
+    pub prepared_queries: PreparedQueries,
+    pub responses: ResponseCache,
+    pub memory: MemoryBudget,
+    pub local: Local,
+    pub checks: Checks,
+    pub lan: Gossip,
+    /// Servers only.
+    pub wan: Option<Gossip>,
+    pub logs: Logs,
+    pub events: Bus,
+    pub telemetry: Telemetry,
+    pub user_events: UserEvents,
+    pub control: Box<dyn Control>,
+    pub node_name: String,
+    /// The persisted UUID.
+    pub node_id: String,
+    pub datacenter: String,
+    pub server: bool,
+    pub bootstrap: bool,
+    /// Whether network coordinates are enabled.
+    pub coordinates: bool,
+    /// Whether gossip is encrypted.
+    pub encrypted: bool,
+    /// The Consul version that clients see, `1.8.7`.
+    pub version: &'static str,
+    /// Quorate's version, as in the `build` tag after the colon.
+    pub revision: String,
+    /// `DebugConfig` of `/v1/agent/self`.
+    pub debug_config: serde_json::Value,
+    /// `-dev`: indent all JSON responses.
+    pub always_pretty: bool,
+    /// `disable_http_unprintable_char_filter`: accept paths with unprintable characters.
+    pub unprintable_paths: bool,
+    pub kv_max_value_size: usize,
+    /// `limits.txn_max_req_len`.
+    pub txn_max_request_len: usize,
+    /// Maximum number of connections from one address; 0 for no limit.
+    pub max_conns_per_client: ConnectionLimit,
+    /// `http_config.response_headers`.
+    pub response_headers: Vec<(HeaderName, HeaderValue)>,
+    /// `http_config.block_endpoints`.
+    pub block_endpoints: Vec<String>,
+    /// `http_config.allow_write_http_from`; empty: no restriction.
+    pub allow_write_from: Vec<Network>,
+    /// None if it is disabled.
+    pub ui: Option<Ui>,
+}
+
+/// Commands to the agent, which the root executes.
+pub trait Control: Send + Sync {
+    /// Leaves the gossip pools. The agent shuts down after the response was sent. The error is for the client.
+    fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), String>>;
+
+    /// Reloads the configuration.
+    fn reload(&self) -> BoxFuture<'_, Result<(), String>>;
+}

@@ -1,0 +1,102 @@
+//! Gauges of `/v1/agent/metrics` that are not recorded when they change, but read at each request: from Raft,
+//! autopilot, the gossip pools and the process.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use agent_gossip::Gossip;
+use agent_telemetry::Series;
+use metrics::histogram;
+use shared_events::{MemberStatus, Role};
+use tokio::time::timeout;
+
+use super::super::Context;
+use super::process;
+
+/// A new leader has no health report yet. The gauges are omitted if there is none within this time.
+const HEALTH_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Records a sample of the queue lengths at each request. Consul records them periodically.
+pub(super) fn sample_queues(context: &Context) {
+    for stats in [Some(&context.lan), context.wan.as_ref()].into_iter().flatten().map(Gossip::stats) {
+        histogram!("consul.serf.queue.Intent").record(stats.intent_queue as f64);
+        histogram!("consul.serf.queue.Event").record(stats.event_queue as f64);
+        histogram!("consul.serf.queue.Query").record(stats.query_queue as f64);
+    }
+}
+
+pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
+    let mut gauges = autopilot(context).await;
+    if let Some(raft) = context.backend.status().raft {
+        gauges.push((Series::named("consul.raft.applied_index"), raft.applied as f64));
+        gauges.push((Series::named("consul.raft.last_index"), raft.last_log as f64));
+        gauges.push((Series::named("quorate.raft.commit_index"), raft.commit as f64));
+        gauges.push((Series::named("quorate.raft.term"), raft.term as f64));
+        gauges.push((Series::named("consul.server.isLeader"), f64::from(u8::from(raft.role == Role::Leader))));
+        gauges.push((Series::named("consul.raft.peers"), raft.peers.len() as f64));
+        let sessions = context.backend.session_timers().map_or(0, |timers| timers.count());
+        gauges.push((Series::named("consul.session_ttl.active"), sessions as f64));
+    }
+    for (name, status) in [
+        ("alive", MemberStatus::Alive),
+        ("suspect", MemberStatus::Suspect),
+        ("left", MemberStatus::Left),
+        ("failed", MemberStatus::Failed),
+    ] {
+        let count = context.lan.members().borrow().iter().filter(|member| member.status == status).count();
+        let labels = BTreeMap::from([("status".to_owned(), name.to_owned())]);
+        gauges.push((Series { name: "quorate.members.lan".to_owned(), labels }, count as f64));
+    }
+    let scores = [Some(&context.lan), context.wan.as_ref()].into_iter().flatten().map(|pool| pool.stats().health_score);
+    gauges.push((Series::named("consul.memberlist.health.score"), f64::from(scores.max().unwrap_or(0))));
+    gauges.extend(gossip_gauges("lan", &context.lan));
+    gauges.extend(context.wan.iter().flat_map(|wan| gossip_gauges("wan", wan)));
+    let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    gauges.push((Series::named("quorate.runtime.tasks"), tasks as f64));
+    gauges.push((Series::named("consul.runtime.num_goroutines"), tasks as f64));
+    if let Some(memory) = process::memory() {
+        gauges.push((Series::named("quorate.runtime.resident_bytes"), memory.resident as f64));
+        gauges.push((Series::named("consul.runtime.sys_bytes"), memory.resident as f64));
+        gauges.push((Series::named("consul.runtime.alloc_bytes"), memory.anonymous as f64));
+    }
+    gauges
+}
+
+/// Autopilot's gauges. Consul: only the leader has them.
+async fn autopilot(context: &Context) -> Vec<(Series, f64)> {
+    if !context.backend.is_leader() {
+        return Vec::new();
+    }
+    let Ok(Ok(health)) = timeout(HEALTH_TIMEOUT, context.backend.health()).await else { return Vec::new() };
+    vec![
+        (Series::named("consul.autopilot.healthy"), f64::from(u8::from(health.healthy))),
+        (Series::named("consul.autopilot.failure_tolerance"), health.failure_tolerance as f64),
+    ]
+}
+
+/// A pool's health and queue lengths, and its counters since the start.
+fn gossip_gauges(network: &str, pool: &Gossip) -> Vec<(Series, f64)> {
+    let stats = pool.stats();
+    let counters = stats.counters;
+    let figures = [
+        ("quorate.gossip.health_score", u64::from(stats.health_score)),
+        ("quorate.gossip.intents_waiting", stats.intent_queue as u64),
+        ("quorate.gossip.events_waiting", stats.event_queue as u64),
+        ("quorate.gossip.queries_waiting", stats.query_queue as u64),
+        ("quorate.gossip.user_events", counters.events),
+        ("quorate.gossip.user_queries", counters.queries),
+        ("quorate.gossip.answers_relayed", counters.responses_relayed),
+        ("quorate.gossip.name_conflicts", counters.name_conflicts),
+        ("quorate.gossip.malformed", counters.malformed),
+        ("quorate.gossip.refused", counters.refused),
+        ("quorate.gossip.rumours_dropped", counters.broadcasts_dropped),
+        ("quorate.gossip.incompatible", counters.incompatible),
+        ("quorate.gossip.merges_refused", counters.merges_rejected),
+        ("quorate.gossip.members_rejected", counters.members_rejected),
+        ("quorate.gossip.coordinates_rejected", counters.coordinates_rejected),
+        ("quorate.gossip.coordinate_resets", stats.coordinate_resets),
+        ("quorate.gossip.not_opened", pool.seal().decrypt_failures()),
+    ];
+    let labels = BTreeMap::from([("network".to_owned(), network.to_owned())]);
+    figures.map(|(name, value)| (Series { name: name.to_owned(), labels: labels.clone() }, value as f64)).to_vec()
+}

@@ -1,0 +1,332 @@
+//! `/v1/query…`: creates, changes, lists, explains and executes prepared queries.
+
+use agent_acl::{Access, Authorizer, Resource};
+use agent_prepared_query::{Executed, Execution, PreparedQueries};
+use agent_store::command::{
+    Command, Outcome, PreparedQueryCommand, PreparedQueryFields, QueriedService, QueryTemplate,
+};
+use agent_store::query::{Answer, Query};
+use axum::http::Method;
+use axum::response::Response;
+use shared_api::prepared_query::{QueryDns, QueryExplanation, QueryResult};
+use shared_api::session::Created;
+use uuid::Uuid;
+
+use super::catalog::insert_cache_header;
+use super::error::{Error, ErrorResponse};
+use super::go_json::decode::{self, Decoding, Fields, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
+use super::request::{ApiRequest, ReadParams, parse_bool};
+use super::response::{self, QueryMeta};
+use super::{convert, uuid_param};
+
+/// Far above the size of a query.
+const BODY_BYTES_MAX: usize = 512 << 10;
+
+static QUERY: Struct = Struct {
+    name: "PreparedQuery",
+    go_type: "structs.PreparedQuery",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("ID", TEXT),
+        field("Name", TEXT),
+        field("Session", TEXT),
+        field("Token", TEXT),
+        field("Template", GoType::Struct(&TEMPLATE)),
+        field("Service", GoType::Struct(&SERVICE)),
+        field("DNS", GoType::Struct(&DNS)),
+        field("CreateIndex", INDEX),
+        field("ModifyIndex", INDEX),
+    ],
+};
+
+static TEMPLATE: Struct = Struct {
+    name: "QueryTemplateOptions",
+    go_type: "structs.QueryTemplateOptions",
+    decoding: Decoding::Inline,
+    fields: &[field("Type", TEXT), field("Regexp", TEXT), field("RemoveEmptyTags", GoType::Bool)],
+};
+
+static SERVICE: Struct = Struct {
+    name: "ServiceQuery",
+    go_type: "structs.ServiceQuery",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("Service", TEXT),
+        field("Failover", GoType::Struct(&FAILOVER)),
+        field("OnlyPassing", GoType::Bool),
+        field("IgnoreCheckIDs", GoType::List("[]types.CheckID", &TEXT)),
+        field("Near", TEXT),
+        field("Tags", TEXT_LIST),
+        field("NodeMeta", TEXT_MAP),
+        field("ServiceMeta", TEXT_MAP),
+        field("Connect", GoType::Bool),
+    ],
+};
+
+static FAILOVER: Struct = Struct {
+    name: "QueryDatacenterOptions",
+    go_type: "structs.QueryDatacenterOptions",
+    decoding: Decoding::Inline,
+    fields: &[field("NearestN", INT), field("Datacenters", TEXT_LIST)],
+};
+
+static DNS: Struct = Struct {
+    name: "QueryDNSOptions",
+    go_type: "structs.QueryDNSOptions",
+    decoding: Decoding::Inline,
+    fields: &[field("TTL", TEXT)],
+};
+
+/// `/v1/query`
+pub(super) async fn queries(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    if request.method == Method::GET {
+        return list(&request, Query::PreparedQueries).await;
+    }
+    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &QUERY).await?;
+    request.check_datacenter()?;
+    if !fields.text("ID").is_empty() {
+        let reason = "ID must be empty when creating a new prepared query";
+        return Err(request.as_leader_error(Error::RejectedByServer(reason.to_owned())).into());
+    }
+    let query = match validate(authorized(&request, &fields, Uuid::new_v4()).await?, &fields) {
+        Ok(query) => query,
+        Err(error) => return Err(invalid(&request, &fields, error).await.into()),
+    };
+    let id = query.id;
+    let created = write(&request, PreparedQueryCommand::Create(Box::new(query))).await?;
+    let id = if let Outcome::Created(id) = created { id } else { id };
+    response::json(&request, &Created { id: id.to_string() })
+}
+
+/// `/v1/query/ID`, and with a name too `/v1/query/ID/execute` and `/v1/query/ID/explain`.
+pub(super) async fn query_by_id(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    for (suffix, is_execution) in [("/execute", true), ("/explain", false)] {
+        let Some(id_or_name) = request.tail.strip_suffix(suffix).map(str::to_owned) else { continue };
+        if request.method != Method::GET {
+            return Err(not_allowed(&request, "GET"));
+        }
+        let params = ReadParams { index: 0, ..request.read_params()? };
+        return match is_execution {
+            true => execute(&request, &id_or_name, params).await,
+            false => explain(&request, &id_or_name, params).await,
+        };
+    }
+    match request.method {
+        Method::GET => info(&request).await,
+        Method::PUT => update(request).await,
+        Method::DELETE => delete(&request).await,
+        _ => Err(not_allowed(&request, "GET,PUT,DELETE")),
+    }
+}
+
+fn not_allowed(request: &ApiRequest, allowed: &'static str) -> ErrorResponse {
+    Error::MethodNotAllowedHere { method: request.method.to_string(), allowed }.into()
+}
+
+async fn list(request: &ApiRequest, query: Query) -> Result<Response, ErrorResponse> {
+    let is_single = matches!(query, Query::PreparedQuery { .. });
+    let (meta, answer) = request.read_catalog(query, request.read_params()?).await?;
+    let Answer::PreparedQueries(queries) = answer else { return Err(Error::WrongAnswerType.into()) };
+    if is_single && queries.is_empty() {
+        return Err(not_found(request).into());
+    }
+    let queries: Vec<_> = queries.iter().map(|query| convert::prepared_query(query)).collect();
+    response::json_with_meta(request, meta, &queries)
+}
+
+async fn info(request: &ApiRequest) -> Result<Response, ErrorResponse> {
+    request.read_params()?;
+    let id = uuid_param::parse(&request.tail, "prepared query").map_err(|error| request.server_error(error))?;
+    list(request, Query::PreparedQuery { id }).await
+}
+
+fn not_found(request: &ApiRequest) -> Error {
+    let text = agent_prepared_query::Error::NotFound.to_string();
+    Error::QueryNotFound(request.as_leader_error(Error::RejectedByServer(text)).to_string())
+}
+
+/// The error for an invalid query, for a token that may write queries with its name.
+async fn invalid(request: &ApiRequest, fields: &Fields, error: Error) -> Error {
+    request.invalid_contents(error, |token| may_write(token, fields.str("Name"))).await
+}
+
+fn may_write(token: &Authorizer, name: &str) -> bool {
+    name.is_empty() || token.allows(Resource::Query, name, Access::Write)
+}
+
+/// As [`invalid`], for the change of an existing query. Consul: the token must also have the right to write that one,
+/// and a missing one is reported first.
+async fn invalid_update(request: &ApiRequest, id: Uuid, fields: &Fields, error: Error) -> Result<Error, ErrorResponse> {
+    let reply = request.read(Query::PreparedQuery { id }, request.read_params()?).await?;
+    let Answer::PreparedQueries(stored) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
+    let error = if stored.is_empty() { Error::RejectedByServer(PreparedQueryCommand::missing(&id)) } else { error };
+    let names = stored.iter().map(|query| query.fields.name.as_str()).chain([fields.str("Name")]);
+    let may = |token: &Authorizer| names.into_iter().all(|name| may_write(token, name));
+    Ok(request.invalid_contents(error, may).await)
+}
+
+/// The ID of a query that is to be changed to `fields`, or deleted.
+async fn id_to_change(request: &ApiRequest, fields: &Fields) -> Result<Uuid, Error> {
+    match uuid_param::parse(&request.tail, "prepared query") {
+        Ok(id) => Ok(id),
+        Err(error) => {
+            let error = Error::RejectedByServer(format!("Prepared Query lookup failed: {error}"));
+            Err(invalid(request, fields, error).await)
+        }
+    }
+}
+
+async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &QUERY).await?;
+    request.check_datacenter()?;
+    let id = id_to_change(&request, &fields).await?;
+    let query = match validate(authorized(&request, &fields, id).await?, &fields) {
+        Ok(query) => query,
+        Err(error) => return Err(invalid_update(&request, id, &fields, error).await?.into()),
+    };
+    write(&request, PreparedQueryCommand::Update(Box::new(query))).await?;
+    Ok(response::empty())
+}
+
+async fn delete(request: &ApiRequest) -> Result<Response, ErrorResponse> {
+    request.check_datacenter()?;
+    write(request, PreparedQueryCommand::Delete { id: id_to_change(request, &Fields::default()).await? }).await?;
+    Ok(response::empty())
+}
+
+async fn write(request: &ApiRequest, command: PreparedQueryCommand) -> Result<Outcome, ErrorResponse> {
+    Ok(request.backend.write(Command::PreparedQuery(command)).await?.1)
+}
+
+/// The query of a body, before it is validated.
+async fn authorized(request: &ApiRequest, fields: &Fields, id: Uuid) -> Result<PreparedQueryFields, Error> {
+    let query = query(fields, id);
+    let is_allowed = agent_prepared_query::authorize_template(&request.backend, &query).await;
+    is_allowed.map(|()| query).map_err(|error| request.as_leader_error(error.into()))
+}
+
+fn query(fields: &Fields, id: Uuid) -> PreparedQueryFields {
+    let (template, service) = (fields.object("Template"), fields.object("Service"));
+    let (template, service) = (template.unwrap_or_default(), service.unwrap_or_default());
+    let failover = service.object("Failover").unwrap_or_default();
+    let session = fields.text("Session");
+    PreparedQueryFields {
+        id,
+        name: fields.text("Name"),
+        // A session that cannot exist, until the query itself is found to be valid.
+        session: (!session.is_empty()).then(Uuid::nil),
+        token: fields.text("Token"),
+        template: QueryTemplate {
+            kind: template.text("Type"),
+            regexp: template.text("Regexp"),
+            remove_empty_tags: template.bool("RemoveEmptyTags"),
+        },
+        service: QueriedService {
+            service: service.text("Service"),
+            nearest_n: failover.number("NearestN"),
+            datacenters: failover.optional_text_list("Datacenters"),
+            only_passing: service.bool("OnlyPassing"),
+            ignore_check_ids: service.optional_text_list("IgnoreCheckIDs"),
+            near: service.text("Near"),
+            tags: service.optional_text_list("Tags"),
+            node_meta: service.optional_text_map("NodeMeta"),
+            service_meta: service.optional_text_map("ServiceMeta"),
+            connect: service.bool("Connect"),
+        },
+        dns_ttl: fields.object("DNS").unwrap_or_default().text("TTL"),
+    }
+}
+
+fn validate(mut query: PreparedQueryFields, fields: &Fields) -> Result<PreparedQueryFields, Error> {
+    let session = fields.text("Session");
+    agent_prepared_query::validate(&query).map_err(Error::RejectedByServer)?;
+    if !session.is_empty() {
+        let invalid =
+            |_| Error::RejectedByServer(format!("invalid session: index error: {}", uuid_param::fault(&session)));
+        query.session = Some(uuid_param::parse(&session, "session").map_err(invalid)?);
+    }
+    Ok(query)
+}
+
+impl From<agent_prepared_query::Error> for Error {
+    fn from(error: agent_prepared_query::Error) -> Self {
+        match error {
+            agent_prepared_query::Error::NotFound => Self::QueryNotFound(error.to_string()),
+            agent_prepared_query::Error::Backend(error) => Self::Backend(error),
+            agent_prepared_query::Error::WrongAnswerType => Self::WrongAnswerType,
+            error @ (agent_prepared_query::Error::TemplateById | agent_prepared_query::Error::InvalidTemplate(_)) => {
+                Self::RejectedByServer(error.to_string())
+            }
+        }
+    }
+}
+
+/// The response to a failed execution. Consul: all errors but this one have the query headers.
+fn failure(request: &ApiRequest, error: agent_prepared_query::Error) -> ErrorResponse {
+    match Error::from(error) {
+        Error::QueryNotFound(_) => not_found(request).into(),
+        error @ Error::RejectedByServer(_) => request.server_error(error),
+        error => ErrorResponse::with_query_meta(error),
+    }
+}
+
+/// Consul: an execution cannot be waited on, so that its index is 1.
+fn meta(executed: &Executed, params: ReadParams) -> QueryMeta {
+    QueryMeta::of_execution(executed.known_leader, executed.last_contact_ms, params.consistency)
+}
+
+fn prepared_queries(request: &ApiRequest) -> PreparedQueries {
+    PreparedQueries { backend: request.backend.clone(), ..request.context.prepared_queries.clone() }
+}
+
+async fn explain(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> Result<Response, ErrorResponse> {
+    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
+    let resolved = prepared_queries(request).resolve(id_or_name, params.to_options()).await;
+    let resolved = resolved.map_err(|error| failure(request, error))?;
+    let is_allowed = request.require(Resource::Query, &resolved.query.fields.name, Access::Read).await;
+    is_allowed.map_err(|error| request.as_leader_error(error))?;
+    let meta = meta(&resolved, params);
+    let query = convert::prepared_query(&resolved.query);
+    let body = QueryExplanation { query, meta: meta.in_body(params.consistency.as_str()) };
+    response::json_with_meta(request, meta, &body)
+}
+
+async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> Result<Response, ErrorResponse> {
+    // There is no service mesh, so no instance is part of it.
+    let limit = limit(request).map(|limit| if wants_mesh(request) { 0 } else { limit })?;
+    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
+    let execution = Execution {
+        id_or_name,
+        near: request.params.get("near").unwrap_or_default(),
+        client: request.client_address(),
+        options: params.to_options(),
+    };
+    let executed = prepared_queries(request).execute(execution).await;
+    let executed = executed.map_err(|error| failure(request, error))?;
+    let meta = meta(&executed, params);
+    let fields = &executed.query.fields;
+    let body = QueryResult {
+        service: fields.service.service.clone(),
+        nodes: executed.instances.iter().take(limit).map(convert::entry_as_stored).collect(),
+        dns: QueryDns { ttl: fields.dns_ttl.clone() },
+        datacenter: request.context.datacenter.clone(),
+        failovers: 0,
+        meta: meta.in_body(params.consistency.as_str()),
+    };
+    let mut response = response::json_with_meta(request, meta, &body)?;
+    insert_cache_header(request, &mut response);
+    Ok(response)
+}
+
+fn wants_mesh(request: &ApiRequest) -> bool {
+    request.params.get("connect").and_then(parse_bool) == Some(true)
+}
+
+/// The most instances in the answer. Consul: 0 and negative numbers mean no limit.
+fn limit(request: &ApiRequest) -> Result<usize, Error> {
+    let Some(text) = request.params.non_empty("limit") else { return Ok(usize::MAX) };
+    let limit: i64 = text
+        .parse()
+        .map_err(|_| Error::RejectedByServer(format!("Bad limit: strconv.Atoi: parsing {text:?}: invalid syntax")))?;
+    Ok(usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX))
+}

@@ -1,0 +1,426 @@
+//! [`ApiRequest`]: the parsed HTTP request that `router` passes to each handler. It has the decoded path and query
+//! parameters, Consul's read options (`?stale`, `?index`, `?wait`) and a body with a size limit. Escapes and numbers
+//! are parsed as in Go.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::{Backend, Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
+use agent_store::query::Query;
+use axum::body::{Body, Bytes};
+use axum::http::Method;
+use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, HeaderMap};
+use futures_util::FutureExt;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::Context;
+use super::error::{Error, ErrorResponse};
+use super::memory_budget::{self, Reservation, Stage};
+
+/// Time limits for receiving a body: in total, and without any progress.
+const BODY_TIMEOUT: Duration = Duration::from_secs(600);
+pub(super) const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a blocking query may take to read the current state at shutdown.
+const SHUTDOWN_READ_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A request whose endpoint accepts its method.
+pub(super) struct ApiRequest {
+    pub(super) context: Arc<Context>,
+    /// The state, with the rights of the request's token.
+    pub(super) backend: Backend,
+    pub(super) method: Method,
+    /// The decoded rest of the path after the endpoint's prefix. Empty unless the endpoint's path ends in `/`.
+    pub(super) tail: String,
+    pub(super) params: Params,
+    pub(super) headers: HeaderMap,
+    /// In a mutex because a body is not `Sync`, and handlers hold references to the request across `.await`.
+    pub(super) body: Mutex<Body>,
+    /// The memory of the body, and of its decoded form.
+    pub(super) reserved: [Reservation; 2],
+    /// The other end of the connection, which may be a proxy: see [`Self::client_address`].
+    pub(super) peer: IpAddr,
+    /// Cancelled at shutdown, or when the client is gone: blocking queries and streams end.
+    pub(super) stop: CancellationToken,
+    /// The watch that identical blocking queries share.
+    pub(super) shared_watch: Option<Arc<dyn SharedWatch>>,
+}
+
+/// Decoded query parameters in their original order.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Params(Vec<(String, String)>);
+
+impl Params {
+    /// Parses a query such as `a=1&b;c=%20`. None for an invalid escape.
+    pub(super) fn parse(query: &str) -> Option<Self> {
+        let mut pairs = Vec::new();
+        for pair in query.split(['&', ';']).filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            pairs.push((unescape(name)?, unescape(value)?));
+        }
+        Some(Self(pairs))
+    }
+
+    pub(super) fn pairs(&self) -> &[(String, String)] {
+        &self.0
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(key, _)| key == name)
+    }
+
+    /// The first value of a parameter.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// The first value of a parameter, unless that is empty.
+    pub(super) fn non_empty(&self, name: &str) -> Option<&str> {
+        self.get(name).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Encodes the parameters like Go's `url.Values`, sorted by name.
+    pub(super) fn encode(&self) -> String {
+        let mut pairs: Vec<_> = self.0.iter().collect();
+        pairs.sort_by(|a, b| a.0.cmp(&b.0));
+        let pairs: Vec<_> = pairs.iter().map(|(k, v)| format!("{}={}", escape(k), escape(v))).collect();
+        pairs.join("&")
+    }
+}
+
+/// Decodes the percent escapes of a path. None for an invalid escape; an error with the bytes if they are not UTF-8.
+pub(super) fn unescape_path(path: &str) -> Option<Result<String, Vec<u8>>> {
+    if path.contains('%') { unescape_bytes(path, false) } else { Some(Ok(path.to_owned())) }
+}
+
+/// Decodes a query component. None for an invalid escape. Invalid UTF-8 becomes U+FFFD.
+fn unescape(text: &str) -> Option<String> {
+    Some(match unescape_bytes(text, true)? {
+        Ok(text) => text,
+        Err(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+    })
+}
+
+fn unescape_bytes(text: &str, plus_is_space: bool) -> Option<Result<String, Vec<u8>>> {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+    while let [first, tail @ ..] = rest {
+        rest = tail;
+        match first {
+            b'%' => {
+                let [high, low, tail @ ..] = rest else { return None };
+                let digit = |byte: &u8| char::from(*byte).to_digit(16);
+                bytes.push(u8::try_from(digit(high)? * 16 + digit(low)?).ok()?);
+                rest = tail;
+            }
+            b'+' if plus_is_space => bytes.push(b' '),
+            byte => bytes.push(*byte),
+        }
+    }
+    Some(String::from_utf8(bytes).map_err(std::string::FromUtf8Error::into_bytes))
+}
+
+/// Go's `url.QueryEscape`.
+fn escape(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        match byte {
+            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => out.push(char::from(byte)),
+            b' ' => out.push('+'),
+            _ => out.push_str(&format!("%{byte:02X}")),
+        }
+    }
+    out
+}
+
+/// Consul's consistency modes, with their names in the header `X-Consul-Effective-Consistency`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ConsistencyMode {
+    /// Consul's default: the leader answers without confirming its leadership.
+    Leader,
+    Consistent,
+    Stale,
+}
+
+impl ConsistencyMode {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Consistent => "consistent",
+            Self::Stale => "stale",
+        }
+    }
+}
+
+/// The parameters that all reads have in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ReadParams {
+    pub(super) consistency: ConsistencyMode,
+    /// A blocking query waits for a higher index. 0: respond immediately.
+    pub(super) index: u64,
+    /// How long a blocking query waits. 0: the default.
+    pub(super) wait: Duration,
+}
+
+impl ReadParams {
+    pub(super) fn to_options(self) -> ReadOptions {
+        let consistency = match self.consistency {
+            ConsistencyMode::Leader => Consistency::Default,
+            ConsistencyMode::Consistent => Consistency::Consistent,
+            ConsistencyMode::Stale => Consistency::Stale,
+        };
+        ReadOptions { consistency, min_index: self.index, wait: self.wait }
+    }
+}
+
+impl ApiRequest {
+    /// The address of the client, as a proxy names it or as the connection has it.
+    pub(super) fn client_address(&self) -> IpAddr {
+        let forwarded = self.headers.get("x-forwarded-for").and_then(|value| value.to_str().ok());
+        let first = forwarded.and_then(|list| list.split(',').next()?.trim().parse().ok());
+        first.unwrap_or(self.peer)
+    }
+
+    pub(super) fn is_pretty(&self) -> bool {
+        self.context.always_pretty || self.params.has("pretty")
+    }
+
+    /// Parses the read parameters in Consul's order, so that of several errors the same one is reported.
+    pub(super) fn read_params(&self) -> Result<ReadParams, ErrorResponse> {
+        let consistency = self.consistency()?;
+        self.check_cache_control()?;
+        let (wait, index) = self.blocking_params()?;
+        Ok(ReadParams { consistency, index, wait })
+    }
+
+    /// Validates the consistency parameters, for endpoints without blocking queries.
+    pub(super) fn check_consistency(&self) -> Result<(), Error> {
+        self.consistency()?;
+        self.check_cache_control()
+    }
+
+    fn consistency(&self) -> Result<ConsistencyMode, Error> {
+        let mut stale = self.params.has("stale");
+        let consistent = self.params.has("consistent");
+        if let Some(text) = self.params.non_empty("max_stale") {
+            let age = shared_go::duration::parse_signed(text).map_err(|_| Error::InvalidMaxStale(text.to_owned()))?;
+            stale |= !age.is_zero();
+        }
+        if stale && consistent {
+            return Err(Error::StaleAndConsistent);
+        }
+        if self.params.has("cached") && consistent {
+            return Err(Error::CachedAndConsistent);
+        }
+        Ok(match (stale, consistent) {
+            (true, _) => ConsistencyMode::Stale,
+            (_, true) => ConsistencyMode::Consistent,
+            _ => ConsistencyMode::Leader,
+        })
+    }
+
+    /// Validates `Cache-Control` like Consul. The header has no other effect, since there is no agent cache.
+    fn check_cache_control(&self) -> Result<(), Error> {
+        let Some(value) = self.headers.get(CACHE_CONTROL).and_then(|value| value.to_str().ok()) else { return Ok(()) };
+        let is_invalid = value.to_ascii_lowercase().split(',').any(|part| match part.trim().split_once('=') {
+            Some(("max-age" | "stale-if-error", seconds)) => seconds.parse::<i64>().is_err(),
+            _ => false,
+        });
+        if is_invalid { Err(Error::InvalidCacheControl) } else { Ok(()) }
+    }
+
+    /// The parameters `wait` and `index` of a blocking query.
+    pub(super) fn blocking_params(&self) -> Result<(Duration, u64), Error> {
+        let wait = match self.params.non_empty("wait") {
+            Some(text) => shared_go::duration::parse_signed(text).map_err(|_| Error::InvalidWait)?,
+            None => Duration::ZERO,
+        };
+        let index = match self.params.non_empty("index") {
+            Some(text) => parse_uint(text).map_err(|_| Error::InvalidIndex)?,
+            None => 0,
+        };
+        Ok((wait, index))
+    }
+
+    /// Rejects requests for other datacenters. Forwarding to them is not supported.
+    pub(super) fn check_datacenter(&self) -> Result<(), Error> {
+        match self.params.non_empty("dc") {
+            Some(dc) if dc != self.context.datacenter => {
+                Err(if self.context.server { Error::UnknownDatacenter } else { Error::UnknownDatacenterAtServer })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails on a client agent that knows no server.
+    pub(super) fn check_servers(&self) -> Result<(), Error> {
+        if self.backend.knows_servers() { Ok(()) } else { Err(agent_backend::Error::NoServers.into()) }
+    }
+
+    /// Reads the state. At shutdown, a blocking query returns the current answer.
+    pub(super) async fn read(&self, query: Query, params: ReadParams) -> Result<Reply, Error> {
+        Ok(self.read_lazy(query, params).await?.map(LazyAnswer::evaluate))
+    }
+
+    /// Like [`Self::read`], without running the query yet.
+    pub(super) async fn read_lazy(&self, query: Query, params: ReadParams) -> Result<Reply<LazyAnswer>, Error> {
+        let options = params.to_options();
+        // Boxed, so that a blocking query takes no more memory than it needs while it waits.
+        let mut reply = self.backend.read_lazy(query.clone(), options, self.shared_watch.as_ref()).boxed();
+        if options.min_index == 0 {
+            return Ok(reply.await?);
+        }
+        tokio::select! {
+            reply = &mut reply => return Ok(reply?),
+            () = self.stop.cancelled() => {}
+        }
+        let now = self.backend.read_lazy(query, ReadOptions { min_index: 0, ..options }, None).boxed();
+        match timeout(SHUTDOWN_READ_TIMEOUT, now).await {
+            Ok(reply) => Ok(reply?),
+            Err(_) => Err(Error::ShuttingDown),
+        }
+    }
+
+    /// A numeric parameter. `None` if it is absent.
+    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Error> {
+        self.params.get(name).map(parse_uint).transpose()
+    }
+
+    /// The rest of the path after the endpoint's prefix, or [`Error::Missing`] with `what` if it is empty.
+    pub(super) fn require_tail(&self, what: &'static str) -> Result<String, Error> {
+        if self.tail.is_empty() { Err(Error::Missing(what)) } else { Ok(self.tail.clone()) }
+    }
+
+    pub(super) fn content_length(&self) -> Option<u64> {
+        self.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok())
+    }
+
+    /// Receives the body. If its `Content-Length` exceeds the limit, fails without reading it.
+    pub(super) async fn take_body(&mut self, limit: usize) -> Result<Bytes, Error> {
+        let length = self.content_length();
+        let body = std::mem::take(self.body.get_mut());
+        if let Some(length) = length.filter(|length| *length > limit as u64) {
+            return Err(Error::ValueTooLarge { length, limit });
+        }
+        let expected = length.and_then(|length| usize::try_from(length).ok()).unwrap_or(limit);
+        let (body, reserved) = receive(body, limit, expected, &self.context.memory.receiving).await?;
+        self.reserved[0] = reserved;
+        Ok(body)
+    }
+
+    /// Like [`Self::take_body`], for a body that will be decoded.
+    pub(super) async fn take_json(&mut self, limit: usize) -> Result<Bytes, Error> {
+        let body = self.take_body(limit).await?;
+        self.reserved[1] = self.context.memory.decoding.reserve(memory_budget::decoded_bytes(&body)).await?;
+        Ok(body)
+    }
+}
+
+/// Reserves the `expected` bytes once the body turns out to be large.
+async fn receive(body: Body, limit: usize, expected: usize, memory: &Stage) -> Result<(Bytes, Reservation), Error> {
+    let timed_out = |_| Error::ReceiveBody("timed out".to_owned());
+    let mut body = Limited::new(body, limit);
+    let complete = async {
+        // Most bodies have one part. Further ones are copied, since each may keep a larger buffer alive.
+        let (mut first, mut all, mut reserved) = (Bytes::new(), Vec::new(), None);
+        while let Some(frame) = timeout(BODY_IDLE_TIMEOUT, body.frame()).await.map_err(timed_out)? {
+            let frame = frame.map_err(|error| match error.is::<LengthLimitError>() {
+                true => Error::BodyTooLarge(limit),
+                false => Error::ReceiveBody(error.to_string()),
+            })?;
+            let part = frame.into_data().unwrap_or_default();
+            if reserved.is_none() && first.len() + all.len() + part.len() > memory.small_bytes {
+                reserved = memory.reserve(expected).await?;
+            }
+            if first.is_empty() && all.is_empty() {
+                first = part;
+            } else {
+                all.extend_from_slice(&std::mem::take(&mut first));
+                all.extend_from_slice(&part);
+            }
+        }
+        Ok((if all.is_empty() { first } else { all.into() }, reserved))
+    };
+    timeout(BODY_TIMEOUT, complete).await.map_err(timed_out)?
+}
+
+/// Go's `strconv.ParseBool`.
+pub(super) fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        _ => None,
+    }
+}
+
+/// Go's `strconv.ParseUint` with base 10: only digits, no sign.
+fn parse_uint(text: &str) -> Result<u64, Error> {
+    let error = |reason| Error::InvalidNumber { text: text.to_owned(), reason };
+    if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(error("invalid syntax"));
+    }
+    text.parse().map_err(|_| error("value out of range"))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::StreamExt;
+
+    use super::*;
+
+    #[track_caller]
+    fn pairs(query: &str, expected: Option<&[(&str, &str)]>) {
+        let expected =
+            expected.map(|list| Params(list.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()));
+        assert_eq!(Params::parse(query), expected, "{query}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_body_is_received_and_stalled_body_times_out() {
+        let memory = memory_budget::MemoryBudget::default();
+        let body = |pause: u64, count: usize| {
+            let parts = futures_util::stream::iter(0..count).then(move |_| async move {
+                tokio::time::sleep(Duration::from_secs(pause)).await;
+                Ok::<_, std::convert::Infallible>("ab")
+            });
+            receive(Body::from_stream(parts), 8, 8, &memory.receiving)
+        };
+        assert_eq!(body(20, 4).await.expect("a body").0, "abababab");
+        assert_eq!(body(0, 0).await.expect("a body").0, "");
+        assert!(matches!(body(20, 5).await, Err(Error::BodyTooLarge(8))));
+        assert!(matches!(body(31, 1).await, Err(Error::ReceiveBody(_))));
+    }
+
+    #[test]
+    fn query_is_parsed_as_by_go() {
+        pairs("", Some(&[]));
+        pairs("a=1&b;c=%20+x&&a=2", Some(&[("a", "1"), ("b", ""), ("c", "  x"), ("a", "2")]));
+        pairs("a=%zz", None);
+        pairs("a=%2", None);
+        pairs("%ff=x=y", Some(&[("\u{fffd}", "x=y")]));
+    }
+
+    #[test]
+    fn parameters_are_encoded_in_order_of_their_names() {
+        let params = Params::parse("recurse&cas=1&token=a%20b&a=/é").expect("a query");
+        assert_eq!(params.encode(), "a=%2F%C3%A9&cas=1&recurse=&token=a+b");
+    }
+
+    #[test]
+    fn numbers_are_parsed_as_by_go() {
+        let check = |text: &str, expected: Result<u64, &str>| {
+            assert_eq!(parse_uint(text).map_err(|error| error.to_string()), expected.map_err(str::to_owned));
+        };
+        check("18446744073709551615", Ok(u64::MAX));
+        check("18446744073709551616", Err(r#"strconv.ParseUint: parsing "18446744073709551616": value out of range"#));
+        check("+1", Err(r#"strconv.ParseUint: parsing "+1": invalid syntax"#));
+        check("", Err(r#"strconv.ParseUint: parsing "": invalid syntax"#));
+    }
+}

@@ -1,0 +1,304 @@
+//! Builds HTTP responses: JSON bodies, the `X-Consul-…` headers, errors, redirects, gzip. Used by the router and all
+//! handlers. Nothing here is specific to one endpoint.
+
+use std::io::Write;
+use std::sync::Arc;
+
+use agent_backend::Reply;
+use agent_store::query::KvEntry;
+use axum::body::{Body, Bytes, HttpBody};
+use axum::http::header::{
+    ACCEPT_ENCODING, ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue,
+    LOCATION, VARY,
+};
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use serde::Serialize;
+use shared_api::prepared_query::BodyMeta;
+use shared_api::query;
+
+use super::error::{Error, ErrorResponse};
+use super::go_json::encode;
+use super::memory_budget::Reservation;
+use super::request::{ApiRequest, ConsistencyMode};
+
+const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+const GZIP: HeaderValue = HeaderValue::from_static("gzip");
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
+const INDEX: HeaderName = HeaderName::from_static(query::INDEX);
+const KNOWN_LEADER: HeaderName = HeaderName::from_static(query::KNOWN_LEADER);
+const LAST_CONTACT: HeaderName = HeaderName::from_static(query::LAST_CONTACT);
+const EFFECTIVE_CONSISTENCY: HeaderName = HeaderName::from_static(query::EFFECTIVE_CONSISTENCY);
+
+/// The JSON of a key without its name and value.
+const KV_PAIR_BYTES: usize = 128;
+/// Bodies up to this size fit into one packet anyway, and are sent as a stored block of gzip: to set up a compressor
+/// takes longer than the rest of the request. Every client written in Go asks for gzip.
+const STORED_BYTES_MAX: u16 = 1_024;
+/// A header of gzip without a name or a time (RFC 1952), and that of a final stored block (RFC 1951).
+const STORED_HEADER: [u8; 11] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 1];
+
+/// Consul's `QueryMeta`: the `X-Consul-…` headers about the state from which a read was answered.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QueryMeta {
+    /// None for transactions.
+    index: Option<u64>,
+    known_leader: bool,
+    last_contact_ms: u64,
+    /// Only catalog and health endpoints return it.
+    consistency: Option<ConsistencyMode>,
+}
+
+impl QueryMeta {
+    /// For catalog and health endpoints, which return the effective consistency mode.
+    pub(super) fn with_consistency<T>(reply: &Reply<T>, consistency: ConsistencyMode) -> Self {
+        Self { consistency: Some(consistency), ..Self::new(reply) }
+    }
+
+    pub(super) fn new<T>(reply: &Reply<T>) -> Self {
+        Self {
+            index: Some(reply.index.max(1)),
+            known_leader: reply.known_leader,
+            last_contact_ms: reply.last_contact_ms,
+            consistency: None,
+        }
+    }
+
+    /// For coordinates, which are read from the gossip pool.
+    pub(super) fn of_gossip(index: u64, known_leader: bool) -> Self {
+        Self { index: Some(index.max(1)), known_leader, last_contact_ms: 0, consistency: None }
+    }
+
+    /// For executions of prepared queries, which cannot be waited on.
+    pub(super) fn of_execution(known_leader: bool, last_contact_ms: u64, consistency: ConsistencyMode) -> Self {
+        Self { index: Some(1), known_leader, last_contact_ms, consistency: Some(consistency) }
+    }
+
+    pub(super) fn without_index(self) -> Self {
+        Self { index: None, ..self }
+    }
+
+    /// The same values at the end of a JSON body.
+    pub(super) fn in_body(self, consistency: &str) -> BodyMeta {
+        BodyMeta {
+            index: 0,
+            last_contact: self.last_contact_ms.saturating_mul(1_000_000),
+            known_leader: self.known_leader,
+            consistency_level: consistency.to_owned(),
+        }
+    }
+
+    /// For a node that does not exist: a blocking query with index 1 waits until it is registered.
+    pub(super) fn for_missing_node(self) -> Self {
+        Self { index: Some(1), ..self }
+    }
+
+    /// For errors that have query headers: the values of an empty state.
+    fn of_empty_state() -> Self {
+        Self { index: Some(1), known_leader: false, last_contact_ms: 0, consistency: None }
+    }
+
+    pub(super) fn insert_into(self, headers: &mut HeaderMap) {
+        if let Some(consistency) = self.consistency {
+            headers.insert(EFFECTIVE_CONSISTENCY, HeaderValue::from_static(consistency.as_str()));
+        }
+        if let Some(index) = self.index {
+            headers.insert(INDEX, index.into());
+        }
+        headers.insert(KNOWN_LEADER, HeaderValue::from_static(if self.known_leader { "true" } else { "false" }));
+        headers.insert(LAST_CONTACT, self.last_contact_ms.into());
+    }
+}
+
+/// A JSON response, indented for `?pretty` and in development mode.
+pub(super) fn json<T: Serialize + ?Sized>(request: &ApiRequest, value: &T) -> Result<Response, ErrorResponse> {
+    let mut response = Response::new(Body::from(encode::encode(value, request.is_pretty())?));
+    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    Ok(response)
+}
+
+pub(super) fn json_with_meta<T: Serialize + ?Sized>(
+    request: &ApiRequest,
+    meta: QueryMeta,
+    value: &T,
+) -> Result<Response, ErrorResponse> {
+    let mut response = json(request, value)?;
+    meta.insert_into(response.headers_mut());
+    Ok(response)
+}
+
+/// A JSON response with the values of keys, which can be as large as the state. `render` runs when there is memory for
+/// them, and that stays reserved until the response is sent.
+pub(super) async fn json_of_keys<T: Serialize>(
+    request: &ApiRequest,
+    entries: &[Arc<KvEntry>],
+    render: impl FnOnce() -> T,
+) -> Result<Response, ErrorResponse> {
+    let bytes = entries.iter().map(|entry| KV_PAIR_BYTES + entry.key.len() + entry.value.len() / 3 * 4).sum();
+    let reserved = request.context.memory.sending.reserve(bytes).await?;
+    let json = encode::encode(&render(), request.is_pretty())?.into();
+    let mut response = Response::new(Body::from(Bytes::from_owner(Reserved { json, _memory: reserved })));
+    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    Ok(response)
+}
+
+struct Reserved {
+    json: Bytes,
+    _memory: Reservation,
+}
+
+impl AsRef<[u8]> for Reserved {
+    fn as_ref(&self) -> &[u8] {
+        &self.json
+    }
+}
+
+/// A response with encoded JSON, which may be compressed.
+pub(super) fn json_bytes(meta: QueryMeta, body: Bytes, is_gzip: bool) -> Response {
+    let mut response = Response::new(Body::from(body));
+    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    if is_gzip {
+        response.headers_mut().insert(CONTENT_ENCODING, GZIP);
+    }
+    meta.insert_into(response.headers_mut());
+    response
+}
+
+/// A JSON response with an index but no other query headers, for data outside the store.
+pub(super) fn json_with_index<T: Serialize + ?Sized>(
+    request: &ApiRequest,
+    index: u64,
+    value: &T,
+) -> Result<Response, ErrorResponse> {
+    let mut response = json(request, value)?;
+    response.headers_mut().insert(INDEX, index.into());
+    Ok(response)
+}
+
+/// Status 200 without a body.
+pub(super) fn empty() -> Response {
+    Response::new(Body::empty())
+}
+
+/// A status code without a body.
+pub(super) fn status(status: StatusCode) -> Response {
+    let mut response = empty();
+    *response.status_mut() = status;
+    response
+}
+
+/// Status 404 for a missing key, with the query headers.
+pub(super) fn not_found(meta: QueryMeta) -> Response {
+    let mut response = status(StatusCode::NOT_FOUND);
+    meta.insert_into(response.headers_mut());
+    response
+}
+
+pub(super) fn text(status: StatusCode, text: impl Into<Body>) -> Response {
+    let mut response = Response::new(text.into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, TEXT);
+    response
+}
+
+/// The response for an error. `allow` is the value of the `Allow` header.
+pub(super) fn error(error: &ErrorResponse, allow: &str) -> Response {
+    if matches!(error.error, Error::Backend(agent_backend::Error::RateExceeded)) {
+        // Consul: without a text.
+        return status(error.error.status());
+    }
+    let mut response = text(error.error.status(), error.error.to_string());
+    if error.has_query_meta {
+        QueryMeta::of_empty_state().insert_into(response.headers_mut());
+    }
+    match &error.error {
+        Error::MethodNotAllowed(_) => insert_allow(&mut response, allow),
+        Error::MethodNotAllowedHere { allowed, .. } => insert_allow(&mut response, allowed),
+        _ => {}
+    }
+    response
+}
+
+pub(super) fn insert_allow(response: &mut Response, allow: &str) {
+    if let Ok(value) = HeaderValue::from_str(allow) {
+        response.headers_mut().insert(ALLOW, value);
+    }
+}
+
+/// A redirect like that of Go's mux, which has a body for GET and HEAD only.
+pub(super) fn redirect(method: &Method, location: &str) -> Response {
+    let mut response = status(StatusCode::MOVED_PERMANENTLY);
+    if *method == Method::GET || *method == Method::HEAD {
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+        *response.body_mut() = Body::from(format!("<a href=\"{}\">Moved Permanently</a>.\n\n", escape_html(location)));
+    }
+    if let Ok(value) = HeaderValue::from_str(location) {
+        response.headers_mut().insert(LOCATION, value);
+    }
+    response
+}
+
+fn escape_html(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&#34;").replace('\'', "&#39;")
+}
+
+/// Adds `Vary`, and compresses the body if the client accepts gzip. Empty bodies and streams are not compressed.
+pub(super) async fn finish(response: Response, gzip: bool) -> Response {
+    let (mut parts, body) = response.into_parts();
+    parts.headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
+    let length = body.size_hint().exact();
+    if length.is_none_or(|length| length == 0) || !gzip || parts.headers.contains_key(CONTENT_ENCODING) {
+        return Response::from_parts(parts, body);
+    }
+    let limit = usize::try_from(length.unwrap_or(0)).unwrap_or(usize::MAX);
+    let Ok(bytes) = axum::body::to_bytes(body, limit).await else {
+        return status(StatusCode::INTERNAL_SERVER_ERROR);
+    };
+    match compress(&bytes) {
+        Some(compressed) => {
+            parts.headers.insert(CONTENT_ENCODING, GZIP);
+            parts.headers.remove(CONTENT_LENGTH);
+            Response::from_parts(parts, Body::from(compressed))
+        }
+        None => Response::from_parts(parts, Body::from(bytes)),
+    }
+}
+
+/// Encodes a body as gzip.
+pub(super) fn compress(bytes: &[u8]) -> Option<Bytes> {
+    if let Ok(len @ ..=STORED_BYTES_MAX) = u16::try_from(bytes.len()) {
+        let (block, trailer) =
+            ([len, !len].map(u16::to_le_bytes), [crc32fast::hash(bytes), len.into()].map(u32::to_le_bytes));
+        return Some([&STORED_HEADER, block.as_flattened(), bytes, trailer.as_flattened()].concat().into());
+    }
+    let mut encoder = GzEncoder::new(Vec::with_capacity(bytes.len() / 4 + 32), Compression::fast());
+    encoder.write_all(bytes).and_then(|()| encoder.finish()).ok().map(Bytes::from)
+}
+
+/// Whether the client accepts `gzip` with a weight above 0. Consul: `*` does not count.
+pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
+    headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok()).any(|value| {
+        value.split(',').any(|coding| {
+            let mut parts = coding.split(';').map(str::trim);
+            let is_gzip = parts.next().is_some_and(|name| name.eq_ignore_ascii_case("gzip"));
+            let weight = parts.find_map(|part| part.strip_prefix("q=")).map_or(Some(1.0), |text| text.parse().ok());
+            is_gzip && weight.is_some_and(|weight: f64| weight > 0.0)
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bodies_of_any_size_are_valid_gzip() {
+        for len in [0, 1, 1_024, 1_025, 65_536, 70_000] {
+            let encoded = compress("a".repeat(len).as_bytes()).expect("encoded");
+            let decoded = std::io::read_to_string(flate2::read::GzDecoder::new(&*encoded)).expect("valid");
+            assert_eq!((decoded, encoded.len() < len), ("a".repeat(len), len > 1_024));
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! HTTP/1 connections: limits, half-closed clients, graceful shutdown. The root calls [`serve`] for each listener.
+//!
+//! `fast_path` serves simple requests. At the first other request a connection moves to hyper for good.
+
+use std::convert::Infallible;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::sockets;
+use agent_runtime::tasks::Tasks;
+use axum::body::Body;
+use axum::http::header::{CONNECTION, EXPECT, HeaderValue};
+use axum::response::Response;
+use futures_util::FutureExt;
+use hyper::body::{Body as _, Incoming};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite, Interest};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::connection::{Client, HEAD_BYTES_MAX, Listener, RequestKind, SHUTDOWN_TIMEOUT};
+use super::https::{Https, accept};
+use super::request_body::RequestBody;
+use super::request_target::TargetEscaper;
+use super::shared_stream::SharedStream;
+use super::wire::Wire;
+use super::{Context, fast_path, http2, router};
+use crate::unix_socket::UnixSocket;
+
+/// How long a connection waits for the head of the next request. HTTP clients pool idle connections for minutes (OkHttp
+/// 5, the JDK 20) and may lose a request if the server closes one. TCP keepalive ends dead connections.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// Maximum number of request headers. hyper allocates space for this many in each request.
+const HEADERS_MAX: usize = 1_024;
+/// How long a blocking query or a stream continues after its client half-closed the connection. The client may still
+/// read the response, or may be gone.
+const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of half-closed connections that get this time. Beyond it, they end immediately.
+const HALF_CLOSED_MAX: usize = 256;
+
+/// The address of a client on a Unix socket, for logs and `allow_write_http_from`.
+const LOCAL_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+/// Serves connections of `listener` until the task group ends. Over TLS if `https` is given.
+pub async fn serve(listener: TcpListener, context: Arc<Context>, https: Option<Https>, tasks: Tasks) {
+    serve_accepted(|| sockets::accept(&listener), context, https, tasks).await;
+}
+
+/// Serves connections of a Unix socket until the task group ends, then removes its file.
+pub async fn serve_unix(socket: UnixSocket, context: Arc<Context>, tasks: Tasks) {
+    serve_accepted(|| async { (socket.accept().await, LOCAL_PEER) }, context, None, tasks).await;
+}
+
+async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
+    accept: impl Fn() -> F,
+    context: Arc<Context>,
+    https: Option<Https>,
+    tasks: Tasks,
+) {
+    let connections = context.max_conns_per_client.with_own_counts();
+    let stop = tasks.token();
+    let (half_closed, https) = (Semaphore::new(HALF_CLOSED_MAX), https.map(Arc::new));
+    let shared = Arc::new(Listener {
+        context,
+        coalescer: Arc::default(),
+        stop: stop.clone(),
+        head_timeout: HEAD_TIMEOUT,
+        half_closed,
+    });
+    loop {
+        let (stream, peer) = tokio::select! {
+            accepted = accept() => accepted,
+            () = stop.cancelled() => return,
+        };
+        let Some(connection_permit) = connections.try_acquire(peer.ip()) else {
+            ::metrics::counter!("quorate.http.over_client_limit").increment(1);
+            tracing::debug!(target: "agent.http", from = %peer,
+                "connection closed: limits.http_max_conns_per_client reached");
+            continue;
+        };
+        let (shared, https) = (Arc::clone(&shared), https.clone().map(|https| (https, tasks.clone())));
+        // Boxed: a task holds its future twice.
+        let connection = Box::pin(async move {
+            match https {
+                Some((https, tasks)) => serve_https(stream, peer, &https, &shared, &tasks).boxed().await,
+                None => serve_connection(stream, peer, &shared).await,
+            }
+            drop(connection_permit);
+        });
+        tasks.spawn("http connection", connection);
+    }
+}
+
+async fn serve_connection(stream: TcpStream, peer: SocketAddr, listener: &Listener) {
+    // Without Nagle's algorithm, small responses do not wait for the acknowledgement of the previous one.
+    let _ = stream.set_nodelay(true);
+    let stream = Arc::new(stream);
+    let client = Client::new(peer, listener.stop.child_token());
+    if let Some((buffer, Wire::Plain(socket))) =
+        serve_fast_path(Wire::Plain(Arc::clone(&stream)), &stream, &client, listener).await
+    {
+        let io = TargetEscaper::after(buffer, SharedStream(socket));
+        serve_with_hyper(io, &stream, &client, listener).boxed().await;
+    }
+}
+
+async fn serve_https(stream: TcpStream, peer: SocketAddr, https: &Https, listener: &Listener, tasks: &Tasks) {
+    let _ = stream.set_nodelay(true);
+    let stream = Arc::new(stream);
+    let accepted = tokio::select! {
+        accepted = accept(https, SharedStream(Arc::clone(&stream)), &stream, peer) => accepted,
+        () = listener.stop.cancelled() => return,
+    };
+    let Some(accepted) = accepted else { return };
+    let client = Client::new(peer, listener.stop.child_token());
+    if accepted.get_ref().1.alpn_protocol() == Some(b"h2") {
+        return http2::serve(accepted, &client, listener, tasks).boxed().await;
+    }
+    if let Some((buffer, Wire::Tls(accepted))) =
+        serve_fast_path(Wire::Tls(Box::new(accepted)), &stream, &client, listener).await
+    {
+        serve_with_hyper(TargetEscaper::after(buffer, *accepted), &stream, &client, listener).boxed().await;
+    }
+}
+
+/// Returns the connection and the bytes read so far when a request needs hyper.
+async fn serve_fast_path(
+    mut wire: Wire,
+    stream: &TcpStream,
+    client: &Client,
+    listener: &Listener,
+) -> Option<(Vec<u8>, Wire)> {
+    // Biased: a write that arrives together with the end of its connection is read first.
+    let result = tokio::select! {
+        biased;
+        result = fast_path::serve(&mut wire, client, listener) => result,
+        () = abandoned(stream, client, listener) => return None,
+        () = shutdown_timeout(&client.stop) => return None,
+    };
+    if let Err(error) = &result {
+        tracing::trace!(target: "agent.http", from = %client.peer, error = %error, "connection ended");
+    }
+    Some((result.ok()??, wire))
+}
+
+async fn shutdown_timeout(stop: &CancellationToken) {
+    stop.cancelled().await;
+    tokio::time::sleep(SHUTDOWN_TIMEOUT).await;
+}
+
+/// Returns when the current request may be dropped. Consul: a write is executed even if its client is gone; the
+/// connection then ends at the response.
+async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener) {
+    client_gone(stream, client, listener).await;
+    if client.has_request(RequestKind::Write) {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Returns when the client is gone. A client that half-closed the connection still gets its response, but its blocking
+/// queries and streams end early: it cannot be distinguished from a client that closed the connection.
+async fn client_gone(stream: &TcpStream, client: &Client, listener: &Listener) {
+    // Ready when the client has closed its sending side; HTTP does not use priority data.
+    let _ = stream.ready(Interest::PRIORITY).await;
+    // Boxed: few connections get here, and all would need the memory.
+    Box::pin(async {
+        let permit = listener.half_closed.try_acquire();
+        if permit.is_err() {
+            ::metrics::counter!("quorate.http.half_closed_over_limit").increment(1);
+            if client.has_request(RequestKind::BlockingQuery) {
+                return;
+            }
+        }
+        let time = if permit.is_ok() { HALF_CLOSED_TIMEOUT } else { Duration::ZERO };
+        if timeout(time, stream.ready(Interest::ERROR)).await.is_err() {
+            client.cancel_waits.cancel();
+            drop(permit);
+            let _ = stream.ready(Interest::ERROR).await;
+        }
+    })
+    .await;
+}
+
+/// Serves the rest of a connection. `io` carries HTTP over `stream`, in plain text or over TLS.
+async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
+    io: TargetEscaper<S>,
+    stream: &TcpStream,
+    client: &Client,
+    listener: &Listener,
+) {
+    let service = service_fn(|request: hyper::Request<Incoming>| {
+        client.set_request(RequestKind::of(&request));
+        let response = respond(request, client, &listener.context).boxed();
+        async move { Ok::<_, Infallible>(response.await) }
+    });
+    let mut http = hyper::server::conn::http1::Builder::new();
+    http.timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIMEOUT)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .max_headers(HEADERS_MAX);
+    http.half_close(true).title_case_headers(true);
+    let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(io), service));
+    let ended = tokio::select! {
+        biased;
+        ended = connection.as_mut() => ended,
+        () = abandoned(stream, client, listener) => return,
+        () = client.stop.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            match timeout(SHUTDOWN_TIMEOUT, connection).await {
+                Ok(ended) => ended,
+                Err(_) => return,
+            }
+        }
+    };
+    if let Err(error) = ended {
+        tracing::trace!(target: "agent.http", from = %client.peer, error = %error, "connection ended");
+    }
+}
+
+async fn respond(request: hyper::Request<Incoming>, client: &Client, context: &Arc<Context>) -> Response {
+    let (head, body) = request.into_parts();
+    let (context, waits) = (Arc::clone(context), client.cancel_waits.clone());
+    if body.is_end_stream() {
+        let request = hyper::Request::from_parts(head, Body::empty());
+        return router::respond(context, request, client.peer, waits, None).await;
+    }
+    let expects_continue = head.headers.contains_key(EXPECT);
+    let body = RequestBody::new(body);
+    let request = hyper::Request::from_parts(head, Body::new(body.clone()));
+    let mut response = router::respond(context, request, client.peer, waits, None).await;
+    if !body.drain(expects_continue).await {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
+}

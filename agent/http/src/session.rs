@@ -1,0 +1,244 @@
+//! `/v1/session/…`: creates, lists, renews and destroys sessions.
+
+use std::time::Duration;
+
+use agent_acl::{Access, Authorizer, Resource};
+use agent_store::SERF_HEALTH;
+use agent_store::command::{Command, Outcome, ServiceCheck, SessionBehavior, SessionCommand, SessionFields};
+use agent_store::query::{Answer, Query};
+use axum::response::Response;
+use shared_api::session::Created;
+use uuid::Uuid;
+
+use super::error::{Error, ErrorResponse};
+use super::go_json::decode::{self, Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, field};
+use super::request::ApiRequest;
+use super::response::{self, QueryMeta};
+use super::{convert, uuid_param};
+
+/// Far above the size of a session.
+const BODY_BYTES_MAX: usize = 64 << 10;
+const LOCK_DELAY: Duration = Duration::from_secs(15);
+/// Consul: smaller numbers for the lock delay are seconds, others are nanoseconds.
+const NANOSECONDS_MIN: i64 = 1000;
+
+static SESSION: Struct = Struct {
+    name: "",
+    go_type: "struct { LockDelay interface {}; *structs.Alias }",
+    decoding: Decoding::Lenient,
+    fields: &[
+        field("Name", TEXT),
+        field("Node", TEXT),
+        field("LockDelay", GoType::Duration),
+        field("Behavior", GoType::Text("structs.SessionBehavior")),
+        field("TTL", TEXT),
+        field("NodeChecks", TEXT_LIST),
+        field("ServiceChecks", GoType::List("[]structs.ServiceCheck", &GoType::Struct(&SERVICE_CHECK))),
+        field("Checks", GoType::List("[]types.CheckID", &TEXT)),
+    ],
+};
+
+static SERVICE_CHECK: Struct = Struct {
+    name: "ServiceCheck",
+    go_type: "structs.ServiceCheck",
+    decoding: Decoding::Lenient,
+    fields: &[field("ID", TEXT), field("Namespace", TEXT)],
+};
+
+pub(super) async fn create(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let body = request.take_json(BODY_BYTES_MAX).await?;
+    let fields = match &*body {
+        b"" => Fields::default(),
+        body => decode::parse(body, &SESSION).map_err(Error::DecodeBody)?,
+    };
+    request.check_datacenter()?;
+    let node = node_of(&fields, &request.context.node_name).map_err(|error| request.as_leader_error(error))?;
+    let session = match session(&fields, &node) {
+        Ok(session) => session,
+        Err(error) => {
+            let may = |token: &Authorizer| token.allows(Resource::Session, &node, Access::Write);
+            return Err(request.invalid_contents(error, may).await.into());
+        }
+    };
+    let id = session.id;
+    let created = request.backend.write(Command::Session(SessionCommand::Create(Box::new(session)))).await?;
+    let id = if let (_, Outcome::Created(id)) = created { id } else { id };
+    response::json(&request, &Created { id: id.to_string() })
+}
+
+/// The node of a new session: this agent's, unless the body names one.
+fn node_of(fields: &Fields, own_node: &str) -> Result<String, Error> {
+    match fields.get("Node").map_or(own_node, |_| fields.str("Node")) {
+        "" => Err(Error::RejectedByServer("Must provide Node".to_owned())),
+        node => Ok(node.to_owned()),
+    }
+}
+
+fn session(fields: &Fields, node: &str) -> Result<SessionFields, Error> {
+    let behavior = match &*fields.text("Behavior") {
+        "" | "release" => SessionBehavior::Release,
+        "delete" => SessionBehavior::Delete,
+        other => return Err(Error::RejectedByServer(format!("Invalid Behavior setting '{other}'"))),
+    };
+    let lock_delay = match fields.number("LockDelay") {
+        _ if fields.get("LockDelay").is_none() => LOCK_DELAY,
+        delay @ 0..NANOSECONDS_MIN => Duration::from_secs(delay.unsigned_abs()),
+        delay => Duration::from_nanos(u64::try_from(delay).unwrap_or(0)),
+    };
+    let service_check = |check: &Fields| ServiceCheck { id: check.text("ID"), namespace: check.text("Namespace") };
+    let (node_checks, checks) = node_checks(fields);
+    Ok(SessionFields {
+        id: Uuid::new_v4(),
+        name: fields.text("Name"),
+        node: node.to_owned(),
+        lock_delay,
+        behavior,
+        ttl: fields.text("TTL"),
+        node_checks,
+        service_checks: fields
+            .get("ServiceChecks")
+            .map(|_| fields.objects("ServiceChecks").iter().map(service_check).collect()),
+        checks,
+    })
+}
+
+/// `NodeChecks`, and `Checks` if both count. Consul: each is `serfHealth` by default, and an empty one empties the
+/// other.
+fn node_checks(fields: &Fields) -> (Option<Vec<String>>, Option<Vec<String>>) {
+    let default = vec![SERF_HEALTH.to_owned()];
+    let given = |name| match fields.is_null(name) {
+        true => None,
+        false => Some(fields.optional_text_list(name).unwrap_or_else(|| default.clone())),
+    };
+    let (node_checks, checks) = (given("NodeChecks"), given("Checks").unwrap_or_default());
+    if checks.is_empty() {
+        (Some(Vec::new()), None)
+    } else if node_checks.as_ref().is_none_or(Vec::is_empty) || checks == default {
+        (node_checks, None)
+    } else {
+        (node_checks, Some(checks))
+    }
+}
+
+/// The ID at the end of the path.
+async fn id(request: &ApiRequest) -> Result<Uuid, Error> {
+    match uuid_param::parse(&request.tail, "session") {
+        Ok(id) => Ok(id),
+        Err(error) => Err(request.invalid_contents(error, |_| true).await),
+    }
+}
+
+pub(super) async fn destroy(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    request.require_tail("session")?;
+    request.check_datacenter()?;
+    let id = match uuid_param::parse(&request.tail, "session") {
+        Ok(id) => id,
+        Err(error) => {
+            // Consul: access control looks the session up first.
+            let error = match request.backend.has_access_control() {
+                true => Error::RejectedByServer(format!("Session lookup failed: {error}")),
+                false => error,
+            };
+            return Err(request.invalid_contents(error, |_| true).await.into());
+        }
+    };
+    request.backend.write(Command::Session(SessionCommand::Destroy { id })).await?;
+    response::json(&request, &true)
+}
+
+pub(super) async fn renew(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    request.require_tail("session")?;
+    request.check_datacenter()?;
+    let id = id(&request).await?;
+    match request.backend.renew_session(id).await? {
+        Some(session) => response::json(&request, &[convert::session(&session)]),
+        None => Err(Error::UnknownSession(request.tail.clone()).into()),
+    }
+}
+
+pub(super) async fn info(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    request.read_params()?;
+    request.require_tail("session")?;
+    let id = id(&request).await.map_err(ErrorResponse::with_query_meta)?;
+    list_of(&request, Query::Session { id }).await
+}
+
+pub(super) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    list_of(&request, Query::Sessions).await
+}
+
+pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    request.read_params()?;
+    let node = request.require_tail("node name")?;
+    list_of(&request, Query::NodeSessions { node }).await
+}
+
+async fn list_of(request: &ApiRequest, query: Query) -> Result<Response, ErrorResponse> {
+    let params = request.read_params()?;
+    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
+    let reply = request.read(query, params).await.map_err(ErrorResponse::with_query_meta)?;
+    let meta = QueryMeta::new(&reply);
+    let Answer::Sessions(sessions) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
+    let sessions: Vec<_> = sessions.iter().map(|session| convert::session(session)).collect();
+    response::json_with_meta(request, meta, &sessions)
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_store::query;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// The expected values are those of Consul 1.8.7.
+    #[test]
+    fn fields_have_consuls_defaults() {
+        let check = |body: &str, changed: Value| {
+            let fields = decode::parse(body.as_bytes(), &SESSION).expect("a valid body");
+            let node = node_of(&fields, "one").expect("a node");
+            let fields = SessionFields { id: Uuid::nil(), ..session(&fields, &node).expect("a session") };
+            let session = convert::session(&query::Session { fields, ..query::Session::default() });
+            let mut expected = json!({
+                "ID": Uuid::nil(), "Name": "", "Node": "one", "LockDelay": 15_000_000_000_i64, "Behavior": "release",
+                "TTL": "", "NodeChecks": ["serfHealth"], "ServiceChecks": null, "CreateIndex": 0, "ModifyIndex": 0,
+            });
+            for (name, value) in changed.as_object().expect("fields") {
+                expected[name] = value.clone();
+            }
+            assert_eq!(json!(session), expected, "{body}");
+        };
+        check("null", json!({}));
+        check(r#"{"Bogus":1,"ID":"mine","ttl":"20s","Node":"two"}"#, json!({"TTL": "20s", "Node": "two"}));
+        for (given, nanoseconds) in [
+            ("0", 0_i64),
+            ("1.5", 1_000_000_000),
+            ("999", 999_000_000_000),
+            ("1000", 1000),
+            (r#""61s""#, 61_000_000_000),
+            (r#""0s""#, 0),
+        ] {
+            check(&format!(r#"{{"LockDelay":{given}}}"#), json!({"LockDelay": nanoseconds}));
+        }
+        for empty in
+            [r#"{"NodeChecks":[]}"#, r#"{"Checks":[]}"#, r#"{"Checks":null}"#, r#"{"Checks":[],"NodeChecks":["a"]}"#]
+        {
+            check(empty, json!({"NodeChecks": []}));
+        }
+        check(r#"{"NodeChecks":null}"#, json!({"NodeChecks": null}));
+        check(r#"{"NodeChecks":["a"],"Checks":["serfHealth"]}"#, json!({"NodeChecks": ["a"]}));
+        check(r#"{"Checks":["a"]}"#, json!({"Checks": ["a"]}));
+        check(r#"{"ServiceChecks":[]}"#, json!({"ServiceChecks": []}));
+        check(r#"{"ServiceChecks":[{"ID":"a","x":1}]}"#, json!({"ServiceChecks": [{"ID": "a", "Namespace": ""}]}));
+    }
+
+    #[test]
+    fn invalid_fields_are_refused() {
+        let check = |body: &str, expected: &str| {
+            let fields = decode::parse(body.as_bytes(), &SESSION).expect("a valid body");
+            let session = node_of(&fields, "one").and_then(|node| session(&fields, &node));
+            assert_eq!(session.map_err(|error| error.to_string()), Err(expected.to_owned()), "{body}");
+        };
+        check(r#"{"Behavior":"keep"}"#, "Invalid Behavior setting 'keep'");
+        check(r#"{"Node":"","Behavior":"keep"}"#, "Must provide Node");
+    }
+}

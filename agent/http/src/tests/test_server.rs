@@ -1,0 +1,300 @@
+//! A complete server for tests of the API: Raft and store in memory, gossip on loopback.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::{AccessControl, Backend, ServerPool, Watches};
+use agent_checks::{Checks, LocalChecks};
+use agent_config::check_definition::Check;
+use agent_config::service_definition::ServiceDefinition;
+use agent_gossip::{Gossip, SerfEvent};
+use agent_local::Local;
+use agent_prepared_query::PreparedQueries;
+use agent_raft::Raft;
+use agent_runtime::tasks::Tasks;
+use agent_store::command::{CheckFields, CheckStatus, NodeFields, Registration, ServiceFields};
+use agent_stream::Bus;
+use agent_telemetry::Telemetry;
+use agent_telemetry::logs::Logs;
+use agent_user_events::UserEvents;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::HeaderMap;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use serde_json::Value;
+use shared_events::{Level, Pool};
+use tokio::sync::mpsc;
+
+use crate::{Context, Control, MemoryBudget, ResponseCache, router};
+
+struct StubControl;
+
+impl Control for StubControl {
+    fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), String>> {
+        let refused = if lose_quorum { Ok(()) } else { Err("this would lose the quorum".to_owned()) };
+        std::future::ready(refused).boxed()
+    }
+
+    fn reload(&self) -> BoxFuture<'_, Result<(), String>> {
+        std::future::ready(Ok(())).boxed()
+    }
+}
+
+struct CheckRunner(Checks);
+
+impl agent_local::CheckRunner for CheckRunner {
+    fn start(&self, check: &Check) {
+        self.0.start(check);
+    }
+
+    fn stop(&self, id: &str) {
+        self.0.stop(id);
+    }
+
+    fn renew(&self, id: &str, status: CheckStatus, output: String) -> Option<String> {
+        self.0.renew(id, status, output)
+    }
+}
+
+/// A service with a check in state warning that does not run. Checks that are registered later do run.
+fn register_service(backend: &Backend, tasks: &Tasks) -> (Local, Checks) {
+    let text = str::to_owned;
+    let service = ServiceFields {
+        id: text("w1"),
+        name: text("web"),
+        tags: vec![text("t")],
+        port: 80,
+        weights: (1, 1),
+        ..ServiceFields::default()
+    };
+    let check = Check {
+        id: text("service:w1"),
+        name: text("up"),
+        service_id: text("w1"),
+        args: vec![text("true")],
+        interval: Duration::from_secs(1),
+        ..Check::default()
+    };
+    let local = Local::new(agent_local::Settings { node: own_registration().node, ..Default::default() });
+    local
+        .open(&[ServiceDefinition { fields: service, checks: vec![check], ..Default::default() }], &[])
+        .expect("registered");
+    local.update_check("service:w1", CheckStatus::Warning, text("hm"));
+    let local_checks = LocalChecks { changes: local.changes(), read: Arc::new(agent_checks::NodeChecks::default) };
+    let report = local.clone();
+    let settings = agent_checks::Settings {
+        output_max: 4096,
+        script_descriptors: None,
+        docker_host: None,
+        backend: backend.clone(),
+        local: local_checks,
+        report: Box::new(move |id, status, output| report.update_check(id, status, output)),
+    };
+    let checks = Checks::new(settings, tasks);
+    local.set_check_runner(Box::new(CheckRunner(checks.clone())));
+    (local, checks)
+}
+
+/// A server that is leader and is registered in the catalog.
+pub(crate) struct TestServer {
+    pub(crate) context: Arc<Context>,
+    pub(crate) watches: Watches,
+    pub(crate) tasks: Tasks,
+}
+
+#[derive(Debug)]
+pub(crate) struct TestResponse {
+    pub(crate) status: u16,
+    headers: HeaderMap,
+    pub(crate) body: String,
+}
+
+impl TestResponse {
+    pub(crate) fn header(&self, name: &str) -> &str {
+        self.headers.get(name).map_or("-", |value| value.to_str().expect("a text header"))
+    }
+}
+
+pub(crate) const NODE_ID: &str = "d6854591-fadc-4995-86e6-d8d860d45511";
+
+async fn pool(name: &str, pool: Pool, serf_events: mpsc::Sender<SerfEvent>, tasks: &Tasks) -> Gossip {
+    let (notices, _) = mpsc::channel(64);
+    let options = agent_gossip::Options {
+        seal: agent_gossip::seal::Seal::new(Vec::new(), true, true),
+        coordinates: true,
+        pool,
+        name: name.to_owned(),
+        bind: ([127, 0, 0, 1], 0).into(),
+        advertise: [127, 0, 0, 1].into(),
+        advertise_port: 0,
+        tags: [("role", "consul"), ("dc", "dc1"), ("port", "8300"), ("vsn", "2"), ("build", "1.8.7:")]
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into(),
+        timing: agent_swim::timing::Timing::lan().for_dev_mode(),
+        server: true,
+        admission: None,
+        snapshot: None,
+        keyring_file: None,
+        serf_events,
+    };
+    Gossip::open(options, tasks, notices).await.expect("a gossip pool on loopback")
+}
+
+fn own_registration() -> Registration {
+    let text = |pairs: &[(&str, &str)]| pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
+    Registration {
+        node: NodeFields {
+            name: "one".to_owned(),
+            id: NODE_ID.to_owned(),
+            address: "127.0.0.1".to_owned(),
+            datacenter: "dc1".to_owned(),
+            tagged_addresses: text(&[("lan", "127.0.0.1"), ("wan", "127.0.0.1")]),
+            meta: text(&[("consul-network-segment", "")]),
+        },
+        skip_node_update: false,
+        service: Some(ServiceFields {
+            id: "consul".to_owned(),
+            name: "consul".to_owned(),
+            tags: vec!["Main".to_owned(), "two".to_owned()],
+            port: 8300,
+            weights: (1, 1),
+            ..ServiceFields::default()
+        }),
+        checks: vec![CheckFields {
+            id: "serfHealth".to_owned(),
+            name: "Serf Health Status".to_owned(),
+            status: CheckStatus::Passing,
+            output: "Agent alive and reachable".to_owned(),
+            ..CheckFields::default()
+        }],
+    }
+}
+
+fn raft_options() -> agent_raft::Options {
+    agent_raft::Options {
+        dir: None,
+        node_id: NODE_ID.parse().expect("a UUID"),
+        node_name: "one".to_owned(),
+        address: "127.0.0.1:8300".to_owned(),
+        multiplier: 1,
+        bootstrap: true,
+        retention: agent_raft::Retention {
+            snapshot_threshold: 1000,
+            snapshot_interval: Duration::from_secs(30),
+            trailing_logs: 1000,
+        },
+    }
+}
+
+impl TestServer {
+    pub(crate) async fn new() -> Self {
+        Self::with_access_control(AccessControl::off).await
+    }
+
+    pub(crate) async fn with_access_control(access: impl FnOnce(&Tasks) -> AccessControl) -> Self {
+        let tasks = Tasks::new();
+        let watches = Watches::new();
+        let (notices, _) = mpsc::channel(64);
+        let raft = Raft::open(raft_options(), &tasks, notices, watches.on_applied()).await.expect("Raft in memory");
+        let backend = Backend::server(
+            raft,
+            watches.clone(),
+            ServerPool::empty(&tasks),
+            agent_backend::Options::default(),
+            access(&tasks),
+        );
+        backend.write(own_registration().into()).await.expect("registered");
+        let (serf_events, from_pool) = mpsc::channel(64);
+        let lan = pool("one", Pool::Lan, serf_events, &tasks).await;
+        let settings = agent_user_events::Settings {
+            node_name: "one".to_owned(),
+            server: true,
+            services: Box::new(Vec::new),
+            remote_exec: None,
+        };
+        let user_events = UserEvents::start(settings, lan.clone(), from_pool, mpsc::channel(1).0, &tasks);
+        let (local, checks) = register_service(&backend, &tasks);
+        let context = Context {
+            prepared_queries: PreparedQueries {
+                backend: backend.clone(),
+                lan: Some(lan.clone()),
+                node_name: "one".to_owned(),
+            },
+            backend,
+            responses: ResponseCache::default(),
+            memory: MemoryBudget::default(),
+            local,
+            checks,
+            lan,
+            user_events,
+            wan: Some(pool("one.dc1", Pool::Wan, mpsc::channel(1).0, &tasks).await),
+            logs: Logs::detached(Level::Info),
+            events: Bus::new("one", "b00"),
+            telemetry: Telemetry::default(),
+            control: Box::new(StubControl),
+            node_name: "one".to_owned(),
+            node_id: NODE_ID.to_owned(),
+            datacenter: "dc1".to_owned(),
+            server: true,
+            bootstrap: true,
+            coordinates: true,
+            encrypted: false,
+            version: "1.8.7",
+            revision: "quorate-0".to_owned(),
+            debug_config: serde_json::json!({ "Bootstrap": true }),
+            always_pretty: false,
+            unprintable_paths: false,
+            kv_max_value_size: 16,
+            txn_max_request_len: 1024,
+            max_conns_per_client: agent_runtime::connection_limit::ConnectionLimit::new(2),
+            response_headers: Vec::new(),
+            block_endpoints: vec!["/v1/agent/reload".to_owned()],
+            allow_write_from: Vec::new(),
+            ui: None,
+        };
+        Self { context: Arc::new(context), watches, tasks }
+    }
+
+    pub(crate) async fn send(&self, line: &str, body: &str, headers: &[(&str, &str)]) -> TestResponse {
+        let (method, uri) = line.split_once(' ').expect("a method and a path");
+        let mut request = Request::builder().method(method).uri(uri).header("host", "x");
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let request = request.body(Body::from(body.to_owned())).expect("a request");
+        let peer = SocketAddr::from(([127, 0, 0, 1], 1));
+        let response = router::respond(Arc::clone(&self.context), request, peer, self.tasks.token(), None).await;
+        let (parts, body) = response.into_parts();
+        let bytes = axum::body::to_bytes(body, 1 << 20).await.expect("a body");
+        let body = String::from_utf8_lossy(&bytes).into_owned();
+        TestResponse { status: parts.status.as_u16(), headers: parts.headers, body }
+    }
+
+    pub(crate) async fn request(&self, line: &str) -> TestResponse {
+        self.send(line, "", &[]).await
+    }
+
+    /// Sends a request and compares the response with Consul's.
+    pub(crate) async fn check(&self, line: &str, status: u16, body: &str) {
+        let response = self.request(line).await;
+        assert_eq!((response.status, response.body.as_str()), (status, body), "{line}");
+    }
+
+    /// Sends a request with a body, and returns the status and the JSON or text of the response.
+    pub(crate) async fn ask(&self, line: &str, body: &Value) -> (u16, Value) {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let response = self.send(line, &body, &[]).await;
+        let body = serde_json::from_str(&response.body).unwrap_or(Value::String(response.body));
+        (response.status, body)
+    }
+
+    pub(crate) async fn put(&self, path: &str, value: &str) -> String {
+        self.send(&format!("PUT {path}"), value, &[]).await.body
+    }
+
+    pub(crate) async fn shut_down(self) {
+        assert!(self.tasks.end(Duration::from_secs(5)).await, "tasks end");
+    }
+}

@@ -1,0 +1,119 @@
+//! `/v1/txn`: runs several operations on keys, nodes, services and checks together. `txn_definition` parses them.
+
+use agent_store::command::{Command, Outcome, TxnOp, TxnOutcome, TxnRead, TxnResult};
+use agent_store::query::{Answer, Query};
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::Serialize;
+use serde_json::Value;
+use shared_api::catalog::Node;
+use shared_api::kv::KvPair;
+use shared_api::prepared_query::BodyMeta;
+use shared_api::txn::TxnError;
+
+use super::error::{Error, ErrorResponse};
+use super::request::ApiRequest;
+use super::response::{self, QueryMeta};
+use super::txn_definition::{self, Transaction};
+use super::{convert, request};
+
+/// An operation's result, under the name of its kind.
+#[derive(Serialize)]
+enum OperationResult {
+    #[serde(rename = "KV")]
+    Kv(KvPair),
+    Node(Node),
+    Service(Value),
+    Check(Value),
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct TxnResponse {
+    /// Null when there are errors.
+    results: Option<Vec<OperationResult>>,
+    errors: Option<Vec<TxnError>>,
+    /// Only for transactions that change nothing.
+    #[serde(flatten)]
+    meta: Option<BodyMeta>,
+}
+
+pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let limit = request.context.txn_max_request_len;
+    let body = request.take_json(limit).await.map_err(|error| match error {
+        Error::ValueTooLarge { length, limit } => Error::TxnTooLarge { length, limit },
+        Error::BodyTooLarge(limit) => Error::TxnBodyTooLarge(limit),
+        other => other,
+    })?;
+    let transaction = txn_definition::parse(&body, &request.context.datacenter)?;
+    drop(body);
+    if transaction.is_query { query(&request, transaction).await } else { write(&request, transaction).await }
+}
+
+async fn write(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
+    request.check_datacenter()?;
+    if !transaction.errors.is_empty() {
+        return respond(request, Err(transaction.errors), None).await;
+    }
+    let (_, outcome) = request.backend.write(Command::Txn(transaction.operations)).await?;
+    let Outcome::Txn(outcome) = outcome else { return Err(Error::WrongAnswerType.into()) };
+    respond(request, to_api(*outcome), None).await
+}
+
+async fn query(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
+    // Consul: a transaction cannot be waited on.
+    let params = request::ReadParams { index: 0, ..request.read_params()? };
+    request.check_datacenter()?;
+    let read = |operation| match operation {
+        TxnOp::Read(read) => read,
+        _ => TxnRead::Invalid("this operation is not a read".to_owned()),
+    };
+    let operations = transaction.operations.into_iter().map(read).collect();
+    let reply = request.read(Query::Txn(operations), params).await?;
+    let meta = QueryMeta::new(&reply).without_index();
+    let Answer::Txn(outcome) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
+    let outcome = if transaction.errors.is_empty() { to_api(outcome) } else { Err(transaction.errors) };
+    respond(request, outcome, Some(meta)).await
+}
+
+fn to_api(outcome: TxnOutcome) -> Result<Vec<TxnResult>, Vec<TxnError>> {
+    let error = |error: agent_store::command::TxnError| TxnError { op_index: error.op as usize, what: error.what };
+    outcome.map_err(|errors| errors.into_iter().map(error).collect())
+}
+
+fn result(result: &TxnResult) -> OperationResult {
+    match result {
+        TxnResult::Kv(entry) => OperationResult::Kv(convert::kv_pair(entry)),
+        TxnResult::Node(node) => OperationResult::Node(convert::node(node)),
+        TxnResult::Service(service) => OperationResult::Service(convert::service_as_stored(service)),
+        TxnResult::Check(check) => OperationResult::Check(convert::check_as_stored(check)),
+    }
+}
+
+async fn respond(
+    request: &ApiRequest,
+    outcome: Result<Vec<TxnResult>, Vec<TxnError>>,
+    meta: Option<QueryMeta>,
+) -> Result<Response, ErrorResponse> {
+    let status = if outcome.is_ok() { StatusCode::OK } else { StatusCode::CONFLICT };
+    let (results, errors) = match outcome {
+        Ok(results) => (Some(results), None),
+        Err(errors) => (None, Some(errors)),
+    };
+    let keys = results.iter().flatten().filter_map(|result| match result {
+        TxnResult::Kv(entry) => Some(entry),
+        _ => None,
+    });
+    let keys: Vec<_> = keys.cloned().collect();
+    let body = || TxnResponse {
+        results: results.as_ref().map(|results| results.iter().map(result).collect()),
+        errors,
+        meta: meta.map(|meta| meta.in_body("")),
+    };
+    let mut response = response::json_of_keys(request, &keys, body).await?;
+    *response.status_mut() = status;
+    if let Some(meta) = meta {
+        meta.insert_into(response.headers_mut());
+    }
+    Ok(response)
+}

@@ -1,0 +1,284 @@
+//! Parses the operations of a transaction, and finds the errors that Consul reports before it tries any of them.
+//! `txn` sends them to the state.
+
+use agent_store::command::{Deregistration, KvCommand, LockFields, NodeFields, TxnOp, TxnRead};
+use bytes::Bytes;
+use shared_api::txn::TxnError;
+
+use super::error::Error;
+use super::go_json::decode::{Decoding, Fields, GoType, INDEX, Struct, TEXT, TEXT_MAP, field, parse_list};
+use super::{catalog_register, uuid_param};
+
+const OPERATIONS_MAX: usize = 64;
+
+static OPERATIONS: GoType = GoType::List("api.TxnOps", &GoType::Struct(&OPERATION));
+
+static OPERATION: Struct = Struct {
+    name: "TxnOp",
+    go_type: "api.TxnOp",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("KV", GoType::Struct(&KV)),
+        field("Node", GoType::Struct(&NODE)),
+        field("Service", GoType::Struct(&SERVICE)),
+        field("Check", GoType::Struct(&CHECK)),
+    ],
+};
+
+static KV: Struct = Struct {
+    name: "KVTxnOp",
+    go_type: "api.KVTxnOp",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("Verb", GoType::Text("api.KVOp")),
+        field("Key", TEXT),
+        field("Value", GoType::Bytes),
+        field("Flags", INDEX),
+        field("Index", INDEX),
+        field("Session", TEXT),
+        field("Namespace", TEXT),
+    ],
+};
+
+static NODE: Struct = Struct {
+    name: "NodeTxnOp",
+    go_type: "api.NodeTxnOp",
+    decoding: Decoding::Inline,
+    fields: &[field("Verb", GoType::Text("api.NodeOp")), field("Node", GoType::Struct(&NODE_FIELDS))],
+};
+
+static NODE_FIELDS: Struct = Struct {
+    name: "Node",
+    go_type: "api.Node",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("ID", TEXT),
+        field("Node", TEXT),
+        field("Address", TEXT),
+        field("Datacenter", TEXT),
+        field("TaggedAddresses", TEXT_MAP),
+        field("Meta", TEXT_MAP),
+        field("CreateIndex", INDEX),
+        field("ModifyIndex", INDEX),
+    ],
+};
+
+static SERVICE: Struct = Struct {
+    name: "ServiceTxnOp",
+    go_type: "api.ServiceTxnOp",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("Verb", GoType::Text("api.ServiceOp")),
+        field("Node", TEXT),
+        field("Service", GoType::Struct(&catalog_register::SERVICE)),
+    ],
+};
+
+static CHECK: Struct = Struct {
+    name: "CheckTxnOp",
+    go_type: "api.CheckTxnOp",
+    decoding: Decoding::Inline,
+    fields: &[field("Verb", GoType::Text("api.CheckOp")), field("Check", GoType::Struct(&catalog_register::CHECK))],
+};
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Transaction {
+    pub(super) operations: Vec<TxnOp>,
+    /// Errors that end the transaction before any operation is tried.
+    pub(super) errors: Vec<TxnError>,
+    /// Whether Consul runs it as a query. It then has the query's parameters and answers.
+    pub(super) is_query: bool,
+}
+
+/// An operation, or the error that prevents the whole transaction.
+pub(super) type Parsed = Result<TxnOp, String>;
+
+pub(super) fn parse(body: &[u8], datacenter: &str) -> Result<Transaction, Error> {
+    let list = parse_list(body, &OPERATIONS).map_err(Error::ParseBody)?;
+    if list.len() > OPERATIONS_MAX {
+        return Err(Error::TooManyOperations { count: list.len(), limit: OPERATIONS_MAX });
+    }
+    let mut transaction = Transaction { is_query: true, ..Transaction::default() };
+    for fields in list {
+        let value = fields.get("KV").and_then(|kv| kv["Value"].as_str()).unwrap_or_default();
+        let value = shared_go::base64::decode(value.as_bytes()).map_err(Error::ParseBody)?;
+        transaction.add(fields, value.into(), datacenter);
+    }
+    Ok(transaction)
+}
+
+impl Transaction {
+    /// Adds an operation. `value` is that of its key. Consul: the first part counts, and an operation without any is
+    /// skipped.
+    pub(super) fn add(&mut self, mut fields: Fields, value: Bytes, datacenter: &str) {
+        let (parsed, is_query) = if let Some(kv) = fields.take_object("KV") {
+            let verb = kv.str("Verb");
+            (parse_kv(&kv, verb, value), !is_kv_write(verb))
+        } else if let Some(node) = fields.take_object("Node") {
+            (parse_node(&node, datacenter), node.text("Verb") == GET)
+        } else if let Some(service) = fields.take_object("Service") {
+            (parse_service(&service), service.text("Verb") == GET)
+        } else if let Some(check) = fields.take_object("Check") {
+            (parse_check(&check), check.text("Verb") == GET)
+        } else {
+            return;
+        };
+        let op_index = self.operations.len();
+        self.is_query &= is_query;
+        self.operations.push(parsed.unwrap_or_else(|what| {
+            self.errors.push(TxnError { op_index, what: what.clone() });
+            invalid(what)
+        }));
+    }
+}
+
+const GET: &str = "get";
+
+/// An operation that always fails, when it is tried.
+fn invalid(reason: impl Into<String>) -> TxnOp {
+    TxnOp::Read(TxnRead::Invalid(reason.into()))
+}
+
+/// Consul: an unknown verb does not make a transaction a write.
+fn is_kv_write(verb: &str) -> bool {
+    matches!(verb, "set" | "cas" | "lock" | "unlock" | "delete" | "delete-cas" | "delete-tree")
+}
+
+pub(super) fn parse_kv(fields: &Fields, verb: &str, value: Bytes) -> Parsed {
+    let (key, session) = (fields.text("Key"), fields.text("Session"));
+    let (flags, index) = (fields.number("Flags"), fields.number("Index"));
+    if key.is_empty() && verb != "delete-tree" {
+        return Err("Must provide key".to_owned());
+    }
+    let command = match verb {
+        GET => return Ok(TxnOp::Read(TxnRead::Get { key })),
+        "get-tree" => return Ok(TxnOp::Read(TxnRead::GetTree { prefix: key })),
+        "check-index" => return Ok(TxnOp::Read(TxnRead::CheckIndex { key, index })),
+        "check-session" => return Ok(TxnOp::Read(TxnRead::CheckSession { key, session })),
+        "check-not-exists" => return Ok(TxnOp::Read(TxnRead::CheckNotExists { key })),
+        "set" => KvCommand::Set { key, value, flags },
+        "cas" => KvCommand::Cas { key, value, flags, index },
+        "delete" => KvCommand::Delete { key },
+        "delete-cas" => KvCommand::DeleteCas { key, index },
+        "delete-tree" => KvCommand::DeleteTree { prefix: key },
+        "lock" | "unlock" if session.is_empty() => return Ok(invalid("missing session")),
+        "lock" | "unlock" => match uuid_param::parse(&session, "session") {
+            Ok(session) if verb == "lock" => KvCommand::Lock(Box::new(LockFields { key, value, flags, session })),
+            Ok(session) => KvCommand::Unlock(Box::new(LockFields { key, value, flags, session })),
+            Err(error) if verb == "lock" => return Ok(invalid(error.to_string())),
+            Err(_) => {
+                let reason = format!("failed to unlock key {key:?}, lock isn't held, or is held by another session");
+                return Ok(invalid(reason));
+            }
+        },
+        _ => return Ok(invalid(format!("unknown KV verb {verb:?}"))),
+    };
+    Ok(TxnOp::Kv(command))
+}
+
+fn parse_node(fields: &Fields, datacenter: &str) -> Parsed {
+    let verb = fields.text("Verb");
+    let fields = fields.object("Node").unwrap_or_default();
+    let (id, name) = (fields.text("ID"), fields.text("Node"));
+    let id_fault = catalog_register::node_id_error(&id);
+    if verb == GET {
+        return Ok(match id_fault {
+            Some(reason) => invalid(format!("node lookup by ID failed, wrong UUID: {reason} for '{id}'")),
+            None => TxnOp::Read(TxnRead::Node { id, name }),
+        });
+    }
+    if name.is_empty() {
+        return Err("Must provide node".to_owned());
+    }
+    if let Some(reason) = id_fault {
+        return Err(format!("Bad node ID: {reason}"));
+    }
+    let given = fields.text("Datacenter");
+    let node = NodeFields {
+        name: name.clone(),
+        id,
+        address: fields.text("Address"),
+        datacenter: if given.is_empty() { datacenter.to_owned() } else { given },
+        tagged_addresses: fields.text_map("TaggedAddresses"),
+        meta: fields.text_map("Meta"),
+    };
+    Ok(match (write_of(&verb), condition(&verb, &fields)) {
+        (Some(Write::Set), index) => TxnOp::Node { node: Box::new(node), index },
+        (Some(Write::Delete), index) => TxnOp::Deregister { what: Deregistration::Node { node: name }, index },
+        (None, _) => invalid(format!("unknown Node verb {verb:?}")),
+    })
+}
+
+fn parse_service(fields: &Fields) -> Parsed {
+    let (verb, node) = (fields.text("Verb"), fields.text("Node"));
+    let fields = fields.object("Service").unwrap_or_default();
+    let (id, name) = (fields.text("ID"), fields.text("Service"));
+    if verb == GET {
+        return Ok(TxnOp::Read(TxnRead::Service { node, id }));
+    }
+    if name.is_empty() && !id.is_empty() {
+        return Err("Must provide service name with ID".to_owned());
+    }
+    let index = condition(&verb, &fields);
+    Ok(match write_of(&verb) {
+        Some(Write::Set) if name.is_empty() => invalid("failed inserting service: object missing primary index"),
+        Some(Write::Set) => {
+            let service = Box::new(catalog_register::service(&fields).map_err(reason)?);
+            match catalog_register::service_meta_error(&node, &service) {
+                Some(reason) => invalid(reason),
+                None => TxnOp::Service { node, service, index },
+            }
+        }
+        Some(Write::Delete) => {
+            let service_id = if id.is_empty() { name } else { id };
+            TxnOp::Deregister { what: Deregistration::Service { node, service_id }, index }
+        }
+        None => invalid(format!("unknown Service verb {verb:?}")),
+    })
+}
+
+fn parse_check(fields: &Fields) -> Parsed {
+    let verb = fields.text("Verb");
+    let fields = fields.object("Check").unwrap_or_default();
+    let (node, id) = (fields.text("Node"), fields.text("CheckID"));
+    if verb == GET {
+        return Ok(TxnOp::Read(TxnRead::Check { node, id }));
+    }
+    let check_id = if id.is_empty() { fields.text("Name") } else { id };
+    let index = condition(&verb, &fields);
+    Ok(match write_of(&verb) {
+        Some(Write::Set) if check_id.is_empty() => invalid("failed inserting check: object missing primary index"),
+        Some(Write::Set) => match catalog_register::check(&fields, &node) {
+            Ok(check) => TxnOp::Check { node, check: Box::new(check), index },
+            Err(error) => invalid(reason(error)),
+        },
+        Some(Write::Delete) => TxnOp::Deregister { what: Deregistration::Check { node, check_id }, index },
+        None => invalid(format!("unknown Check verb {verb:?}")),
+    })
+}
+
+enum Write {
+    Set,
+    Delete,
+}
+
+fn write_of(verb: &str) -> Option<Write> {
+    match verb {
+        "set" | "cas" => Some(Write::Set),
+        "delete" | "delete-cas" => Some(Write::Delete),
+        _ => None,
+    }
+}
+
+/// The modify index that the object must have. None if the verb has no condition.
+fn condition(verb: &str, fields: &Fields) -> Option<u64> {
+    matches!(verb, "cas" | "delete-cas").then(|| fields.number("ModifyIndex"))
+}
+
+/// The reason alone, since the error of an operation is no error of the request.
+pub(super) fn reason(error: Error) -> String {
+    match error {
+        Error::DecodeBody(reason) => reason,
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,172 @@
+//! Unix sockets for the HTTP API, with a configured owner and mode.
+//!
+//! A socket that a killed agent left behind is replaced. One that is in use, or another file, is an error.
+//! Consul: replaces any file.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+
+use agent_config::UnixSockets;
+use agent_runtime::sockets;
+use nix::unistd::{Group, User};
+use socket2::{Domain, SockAddr, Socket, Type};
+use tokio::net::{TcpStream, UnixListener};
+
+const BACKLOG: i32 = 4_096;
+
+/// Owner and mode of a socket's file. None: as the process creates it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Permissions {
+    user: Option<u32>,
+    group: Option<u32>,
+    mode: Option<u32>,
+}
+
+impl Permissions {
+    /// Looks up the names of the configuration. The error has Consul's text.
+    pub fn resolve(configured: &UnixSockets) -> Result<Self, String> {
+        let UnixSockets { user, group, mode } = configured;
+        let id = |text: &str, find: &dyn Fn(&str) -> Option<u32>, refused: &dyn Fn(&str) -> String| match text {
+            "" => Ok(None),
+            text => text.parse().ok().or_else(|| find(text)).map(Some).ok_or_else(|| refused(text)),
+        };
+        let find_user = |name: &str| User::from_name(name).ok().flatten().map(|user| user.uid.as_raw());
+        let find_group = |name: &str| Group::from_name(name).ok().flatten().map(|group| group.gid.as_raw());
+        let octal = |text: &str| u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
+        Ok(Self {
+            user: id(user, &find_user, &|text| format!("failed to look up user {text}: user: unknown user {text}"))?,
+            group: id(group, &find_group, &|text| format!("invalid group specified: {text}"))?,
+            mode: match mode.as_str() {
+                "" => None,
+                text => Some(octal(text).ok_or_else(|| format!("invalid mode specified: {text}"))?),
+            },
+        })
+    }
+
+    fn apply(self, path: &Path) -> io::Result<()> {
+        if self.user.is_some() || self.group.is_some() {
+            chown(path, self.user, self.group)?;
+        }
+        match self.mode {
+            Some(mode) => std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// A listening socket. Its file is removed when it is dropped.
+#[derive(Debug)]
+pub struct UnixSocket {
+    listener: UnixListener,
+    path: PathBuf,
+    /// The file's number, since another agent may have replaced the file.
+    inode: u64,
+}
+
+impl UnixSocket {
+    /// Nobody can connect before the file has its owner and mode.
+    pub fn bind(path: &Path, permissions: Permissions) -> io::Result<Self> {
+        remove_unused(path)?;
+        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
+        socket.bind(&SockAddr::unix(path)?)?;
+        permissions.apply(path)?;
+        socket.listen(BACKLOG)?;
+        let listener = UnixListener::from_std(OwnedFd::from(socket).into())?;
+        Ok(Self { listener, path: path.to_owned(), inode: std::fs::symlink_metadata(path)?.ino() })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the next connection. It has the type of a TCP connection, so that one server serves both: reading,
+    /// writing and waiting are the same system calls.
+    pub async fn accept(&self) -> TcpStream {
+        loop {
+            let accepted = self.listener.accept().await.and_then(|(stream, _)| {
+                let stream = OwnedFd::from(stream.into_std()?);
+                TcpStream::from_std(stream.into())
+            });
+            match accepted {
+                Ok(stream) => return stream,
+                Err(error) => sockets::pause_after_failed_accept(&self.path.to_string_lossy(), &error).await,
+            }
+        }
+    }
+}
+
+impl Drop for UnixSocket {
+    fn drop(&mut self) {
+        if std::fs::symlink_metadata(&self.path).is_ok_and(|file| file.ino() == self.inode) {
+            // The next start replaces the file if this fails.
+            let _ = std::fs::remove_file(&self.path);
+        }
+    }
+}
+
+/// Removes a socket that no process listens on.
+fn remove_unused(path: &Path) -> io::Result<()> {
+    let Ok(file) = std::fs::symlink_metadata(path) else { return Ok(()) };
+    let is_unused = file.file_type().is_socket() && {
+        let client = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        client.set_nonblocking(true)?;
+        let connected = client.connect(&SockAddr::unix(path)?);
+        connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+    };
+    if !is_unused {
+        return Err(io::Error::from_raw_os_error(rustix::io::Errno::ADDRINUSE.raw_os_error()));
+    }
+    tracing::warn!(target: "agent", path = %path.display(), "Replacing socket");
+    std::fs::remove_file(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::UnixStream;
+
+    use super::*;
+
+    fn resolve(user: &str, group: &str, mode: &str) -> Result<Permissions, String> {
+        let [user, group, mode] = [user, group, mode].map(str::to_owned);
+        Permissions::resolve(&UnixSockets { user, group, mode })
+    }
+
+    #[test]
+    fn owners_are_names_or_ids_and_modes_are_octal() {
+        assert_eq!(resolve("", "", ""), Ok(Permissions::default()));
+        assert_eq!(resolve("root", "0", "0660"), Ok(Permissions { user: Some(0), group: Some(0), mode: Some(0o660) }));
+        assert_eq!(resolve("", "no such", ""), Err("invalid group specified: no such".to_owned()));
+        assert_eq!(resolve("", "", "9z"), Err("invalid mode specified: 9z".to_owned()));
+        assert_eq!(resolve("", "", "77777"), Err("invalid mode specified: 77777".to_owned()));
+        assert!(resolve("no such", "", "").is_err());
+    }
+
+    #[tokio::test]
+    async fn only_an_unused_socket_is_replaced() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("http.sock");
+        let bind = || UnixSocket::bind(&path, Permissions { mode: Some(0o640), ..Permissions::default() });
+        let first = bind().expect("a free path");
+        assert_eq!(std::fs::metadata(&path).expect("the socket").mode() & 0o7777, 0o640);
+        assert_eq!(bind().expect_err("in use").kind(), io::ErrorKind::AddrInUse);
+        // The refused one had connected to find out.
+        drop(first.accept().await);
+        let (client, mut accepted) = tokio::join!(UnixStream::connect(&path), first.accept());
+        client.expect("connected").write_all(b"hello").await.expect("sent");
+        let mut received = String::new();
+        accepted.read_to_string(&mut received).await.expect("received");
+        assert_eq!(received, "hello");
+        drop(first);
+        assert!(!path.exists(), "the file is still there");
+        // A killed agent leaves its file.
+        drop(std::os::unix::net::UnixListener::bind(&path).expect("a free path"));
+        drop(bind().expect("replaced"));
+        std::fs::write(&path, "data").expect("a file");
+        assert_eq!(bind().expect_err("a file").kind(), io::ErrorKind::AddrInUse);
+        assert_eq!(std::fs::read(&path).expect("the file"), b"data");
+    }
+}

@@ -1,0 +1,117 @@
+//! Access control: a new leader creates what every cluster has, then removes tokens whose time is over.
+
+use std::time::Duration;
+
+use agent_backend::{Backend, Error, ReadOptions};
+use agent_runtime::clock;
+use agent_store::command::{ANONYMOUS_TOKEN, AclBuiltin, AclCommand, AclOutcome, MANAGEMENT_POLICY, Outcome, Secret};
+use agent_store::query::{AclQuery, AclTokenRow, Answer, Query};
+use tracing::{debug, error, info, warn};
+use uuid::Uuid;
+
+/// Between two searches for expired tokens. They have no effect from the moment on at which they expire.
+const EXPIRE_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a failed attempt.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The most tokens in one command.
+const EXPIRED_MAX: usize = 4_096;
+
+/// The settings of access control that the leader uses.
+#[derive(Clone)]
+pub struct AccessControl {
+    /// `acl.tokens.master`; empty: none.
+    pub master_token: Secret,
+}
+
+impl AccessControl {
+    /// Runs while this server leads. Never returns.
+    pub(super) async fn run(&self, backend: &Backend) {
+        info!(target: "agent.server", "initializing acls");
+        // A restored snapshot may have nothing of what every cluster needs.
+        let mut initialized = None;
+        loop {
+            let restore = backend.last_restore();
+            if initialized != Some(restore) {
+                if let Err(error) = self.initialize(backend).await {
+                    error!(target: "agent.server", %error, "failed to initialize ACLs, trying again");
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
+                if initialized.replace(restore).is_none() {
+                    info!(target: "agent.leader", routine = "acl token reaping", "started routine");
+                }
+            }
+            tokio::time::sleep(EXPIRE_INTERVAL).await;
+            if let Err(error) = expire_tokens(backend).await {
+                debug!(target: "agent.server", %error, "failed to delete expired ACL tokens, trying again");
+            }
+        }
+    }
+
+    async fn initialize(&self, backend: &Backend) -> Result<(), Error> {
+        // Waits until this leader knows everything that an earlier one acknowledged.
+        backend.read(Query::Acl(AclQuery::Policies), ReadOptions::default()).await?;
+        if let Some(adopted) = backend.unused_access_control() {
+            let (tokens, policies, roles) = (adopted.tokens.len(), adopted.policies.len(), adopted.roles.len());
+            backend.write(AclCommand::Adopt(adopted).into()).await?;
+            info!(
+                target: "agent.server", { tokens = tokens, policies = policies, roles = roles },
+                "access control of the restored snapshot takes effect"
+            );
+        }
+        if add(backend, AclBuiltin::ManagementPolicy).await? {
+            info!(target: "agent.server", "Created ACL 'global-management' policy");
+        }
+        let secret = self.master_token.clone();
+        if !secret.as_str().is_empty() {
+            if Uuid::try_parse(secret.as_str()).is_err() {
+                warn!(target: "agent.server", "Configuring a non-UUID master token is deprecated");
+            }
+            if add(backend, AclBuiltin::MasterToken { accessor: Uuid::new_v4(), secret }).await? {
+                info!(target: "agent.server", "Bootstrapped ACL master token from configuration");
+            }
+        }
+        if add(backend, AclBuiltin::AnonymousToken).await? {
+            info!(target: "agent.server", "Created ACL anonymous token from configuration");
+        }
+        Ok(())
+    }
+}
+
+/// Adds a built-in entry. Returns whether it was missing.
+async fn add(backend: &Backend, builtin: AclBuiltin) -> Result<bool, Error> {
+    let query = match &builtin {
+        AclBuiltin::ManagementPolicy => AclQuery::Policy { id: MANAGEMENT_POLICY },
+        AclBuiltin::AnonymousToken => AclQuery::Token { accessor: ANONYMOUS_TOKEN },
+        AclBuiltin::MasterToken { secret, .. } => AclQuery::TokenWithSecret { secret: secret.clone() },
+    };
+    let is_missing = match backend.read(Query::Acl(query), ReadOptions::default()).await?.answer {
+        Answer::AclPolicies(policies) => policies.is_empty(),
+        Answer::AclTokens(tokens) => tokens.is_empty(),
+        _ => false,
+    };
+    if !is_missing {
+        return Ok(false);
+    }
+    let (_, outcome) = backend.write(AclCommand::AddBuiltin(builtin).into()).await?;
+    Ok(matches!(outcome, Outcome::Acl(outcome) if !matches!(*outcome, AclOutcome::Bootstrapped { .. })))
+}
+
+async fn expire_tokens(backend: &Backend) -> Result<(), Error> {
+    let query = Query::Acl(AclQuery::ExpiringTokens { until: clock::wall().micros() });
+    let Answer::AclTokens(mut expired) = backend.read(query, ReadOptions::default()).await?.answer else {
+        return Ok(());
+    };
+    expired.truncate(EXPIRED_MAX);
+    for (is_local, locality) in [(true, "local"), (false, "global")] {
+        let of_kind = |row: &&AclTokenRow| row.token.fields.is_local == is_local;
+        let accessors: Vec<Uuid> = expired.iter().filter(of_kind).map(|row| row.token.fields.accessor).collect();
+        if accessors.is_empty() {
+            continue;
+        }
+        let amount = accessors.len();
+        backend.write(AclCommand::ExpireTokens { accessors }.into()).await?;
+        info!(target: "agent.server", { amount = amount, locality = locality }, "deleting expired ACL tokens");
+    }
+    Ok(())
+}

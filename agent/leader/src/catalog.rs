@@ -1,0 +1,338 @@
+//! PURE: compares the members of the pool with the catalog, and lists the commands that make the catalog match.
+//!
+//! `reconcile` carries them out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use agent_store::SERF_HEALTH;
+use agent_store::command::{
+    CheckFields, CheckStatus, Command, Deregistration, NodeFields, Registration, ServiceFields,
+};
+use agent_store::query::NodeHealth;
+use shared_events::consul_server::{ConsulServer, is_client};
+use shared_events::{MemberState, MemberStatus};
+
+/// The name and ID of the service that each server has in the catalog.
+const CONSUL: &str = "consul";
+
+/// Inputs of [`plan`] other than members and catalog.
+#[derive(Clone, Debug)]
+pub struct PlanContext {
+    pub datacenter: String,
+    /// The leader's own node, which it never deregisters.
+    pub node_name: String,
+    /// The names, in lower case, of members that this leader has seen. If one is missing now, it is gone.
+    pub seen_members: BTreeSet<String>,
+    /// All agents had the time to join: any other node of the catalog is gone.
+    pub knows_all_members: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// Alive, and missing in the catalog or different there.
+    Joined,
+    Failed,
+    Left,
+    /// No longer a member. Gossip forgets members some time after they failed or left.
+    Reaped,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Step {
+    pub member: String,
+    pub reason: Reason,
+    pub command: Command,
+}
+
+/// Returns no step for members that the catalog has as they are.
+pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealth]) -> Vec<Step> {
+    let nodes: BTreeMap<String, &NodeHealth> =
+        catalog.iter().map(|health| (health.node.fields.name.to_lowercase(), health)).collect();
+    let mut present = BTreeSet::new();
+    let mut steps = Vec::new();
+    for member in members.iter().filter(|member| is_node(context, member)) {
+        let name = member.name.to_lowercase();
+        let node = nodes.get(&name).copied();
+        present.insert(name);
+        let planned = match member.status {
+            MemberStatus::Alive | MemberStatus::Suspect => {
+                register_alive(context, member, node).map(|command| (Reason::Joined, command))
+            }
+            MemberStatus::Failed => node.and_then(mark_failed).map(|command| (Reason::Failed, command)),
+            MemberStatus::Left => {
+                node.and_then(|node| deregister(context, node)).map(|command| (Reason::Left, command))
+            }
+            MemberStatus::Leaving => None,
+        };
+        steps.extend(planned.map(|(reason, command)| Step { member: member.name.clone(), reason, command }));
+    }
+    // Nodes that were registered from outside have no serfHealth check, and stay.
+    let is_gone =
+        |name: &String| !present.contains(name) && (context.knows_all_members || context.seen_members.contains(name));
+    let reaped = nodes.iter().filter(|(name, node)| is_gone(name) && serf_health(node).is_some());
+    steps.extend(reaped.filter_map(|(_, node)| {
+        let member = node.node.fields.name.clone();
+        deregister(context, node).map(|command| Step { member, reason: Reason::Reaped, command })
+    }));
+    steps
+}
+
+/// Whether the member is an agent of this datacenter. Other members, such as a bare `serf`, are not in the catalog.
+fn is_node(context: &PlanContext, member: &MemberState) -> bool {
+    let is_agent = is_client(&member.tags) || ConsulServer::from_member(member).is_some();
+    is_agent && member.tags.get("dc").is_some_and(|datacenter| *datacenter == context.datacenter)
+}
+
+fn register_alive(context: &PlanContext, member: &MemberState, node: Option<&NodeHealth>) -> Option<Command> {
+    let service = server_service(member);
+    let check = check(CheckStatus::Passing);
+    let id = member.tags.get("id").map_or("", String::as_str);
+    let is_same_node = node.is_some_and(|node| {
+        let fields = &node.node.fields;
+        fields.address == member.address && (id.is_empty() || fields.id == id)
+    });
+    let has_service = service
+        .as_ref()
+        .is_none_or(|service| node.is_some_and(|node| node.services.iter().any(|there| there.fields == *service)));
+    let is_passing = node.and_then(serf_health).is_some_and(|there| *there == check);
+    if is_same_node && has_service && is_passing {
+        return None;
+    }
+    // The agent registers its other addresses and its metadata itself.
+    let mut fields = node.map(|node| node.node.fields.clone()).unwrap_or_else(|| NodeFields {
+        name: member.name.clone(),
+        datacenter: context.datacenter.clone(),
+        ..NodeFields::default()
+    });
+    fields.address = member.address.clone();
+    if !id.is_empty() {
+        fields.id = id.to_owned();
+    }
+    Some(Registration { node: fields, skip_node_update: is_same_node, service, checks: vec![check] }.into())
+}
+
+fn mark_failed(node: &NodeHealth) -> Option<Command> {
+    let check = check(CheckStatus::Critical);
+    if serf_health(node).is_some_and(|there| *there == check) {
+        return None;
+    }
+    Some(Command::from(Registration {
+        node: node.node.fields.clone(),
+        skip_node_update: true,
+        service: None,
+        checks: vec![check],
+    }))
+}
+
+fn deregister(context: &PlanContext, node: &NodeHealth) -> Option<Command> {
+    let name = &node.node.fields.name;
+    let is_self = name.to_lowercase() == context.node_name.to_lowercase();
+    (!is_self).then(|| Command::Deregister(Deregistration::Node { node: name.clone() }))
+}
+
+fn check(status: CheckStatus) -> CheckFields {
+    let output = match status {
+        CheckStatus::Passing => "Agent alive and reachable",
+        CheckStatus::Warning | CheckStatus::Critical => "Agent not live or unreachable",
+    };
+    CheckFields {
+        id: SERF_HEALTH.to_owned(),
+        name: "Serf Health Status".to_owned(),
+        status,
+        output: output.to_owned(),
+        ..CheckFields::default()
+    }
+}
+
+fn serf_health(node: &NodeHealth) -> Option<&CheckFields> {
+    node.checks.iter().map(|check| &check.fields).find(|check| check.id == SERF_HEALTH)
+}
+
+/// Consul: the `consul` service of a server. Clients have none.
+fn server_service(member: &MemberState) -> Option<ServiceFields> {
+    let ConsulServer { tags, .. } = ConsulServer::from_member(member)?;
+    let [min, max, current] = [0, 1, 2].map(|at: usize| member.versions[at].to_string());
+    let meta = [
+        ("non_voter", if tags.is_nonvoter { "true" } else { "false" }),
+        ("raft_version", tags.raft_version),
+        ("serf_protocol_current", &current),
+        ("serf_protocol_max", &max),
+        ("serf_protocol_min", &min),
+        ("version", tags.version),
+    ];
+    Some(ServiceFields {
+        id: CONSUL.to_owned(),
+        name: CONSUL.to_owned(),
+        port: tags.port,
+        meta: meta.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        weights: (1, 1),
+        ..ServiceFields::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_store::Store;
+    use agent_store::query::{Answer, Query};
+    use shared_events::Pool;
+    use shared_time::WallTime;
+
+    use super::*;
+
+    const ID: &str = "40e4a748-2192-161a-0510-9bf59fe950b5";
+
+    fn member(name: &str, role: &str, status: MemberStatus) -> MemberState {
+        let protocols = [("vsn", "2"), ("raft_vsn", "3"), ("build", "1.8.7:quorate-0.1")];
+        let tags = [("role", role), ("dc", "dc1"), ("port", "8300")].into_iter().chain(protocols);
+        MemberState {
+            pool: Pool::Lan,
+            name: name.to_owned(),
+            address: "10.0.0.1".to_owned(),
+            port: 8301,
+            status,
+            incarnation: 1,
+            protocol: 2,
+            versions: [1, 5, 2, 2, 5, 4],
+            tags: tags.map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
+        }
+    }
+
+    fn context(knows_all_members: bool) -> PlanContext {
+        PlanContext {
+            datacenter: "dc1".to_owned(),
+            node_name: "self".to_owned(),
+            seen_members: BTreeSet::new(),
+            knows_all_members,
+        }
+    }
+
+    /// A catalog to which the commands are written.
+    #[derive(Default)]
+    struct World {
+        store: Store,
+        index: u64,
+    }
+
+    impl World {
+        fn catalog(&self) -> Vec<NodeHealth> {
+            match self.store.query(&Query::NodeHealth { node: None }) {
+                (_, Answer::NodeHealth(nodes)) => nodes,
+                other => panic!("not nodes: {other:?}"),
+            }
+        }
+
+        /// Carries out the plan, asserts that the next one is empty, and returns the members and reasons.
+        #[track_caller]
+        fn settle(&mut self, members: &[MemberState]) -> Vec<(String, Reason)> {
+            let context = context(true);
+            let steps = plan(&context, members, &self.catalog());
+            let planned = steps.iter().map(|step| (step.member.clone(), step.reason)).collect();
+            for step in steps {
+                self.index += 1;
+                let (outcome, changes) = self.store.apply(self.index, WallTime::default(), step.command);
+                assert_eq!(outcome, agent_store::command::Outcome::Done);
+                assert!(!changes.is_empty(), "a step that changes nothing");
+            }
+            assert_eq!(plan(&context, members, &self.catalog()), [], "planned again");
+            planned
+        }
+    }
+
+    #[track_caller]
+    fn check_story(story: &[(MemberState, Option<Reason>)]) -> World {
+        let mut world = World::default();
+        for (member, expected) in story {
+            let expected: Vec<_> = expected.map(|reason| (member.name.clone(), reason)).into_iter().collect();
+            assert_eq!(world.settle(std::slice::from_ref(member)), expected, "{member:?}");
+        }
+        world
+    }
+
+    #[test]
+    fn the_catalog_follows_the_status_of_a_member() {
+        use MemberStatus::{Alive, Failed, Leaving, Left, Suspect};
+        let at = |status| member("other", "node", status);
+        check_story(&[
+            (at(Failed), None),
+            (at(Left), None),
+            (at(Alive), Some(Reason::Joined)),
+            (at(Suspect), None),
+            (at(Failed), Some(Reason::Failed)),
+            (at(Alive), Some(Reason::Joined)),
+            (at(Leaving), None),
+            (at(Left), Some(Reason::Left)),
+        ]);
+    }
+
+    #[test]
+    fn members_that_are_no_agents_of_this_datacenter_are_not_registered() {
+        check_story(&[(member("other", "", MemberStatus::Alive), None)]);
+        let mut far = member("other", "node", MemberStatus::Alive);
+        far.tags.insert("dc".to_owned(), "dc2".to_owned());
+        check_story(&[(far, None)]);
+    }
+
+    #[test]
+    fn the_leader_never_deregisters_itself() {
+        let at = |status| member("Self", "consul", status);
+        let mut world = check_story(&[(at(MemberStatus::Alive), Some(Reason::Joined)), (at(MemberStatus::Left), None)]);
+        assert_eq!(world.settle(&[]), []);
+    }
+
+    #[test]
+    fn a_node_that_is_no_longer_a_member_is_removed_and_an_external_one_is_not() {
+        let mut world = check_story(&[(member("other", "node", MemberStatus::Alive), Some(Reason::Joined))]);
+        let external = NodeFields { name: "external".to_owned(), address: "1.2.3.4".to_owned(), ..Default::default() };
+        let external = Registration { node: external, ..Registration::default() };
+        world.store.apply(9, WallTime::default(), external.into());
+        assert_eq!(world.settle(&[]), [("other".to_owned(), Reason::Reaped)]);
+        assert_eq!(world.catalog().len(), 1);
+    }
+
+    #[test]
+    fn a_new_leader_removes_only_nodes_that_it_has_seen_as_members() {
+        let world = check_story(&[(member("Other", "node", MemberStatus::Alive), Some(Reason::Joined))]);
+        let mut context = context(false);
+        assert_eq!(plan(&context, &[], &world.catalog()), []);
+        context.seen_members.insert("other".to_owned());
+        assert_eq!(plan(&context, &[], &world.catalog())[0].reason, Reason::Reaped);
+    }
+
+    #[test]
+    fn a_server_is_registered_with_the_service_of_consul_1_8_7() {
+        let mut world = check_story(&[(member("s", "consul", MemberStatus::Alive), Some(Reason::Joined))]);
+        let catalog = world.catalog();
+        let service = &catalog[0].services[0].fields;
+        let meta: Vec<_> = service.meta.iter().map(|(k, v)| format!("{k}={v}")).collect();
+        assert_eq!(
+            meta,
+            [
+                "non_voter=false",
+                "raft_version=3",
+                "serf_protocol_current=2",
+                "serf_protocol_max=5",
+                "serf_protocol_min=1",
+                "version=1.8.7"
+            ]
+        );
+        assert_eq!((service.port, service.weights), (8300, (1, 1)));
+        let mut moved = member("s", "consul", MemberStatus::Alive);
+        moved.tags.insert("port".to_owned(), "8400".to_owned());
+        assert_eq!(world.settle(&[moved]), [("s".to_owned(), Reason::Joined)]);
+    }
+
+    #[test]
+    fn a_member_with_a_new_address_keeps_its_metadata() {
+        let mut world = check_story(&[(member("m", "node", MemberStatus::Alive), Some(Reason::Joined))]);
+        let mut own = world.catalog()[0].node.fields.clone();
+        own.meta.insert("rack".to_owned(), "7".to_owned());
+        let own = Registration { node: own, ..Registration::default() };
+        world.store.apply(9, WallTime::default(), own.into());
+        let mut moved = member("m", "node", MemberStatus::Alive);
+        moved.address = "10.0.0.9".to_owned();
+        moved.tags.insert("id".to_owned(), ID.to_owned());
+        assert_eq!(world.settle(&[moved]), [("m".to_owned(), Reason::Joined)]);
+        let node = world.catalog()[0].node.fields.clone();
+        assert_eq!((&*node.address, &*node.id, &*node.meta["rack"]), ("10.0.0.9", ID, "7"));
+    }
+}

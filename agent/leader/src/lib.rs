@@ -1,0 +1,191 @@
+//! The duties of the leader: it keeps the catalog and the Raft configuration in step with the members of the pool.
+//!
+//! The root starts them on every server, and they pause while another server leads. Gossip and Raft come as watches.
+//! Nothing here knows HTTP, DNS or elections.
+
+mod acl;
+mod autopilot;
+pub mod catalog;
+pub mod health;
+mod reconcile;
+mod reconnect;
+mod session_expiry;
+#[cfg(test)]
+mod tests;
+pub mod voters;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::Backend;
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use shared_events::consul_server::ConsulServer;
+use shared_events::{MemberState, RaftState, Role};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tracing::{error, info};
+
+pub use self::acl::AccessControl;
+pub use self::autopilot::Autopilot;
+use self::catalog::PlanContext;
+
+/// Consul: how often members and catalog are compared if no member changes.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How long a leader keeps its duties without the answers of a majority. They start from the beginning with each
+/// leadership, so a short gap must not end them. With Raft's lease this is about Consul's 2.5 seconds.
+const UNCONFIRMED_TIME_MAX: Duration = Duration::from_millis(1_500);
+
+/// The pause after a failed comparison.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The tasks of the leader. Started on every server, they pause while another one leads.
+pub struct Duties {
+    pub node_name: String,
+    /// This server's ID, as in [`RaftState::leader_id`].
+    pub server_id: String,
+    pub datacenter: String,
+    pub backend: Backend,
+    pub raft: watch::Receiver<RaftState>,
+    /// The LAN pool.
+    pub members: watch::Receiver<Arc<Vec<MemberState>>>,
+    /// `None` in tests, to leave the Raft configuration alone.
+    pub autopilot: Option<Autopilot>,
+    /// `None` if it is switched off.
+    pub acl: Option<AccessControl>,
+}
+
+impl Duties {
+    /// Spawns the tasks.
+    pub fn start(self, tasks: &Tasks) {
+        let token = tasks.token();
+        if let Some(autopilot) = self.autopilot.clone() {
+            let token = token.clone();
+            tasks.spawn("reconnect", async move {
+                token.run_until_cancelled(autopilot.reconnect_failed()).await;
+            });
+        }
+        tasks.spawn("leader", async move {
+            token.run_until_cancelled(self.run()).await;
+        });
+    }
+
+    /// Returns when Raft or gossip ends.
+    async fn run(self) {
+        let mut raft = self.raft.clone();
+        let mut announced = None;
+        loop {
+            let state = raft.borrow_and_update().clone();
+            let is_leader = self.is_leader(&state);
+            if is_leader {
+                info!(target: "agent.server", "cluster leadership acquired");
+                if let Some(autopilot) = &self.autopilot {
+                    autopilot.announce_leader(&self.node_name).await;
+                }
+            }
+            let leader = state.leader_id.as_ref().map(|id| (state.term, id.clone()));
+            if let Some((_, id)) = leader.as_ref().filter(|_| leader != announced) {
+                info!(target: "agent.server", payload = %self.name_of(&state, id), "New leader elected");
+                announced = leader;
+            }
+            if is_leader {
+                tokio::select! {
+                    lost = self.leadership_lost(state.term) => {
+                        info!(target: "agent.server", "cluster leadership lost");
+                        if lost.is_err() {
+                            return;
+                        }
+                    }
+                    () = self.reconcile_catalog() => return,
+                    () = self.run_autopilot() => return,
+                    () = session_expiry::expire_sessions(&self.backend) => return,
+                    () = self.run_access_control() => return,
+                }
+            } else if raft.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The leader's name, taken from gossip while this server does not have the Raft configuration yet.
+    fn name_of(&self, state: &RaftState, id: &str) -> String {
+        if let Some(peer) = state.peers.iter().find(|peer| peer.id == id) {
+            return peer.node.clone();
+        }
+        let members = self.members.borrow();
+        let server = members.iter().filter_map(ConsulServer::from_member).find(|server| server.tags.id == id);
+        server.map_or_else(|| id.to_owned(), |server| server.member.name.clone())
+    }
+
+    /// Whether this server leads and a majority has confirmed it.
+    fn is_leader(&self, state: &RaftState) -> bool {
+        state.role == Role::Leader && state.confirmed && state.leader_id.as_ref() == Some(&self.server_id)
+    }
+
+    /// Returns when this server's leadership of `term` is over, or when no majority has answered for
+    /// [`UNCONFIRMED_TIME_MAX`]: the others may have elected another leader by then.
+    async fn leadership_lost(&self, term: u64) -> Result<(), watch::error::RecvError> {
+        let mut raft = self.raft.clone();
+        let is_leader = |state: &RaftState| self.is_leader(state) && state.term == term;
+        loop {
+            raft.wait_for(|state| !is_leader(state)).await?;
+            let is_over = |state: &RaftState| state.role != Role::Leader || state.term != term;
+            match timeout(UNCONFIRMED_TIME_MAX, raft.wait_for(|state| is_over(state) || is_leader(state))).await {
+                Ok(Ok(state)) if is_leader(&state) => {}
+                Ok(Ok(_)) | Err(_) => return Ok(()),
+                Ok(Err(ended)) => return Err(ended),
+            }
+        }
+    }
+
+    async fn run_autopilot(&self) {
+        match &self.autopilot {
+            Some(autopilot) => autopilot.run(self).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    async fn run_access_control(&self) {
+        match &self.acl {
+            Some(acl) => acl.run(&self.backend).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Returns only when gossip ends.
+    async fn reconcile_catalog(&self) {
+        let mut context = PlanContext {
+            datacenter: self.datacenter.clone(),
+            node_name: self.node_name.clone(),
+            seen_members: BTreeSet::new(),
+            knows_all_members: false,
+        };
+        let mut join_period = reconcile::JoinPeriod::new(clock::now());
+        let mut members = self.members.clone();
+        loop {
+            let present = Arc::clone(&members.borrow_and_update());
+            let pass = clock::now();
+            let reconciled = reconcile::reconcile(&self.backend, &mut context, &mut join_period, &present).await;
+            let took = clock::now().since(pass);
+            metrics::histogram!("consul.leader.reconcile").record(took.as_secs_f64() * 1_000.0);
+            let pause = match reconciled {
+                Ok(()) => RECONCILE_INTERVAL,
+                Err(failure) => {
+                    error!(target: "agent.server", error = %failure, "failed to reconcile");
+                    RETRY_INTERVAL
+                }
+            };
+            // The next pass deregisters these members if gossip has forgotten them by then. After a failure it still
+            // has to do so for earlier ones.
+            if pause == RECONCILE_INTERVAL {
+                context.seen_members.clear();
+            }
+            context.seen_members.extend(present.iter().map(|member| member.name.to_lowercase()));
+            if matches!(timeout(pause, members.changed()).await, Ok(Err(_))) {
+                return;
+            }
+        }
+    }
+}

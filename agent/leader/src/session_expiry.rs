@@ -1,0 +1,52 @@
+//! Ends the sessions that were not renewed within their TTL.
+
+use std::time::Duration;
+
+use agent_backend::{Backend, ReadOptions};
+use agent_runtime::clock;
+use agent_store::command::{Command, SessionCommand};
+use agent_store::query::{Answer, Query};
+use tracing::{debug, warn};
+
+/// The pause after a failed attempt.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Runs while this server leads. Returns only on a client agent.
+pub(super) async fn expire_sessions(backend: &Backend) {
+    let Some(timers) = backend.session_timers() else { return };
+    // Before the sessions are read, so that no session is created in between without a timer.
+    let timers = timers.begin();
+    loop {
+        match backend.read(Query::Sessions, ReadOptions::default()).await {
+            Ok(reply) => {
+                if let Answer::Sessions(sessions) = reply.answer {
+                    timers.add_existing(&sessions);
+                }
+                break;
+            }
+            Err(error) => {
+                debug!(target: "agent.server", %error, "failed to read the sessions, trying again");
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+        }
+    }
+    loop {
+        let ids = timers.expired().await;
+        let start = clock::now();
+        let command = Command::Session(SessionCommand::Expire { ids: ids.clone() });
+        match backend.write(command).await {
+            Ok(_) => {
+                timers.finish(&ids);
+                let took = clock::now().since(start);
+                metrics::histogram!("consul.session_ttl.invalidate").record(took.as_secs_f64() * 1_000.0);
+                for session in ids {
+                    debug!(target: "agent.server", %session, "Session TTL expired");
+                }
+            }
+            Err(error) => {
+                warn!(target: "agent.server", %error, sessions = ids.len(), "failed to end expired sessions, trying again");
+                timers.retry(clock::now() + RETRY_INTERVAL, &ids);
+            }
+        }
+    }
+}

@@ -1,0 +1,373 @@
+//! PURE: compares the servers that gossip knows with the Raft configuration, and returns the next change that brings
+//! the two together: one at a time, and none that puts the quorum at risk.
+//!
+//! `autopilot` carries the changes out. A new server is added as a learner and promoted to voter once it has been
+//! healthy for a while. Dead servers are removed by Consul's autopilot rules.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use shared_events::consul_server::ConsulServer;
+use shared_events::{MemberState, MemberStatus, RaftPeer};
+use shared_time::Moment;
+
+use super::health::{AutopilotConfig, HealthHistory, LeaderView, server_of};
+
+/// A server is removed once it has been dead for this long, so that one that is restarted keeps its place.
+///
+/// Consul looks every ten seconds and removes what is dead by then. As it notices deaths and elections late, that
+/// leaves a killed server 5 to 27 seconds. Here both are noticed at once.
+const DEAD_TIME_BEFORE_REMOVAL: Duration = Duration::from_secs(30);
+/// A server that has left by gossip and still answers Raft keeps its place for this long. The rumour may be about its
+/// predecessor, as when new servers join the clients of the old ones, and is refuted then.
+const REFUTATION_TIME_MAX: Duration = Duration::from_secs(5);
+/// A server that something else removed and that goes on running is not added again for this long. Consul compares once
+/// a minute, and then adds servers that are still there.
+const READD_DELAY: Duration = Duration::from_secs(60);
+/// When to plan again while a server waits for its promotion or removal.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Voters that have been silent for longer do not count for the majority that a change requires.
+const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
+/// Two members with one ID are a copy if that lasts for longer. A server that was killed and came back under another
+/// name is listed twice until its death is noticed.
+const DUPLICATE_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// A change of the Raft configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Learners receive the log and do not vote.
+    AddLearner {
+        id: String,
+        name: String,
+        address: String,
+    },
+    Promote {
+        id: String,
+        name: String,
+    },
+    /// The server has another address or name.
+    Update {
+        id: String,
+        name: String,
+        address: String,
+    },
+    Remove {
+        id: String,
+        name: String,
+        reason: RemovalReason,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemovalReason {
+    Left,
+    /// A voter has lost its log. It is added again as a new server.
+    LostLog,
+    /// Another server has its name or address now.
+    Replaced,
+    /// It has failed for [`DEAD_TIME_BEFORE_REMOVAL`].
+    Dead,
+    /// Gossip has not known it for [`DEAD_TIME_BEFORE_REMOVAL`].
+    Unknown,
+}
+
+/// Plans the changes of one leadership.
+#[derive(Debug, Default)]
+pub struct VoterPlanner {
+    /// By server ID.
+    dead_since: BTreeMap<String, Moment>,
+    /// When servers were removed by something else than this planner: they are leaving, or an operator removed them.
+    removed_by_others: BTreeMap<String, Moment>,
+    /// The configuration of the last call.
+    peers: Vec<RaftPeer>,
+    /// The server whose removal was planned last.
+    removing: Option<String>,
+    /// Members with the ID of another server, by address, and since when.
+    duplicates: BTreeMap<String, Moment>,
+    /// The last warning about each subject, which is not repeated.
+    warned: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    pub change: Option<Change>,
+    /// To be logged.
+    pub warnings: Vec<String>,
+    /// When to plan again if neither members nor configuration change.
+    pub retry_in: Option<Duration>,
+}
+
+impl VoterPlanner {
+    pub fn plan(
+        &mut self,
+        now: Moment,
+        config: &AutopilotConfig,
+        leader: &LeaderView<'_>,
+        members: &[MemberState],
+        health: &HealthHistory,
+    ) -> Plan {
+        let mut plan = Plan::default();
+        let mut servers: Vec<Server<'_>> =
+            members.iter().filter_map(|member| Server::from_member(leader, members, member)).collect();
+        self.update_duplicates(now, &servers, &mut plan.warnings);
+        servers.retain(|server| !self.duplicates.contains_key(&server.address) && server.duplicate_of.is_none());
+        self.update_dead(now, leader, &servers);
+        self.update_removed_by_others(now, leader, &servers);
+        plan.change = self.next_change(now, config, leader, &servers, health, &mut plan.warnings);
+        self.removing = match &plan.change {
+            Some(Change::Remove { id, .. }) => Some(id.clone()),
+            _ => None,
+        };
+        // A new leader has no answers yet, and nothing else may wake the caller when they arrive.
+        let is_waiting = !has_majority(leader, leader.peers.iter())
+            || leader.followers.values().any(|follower| follower.has_lost_log)
+            || leader.peers.iter().any(|peer| !peer.voter)
+            || !self.dead_since.is_empty()
+            || !self.duplicates.is_empty()
+            || !self.removed_by_others.is_empty();
+        plan.retry_in = (is_waiting || plan.change.is_some()).then_some(RETRY_INTERVAL);
+        plan
+    }
+
+    fn next_change(
+        &mut self,
+        now: Moment,
+        config: &AutopilotConfig,
+        leader: &LeaderView<'_>,
+        servers: &[Server<'_>],
+        health: &HealthHistory,
+        warnings: &mut Vec<String>,
+    ) -> Option<Change> {
+        if let Some(change) = self.remove_voter_without_log(leader, warnings) {
+            return Some(change);
+        }
+        if !has_majority(leader, leader.peers.iter()) {
+            return None;
+        }
+        if let Some(change) = self.remove_gone(now, config, leader, servers, warnings) {
+            return Some(change);
+        }
+        for server in servers.iter().filter(|server| server.is_alive) {
+            let (id, name, address) = (server.id.to_owned(), server.name.to_owned(), server.address.clone());
+            match leader.peers.iter().find(|peer| peer.id == server.id) {
+                Some(peer) if peer.address != address || peer.node != name => {
+                    return Some(Change::Update { id, name, address });
+                }
+                Some(peer) if !peer.voter && !server.is_nonvoter && health.is_stable(now, config, server.id) => {
+                    return Some(Change::Promote { id, name });
+                }
+                Some(_) => {}
+                None if self.removed_by_others.contains_key(server.id) => {}
+                None => match refusal(leader, server) {
+                    Some(why) => self.warn(&id, why, warnings),
+                    None => return Some(Change::AddLearner { id, name, address }),
+                },
+            }
+        }
+        None
+    }
+
+    /// Adds the warning unless it was the last one about this subject.
+    fn warn(&mut self, subject: &str, text: String, warnings: &mut Vec<String>) {
+        if self.warned.insert(subject.to_owned(), text.clone()).as_ref() != Some(&text) {
+            warnings.push(text);
+        }
+    }
+
+    /// A voter without its log cannot vote safely and holds up the others. It is removed if they have a majority
+    /// without it.
+    fn remove_voter_without_log(&mut self, leader: &LeaderView<'_>, warnings: &mut Vec<String>) -> Option<Change> {
+        let has_lost_log = |id: &str| leader.followers.get(id).is_some_and(|follower| follower.has_lost_log);
+        let peer = leader.peers.iter().find(|peer| peer.voter && has_lost_log(&peer.id))?;
+        let others = || leader.peers.iter().filter(|other| other.id != peer.id);
+        if has_majority(leader, others()) && has_majority(leader, leader.peers.iter()) {
+            return Some(removal(peer, RemovalReason::LostLog));
+        }
+        let voters = others().filter(|other| other.voter).count();
+        let text = format!(
+            "{} has lost its Raft log and cannot be removed: too few of the {voters} other voters answer; bring one of \
+             them back, or stop all servers and recover with raft/peers.json, which raft/peers.info explains",
+            peer.node
+        );
+        self.warn(&peer.id, text, warnings);
+        None
+    }
+
+    /// Removes a server that left or was replaced, or one that is dead if few enough are.
+    fn remove_gone(
+        &mut self,
+        now: Moment,
+        config: &AutopilotConfig,
+        leader: &LeaderView<'_>,
+        servers: &[Server<'_>],
+        warnings: &mut Vec<String>,
+    ) -> Option<Change> {
+        let mut dead = Vec::new();
+        for peer in leader.peers.iter().filter(|peer| peer.id != leader.server_id) {
+            let server = servers.iter().find(|server| server.id == peer.id);
+            // A server that is in the configuration itself has only moved to that address.
+            let is_new = |s: &Server<'_>| s.is_alive && !leader.peers.iter().any(|other| other.id == s.id);
+            let replaces_peer = |s: &Server<'_>| is_new(s) && (s.address == peer.address || s.name == peer.node);
+            let since = self.dead_since.get(&peer.id).copied().unwrap_or(now);
+            let may_refute = answers(leader, peer) && now.since(since) < REFUTATION_TIME_MAX;
+            let reason = match server {
+                Some(server) if server.has_left && may_refute => continue,
+                Some(server) if server.has_left => RemovalReason::Left,
+                Some(server) if server.is_alive => continue,
+                _ if servers.iter().any(replaces_peer) => RemovalReason::Replaced,
+                Some(_) => RemovalReason::Dead,
+                None => RemovalReason::Unknown,
+            };
+            match reason {
+                RemovalReason::Left | RemovalReason::LostLog | RemovalReason::Replaced => {
+                    let others = leader.peers.iter().filter(|other| other.id != peer.id);
+                    if has_majority(leader, others) {
+                        return Some(removal(peer, reason));
+                    }
+                }
+                RemovalReason::Dead | RemovalReason::Unknown => {
+                    dead.push((peer, reason, now.since(since) >= DEAD_TIME_BEFORE_REMOVAL));
+                }
+            }
+        }
+        if !config.cleanup_dead_servers {
+            return None;
+        }
+        let voters = leader.peers.iter().filter(|peer| peer.voter).count();
+        let dead_voters = dead.iter().filter(|(peer, ..)| peer.voter).count();
+        let (peer, reason, _) = dead.iter().find(|(.., is_due)| *is_due)?;
+        if voters.saturating_sub(dead_voters) < config.min_quorum || dead_voters > voters.saturating_sub(1) / 2 {
+            let text =
+                format!("{dead_voters} of {voters} voters are dead: not removing any, the quorum would be at risk");
+            self.warn("", text, warnings);
+            return None;
+        }
+        let others = leader.peers.iter().filter(|other| other.id != peer.id);
+        has_majority(leader, others).then(|| removal(peer, *reason))
+    }
+
+    /// Notes members with the ID of another server. The first keeps its place in the configuration. The other stays a
+    /// duplicate for as long as it lives, even if the first is gone: it does not know what the first has voted and
+    /// acknowledged since the copy.
+    fn update_duplicates(&mut self, now: Moment, servers: &[Server<'_>], warnings: &mut Vec<String>) {
+        let mut duplicates = BTreeMap::new();
+        for Server { id, name, address, duplicate_of, .. } in servers.iter().filter(|server| server.is_alive) {
+            let since = self.duplicates.get(address).copied();
+            let is_copy = since.is_some_and(|since| now.since(since) >= DUPLICATE_TIME_MAX);
+            if duplicate_of.is_some() || is_copy {
+                duplicates.insert(address.clone(), since.unwrap_or(now));
+            }
+            let Some(first) = duplicate_of.filter(|_| is_copy) else { continue };
+            let text = format!(
+                "{name} at {address} has the node ID {id} of {first}, which is alive and keeps its place: the data \
+                 directory of {name} is a copy. Stop {name}, delete everything in its data directory and start it \
+                 again: it then joins as a new server"
+            );
+            self.warn(address, text, warnings);
+        }
+        self.duplicates = duplicates;
+    }
+
+    fn update_removed_by_others(&mut self, now: Moment, leader: &LeaderView<'_>, servers: &[Server<'_>]) {
+        let removed = self.peers.iter().filter(|old| !leader.peers.iter().any(|peer| peer.id == old.id));
+        let by_others = removed.filter(|old| self.removing.as_ref() != Some(&old.id));
+        self.removed_by_others.extend(by_others.map(|old| (old.id.clone(), now)));
+        // A server that has left or stopped is added as soon as it is back.
+        let is_alive = |id: &str| servers.iter().any(|server| server.id == id && server.is_alive);
+        self.removed_by_others.retain(|id, at| now.since(*at) < READD_DELAY && is_alive(id));
+        self.peers = leader.peers.to_vec();
+    }
+
+    fn update_dead(&mut self, now: Moment, leader: &LeaderView<'_>, servers: &[Server<'_>]) {
+        let is_alive = |id: &str| servers.iter().any(|server| server.id == id && server.is_alive);
+        let others = leader.peers.iter().filter(|peer| peer.id != leader.server_id);
+        let dead = others.filter(|peer| !is_alive(&peer.id));
+        let since = |id: &String| self.dead_since.get(id).copied().unwrap_or(now);
+        self.dead_since = dead.map(|peer| (peer.id.clone(), since(&peer.id))).collect();
+    }
+}
+
+/// A server of this datacenter, as gossip knows it.
+struct Server<'a> {
+    id: &'a str,
+    name: &'a str,
+    address: String,
+    is_alive: bool,
+    has_left: bool,
+    is_nonvoter: bool,
+    is_bootstrap: bool,
+    is_quorate: bool,
+    state_format: u32,
+    /// The name of the member that holds this ID in the Raft configuration, if that is another one.
+    duplicate_of: Option<&'a str>,
+}
+
+impl<'a> Server<'a> {
+    /// `None` for clients, for servers of other datacenters and for those without an ID.
+    fn from_member(leader: &LeaderView<'_>, members: &'a [MemberState], member: &'a MemberState) -> Option<Self> {
+        let server = ConsulServer::from_member(member)?;
+        let tags = server.tags;
+        if tags.datacenter != leader.datacenter || tags.id.is_empty() {
+            return None;
+        }
+        let configured = leader.peers.iter().find(|peer| peer.id == tags.id).map_or("", |peer| &peer.address);
+        let holder = server_of(members, tags.id, configured).map(|holder| &*holder.member.name);
+        Some(Self {
+            id: tags.id,
+            name: &member.name,
+            address: server.rpc_address(),
+            is_alive: server.is_alive(),
+            has_left: member.status == MemberStatus::Left,
+            is_nonvoter: tags.is_nonvoter,
+            is_bootstrap: tags.is_bootstrap,
+            is_quorate: tags.is_quorate,
+            state_format: tags.state_format,
+            duplicate_of: holder.filter(|holder| *holder != member.name),
+        })
+    }
+}
+
+/// Why a server must not be added, if so.
+fn refusal(leader: &LeaderView<'_>, server: &Server<'_>) -> Option<String> {
+    let name = server.name;
+    if !server.is_quorate {
+        return Some(format!(
+            "not adding {name} to Raft: it is HashiCorp's Consul, which speaks another Raft protocol"
+        ));
+    }
+    if server.state_format < leader.state_format {
+        return Some(format!(
+            "not adding {name} to Raft: it runs an earlier version, which cannot read the sessions and locks of this \
+             cluster; upgrade {name}"
+        ));
+    }
+    let both = leader.bootstrap && server.is_bootstrap;
+    both.then(|| {
+        format!("not adding {name} to Raft: it and this server both have bootstrap set, and only one may; remove it from the configuration of {name}, empty its data directory and start it again")
+    })
+}
+
+fn removal(peer: &RaftPeer, reason: RemovalReason) -> Change {
+    Change::Remove { id: peer.id.clone(), name: peer.node.clone(), reason }
+}
+
+/// Whether more than half of the voters among `peers` answer. The leader counts as one that does.
+fn has_majority<'a>(leader: &LeaderView<'_>, peers: impl Iterator<Item = &'a RaftPeer>) -> bool {
+    let (mut voters, mut answering) = (0, 0);
+    for peer in peers.filter(|peer| peer.voter) {
+        voters += 1;
+        if answers(leader, peer) {
+            answering += 1;
+        }
+    }
+    answering > voters / 2
+}
+
+fn answers(leader: &LeaderView<'_>, peer: &RaftPeer) -> bool {
+    let last_contact = leader.followers.get(&peer.id).and_then(|follower| follower.last_contact);
+    peer.id == leader.server_id || last_contact.is_some_and(|age| age < CONTACT_AGE_MAX)
+}
+
+#[cfg(test)]
+#[path = "voters_tests.rs"]
+mod tests;

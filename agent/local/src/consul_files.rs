@@ -1,0 +1,337 @@
+//! Parses the registrations that HashiCorp's agent stores in its data directory: a JSON file for each service, check
+//! and TTL report. Called by `files` when an agent starts on such a directory. These formats are never written.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use agent_config::check_definition::{Check, Probe};
+use agent_config::service_definition::validate_weights;
+use agent_store::command::{CheckStatus, Secret, ServiceFields};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::check_report::CheckReport;
+use super::record::StoredService;
+
+/// `services/HASH`
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ServiceFile {
+    service: Service,
+    #[serde(default)]
+    token: Secret,
+}
+
+/// Go writes an empty list or map as `null`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Service {
+    #[serde(rename = "ID")]
+    id: String,
+    service: String,
+    #[serde(default)]
+    kind: String,
+    #[serde(default)]
+    socket_path: String,
+    tags: Option<Vec<String>>,
+    #[serde(default)]
+    address: String,
+    tagged_addresses: Option<BTreeMap<String, Address>>,
+    meta: Option<BTreeMap<String, String>>,
+    #[serde(default)]
+    port: u16,
+    weights: Option<Weights>,
+    #[serde(default)]
+    enable_tag_override: bool,
+    #[serde(default)]
+    proxy: serde_json::Value,
+    connect: Option<Connect>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Address {
+    address: String,
+    port: u16,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Weights {
+    passing: i64,
+    warning: i64,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Connect {
+    #[serde(default)]
+    native: bool,
+}
+
+/// `checks/HASH`
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct CheckFile {
+    check: Entry,
+    /// `None` for maintenance checks.
+    chk_type: Option<Definition>,
+    #[serde(default)]
+    token: Secret,
+}
+
+/// The check as in the catalog, with its generated ID and name if none were given.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Entry {
+    #[serde(rename = "CheckID")]
+    id: String,
+    name: String,
+    #[serde(default)]
+    notes: String,
+    #[serde(rename = "ServiceID", default)]
+    service_id: String,
+    /// Consul 1.7 and later.
+    #[serde(rename = "Type", default)]
+    kind: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Definition {
+    status: String,
+    script_args: Option<Vec<String>>,
+    #[serde(rename = "HTTP")]
+    http: String,
+    header: Option<BTreeMap<String, Vec<String>>>,
+    method: String,
+    body: String,
+    #[serde(rename = "TCP")]
+    tcp: String,
+    #[serde(rename = "UDP")]
+    udp: String,
+    #[serde(rename = "GRPC")]
+    grpc: String,
+    #[serde(rename = "GRPCUseTLS")]
+    grpc_use_tls: bool,
+    #[serde(rename = "TLSSkipVerify")]
+    tls_skip_verify: bool,
+    alias_node: String,
+    alias_service: String,
+    #[serde(rename = "DockerContainerID")]
+    docker_container_id: String,
+    shell: String,
+    /// In nanoseconds, as all durations here.
+    interval: i64,
+    timeout: i64,
+    #[serde(rename = "TTL")]
+    ttl: i64,
+    deregister_critical_service_after: i64,
+    success_before_passing: i64,
+    failures_before_critical: i64,
+    output_max_size: i64,
+}
+
+/// `checks/state/HASH`
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ReportFile {
+    #[serde(rename = "CheckID")]
+    id: String,
+    #[serde(default)]
+    output: String,
+    status: String,
+    /// Seconds since 1970.
+    expires: i64,
+}
+
+pub(super) fn service(text: &[u8]) -> Result<StoredService, String> {
+    let ServiceFile { service: given, token } = parse(text)?;
+    if !given.socket_path.is_empty() {
+        return Err(format!("service {:?} listens on a Unix socket, which cannot be registered", given.id));
+    }
+    let weights = match given.weights {
+        None => (1, 1),
+        Some(given) => validate_weights(given.passing, given.warning)?,
+    };
+    let tagged_addresses = given.tagged_addresses.unwrap_or_default();
+    let has_proxy = given.proxy.is_object() && given.proxy != json!({"MeshGateway": {}, "Expose": {}});
+    let is_native = given.connect.is_some_and(|connect| connect.native);
+    let fields = ServiceFields {
+        has_empty_tags: given.tags.as_ref().is_some_and(Vec::is_empty),
+        has_empty_meta: given.meta.as_ref().is_some_and(BTreeMap::is_empty),
+        kind: given.kind,
+        proxy: if has_proxy { given.proxy.to_string() } else { String::new() },
+        connect: if is_native { json!({"Native": true}).to_string() } else { String::new() },
+        id: given.id,
+        name: given.service,
+        tags: given.tags.unwrap_or_default(),
+        address: given.address,
+        tagged_addresses: tagged_addresses.into_iter().map(|(tag, one)| (tag, (one.address, one.port))).collect(),
+        meta: given.meta.unwrap_or_default(),
+        port: given.port,
+        weights,
+        enable_tag_override: given.enable_tag_override,
+    };
+    Ok(StoredService { fields, token })
+}
+
+pub(super) fn check(text: &[u8]) -> Result<Check, String> {
+    let CheckFile { check: entry, chk_type, token } = parse(text)?;
+    let is_maintenance = chk_type.is_none();
+    let given = chk_type.unwrap_or_default();
+    let status = if given.status.is_empty() { None } else { Some(status(&given.status)?) };
+    let check = Check {
+        id: entry.id,
+        name: entry.name,
+        notes: entry.notes,
+        service_id: entry.service_id,
+        status: if is_maintenance { Some(CheckStatus::Critical) } else { status },
+        args: given.script_args.unwrap_or_default(),
+        shell: given.shell,
+        docker_container_id: given.docker_container_id,
+        http: given.http,
+        method: given.method,
+        header: given.header.unwrap_or_default(),
+        body: given.body,
+        tls_skip_verify: given.tls_skip_verify,
+        tcp: given.tcp,
+        udp: given.udp,
+        grpc: given.grpc,
+        grpc_use_tls: given.grpc_use_tls,
+        alias_node: given.alias_node,
+        alias_service: given.alias_service,
+        interval: nanos(given.interval),
+        timeout: nanos(given.timeout),
+        ttl: nanos(given.ttl),
+        deregister_critical_service_after: nanos(given.deregister_critical_service_after),
+        output_max_size: given.output_max_size,
+        success_before_passing: given.success_before_passing,
+        failures_before_critical: given.failures_before_critical,
+        token,
+    };
+    match check.fault() {
+        _ if is_maintenance => Ok(check),
+        // Newer agents have kinds of checks whose fields this version does not know.
+        Some(_) if check.probe() == Probe::Fixed && !entry.kind.is_empty() => {
+            Err(format!("check {:?} is of type {}, which is not built", check.id, entry.kind))
+        }
+        Some(fault) => Err(format!("check {:?}: {fault}", check.id)),
+        None => Ok(check),
+    }
+}
+
+pub(super) fn report(text: &[u8]) -> Result<CheckReport, String> {
+    let ReportFile { id, output, status: given, expires } = parse(text)?;
+    Ok(CheckReport { id, status: status(&given)?, output, expires_at: expires.saturating_mul(1_000_000) })
+}
+
+fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, String> {
+    serde_json::from_slice(text).map_err(|problem| problem.to_string())
+}
+
+fn status(text: &str) -> Result<CheckStatus, String> {
+    let all = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];
+    all.into_iter().find(|status| status.as_str() == text).ok_or_else(|| format!("{text:?} is not a check status"))
+}
+
+fn nanos(nanos: i64) -> Duration {
+    Duration::from_nanos(u64::try_from(nanos).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_file_of_consul_1_8_7_is_parsed() {
+        let text = br#"{"Token":"s3","Service":{"ID":"web-1","Service":"web","Tags":["a"],"Address":"10.0.0.5","TaggedAddresses":{"lan":{"Address":"10.0.0.5","Port":81}},"Meta":{"v":"1"},"Port":80,"Weights":{"Passing":5,"Warning":2},"EnableTagOverride":true,"Proxy":{"MeshGateway":{},"Expose":{}},"Connect":{},"CreateIndex":0,"ModifyIndex":0},"Source":"remote"}"#;
+        let expected = ServiceFields {
+            id: "web-1".to_owned(),
+            name: "web".to_owned(),
+            tags: vec!["a".to_owned()],
+            address: "10.0.0.5".to_owned(),
+            tagged_addresses: [("lan".to_owned(), ("10.0.0.5".to_owned(), 81))].into(),
+            meta: [("v".to_owned(), "1".to_owned())].into(),
+            port: 80,
+            weights: (5, 2),
+            enable_tag_override: true,
+            ..ServiceFields::default()
+        };
+        assert_eq!(service(text), Ok(StoredService { fields: expected, token: "s3".into() }));
+        let bare = br#"{"Token":"","Service":{"ID":"a","Service":"a","Tags":null,"Address":"","Meta":null,"Port":0}}"#;
+        assert_eq!(service(bare).map(|service| (service.fields.tags.len(), service.fields.weights)), Ok((0, (1, 1))));
+    }
+
+    #[test]
+    fn settings_of_the_service_mesh_and_empty_lists_are_kept() {
+        let text = br#"{"Service":{"Kind":"connect-proxy","ID":"p","Service":"p","Tags":[],"Meta":{},"Port":1,"Proxy":{"DestinationServiceName":"web","MeshGateway":{},"Expose":{}},"Connect":{"Native":true}}}"#;
+        let expected = ServiceFields {
+            id: "p".to_owned(),
+            name: "p".to_owned(),
+            port: 1,
+            weights: (1, 1),
+            kind: "connect-proxy".to_owned(),
+            proxy: r#"{"DestinationServiceName":"web","MeshGateway":{},"Expose":{}}"#.to_owned(),
+            connect: r#"{"Native":true}"#.to_owned(),
+            has_empty_tags: true,
+            has_empty_meta: true,
+            ..ServiceFields::default()
+        };
+        assert_eq!(service(text).map(|service| service.fields), Ok(expected));
+    }
+
+    #[test]
+    fn a_check_file_keeps_the_definition_and_the_generated_id() {
+        let text = br#"{"Check":{"Node":"c1","CheckID":"service:web-1:2","Name":"h","Status":"critical","Notes":"n","Output":"","ServiceID":"web-1","ServiceName":"web","ServiceTags":["a","b"],"Type":"http","Definition":{},"CreateIndex":0,"ModifyIndex":0},"ChkType":{"CheckID":"","Name":"h","Status":"","Notes":"","ScriptArgs":null,"HTTP":"http://127.0.0.1:1/","Header":{"X":["1","2"]},"Method":"POST","Body":"b","TCP":"","Interval":10000000000,"GRPCUseTLS":false,"TLSSkipVerify":true,"Timeout":2000000000,"TTL":0,"SuccessBeforePassing":2,"FailuresBeforeCritical":3,"DeregisterCriticalServiceAfter":5400000000000,"OutputMaxSize":0},"Token":"","Source":"remote"}"#;
+        let expected = Check {
+            id: "service:web-1:2".to_owned(),
+            name: "h".to_owned(),
+            notes: "n".to_owned(),
+            service_id: "web-1".to_owned(),
+            http: "http://127.0.0.1:1/".to_owned(),
+            method: "POST".to_owned(),
+            header: [("X".to_owned(), vec!["1".to_owned(), "2".to_owned()])].into(),
+            body: "b".to_owned(),
+            tls_skip_verify: true,
+            interval: Duration::from_secs(10),
+            timeout: Duration::from_secs(2),
+            deregister_critical_service_after: Duration::from_secs(5400),
+            success_before_passing: 2,
+            failures_before_critical: 3,
+            ..Check::default()
+        };
+        assert_eq!(check(text), Ok(expected));
+    }
+
+    #[test]
+    fn a_maintenance_check_has_no_definition() {
+        let text = br#"{"Check":{"Node":"c1","CheckID":"_service_maintenance:plain","Name":"Service Maintenance Mode","Status":"critical","Notes":"why","Output":"","ServiceID":"plain","ServiceName":"plain","ServiceTags":null,"Type":"maintenance","Definition":{},"CreateIndex":0,"ModifyIndex":0},"ChkType":null,"Token":"","Source":"local"}"#;
+        assert_eq!(check(text), Ok(Check::maintenance(Some("plain"), "why")));
+    }
+
+    #[track_caller]
+    fn refused<T: std::fmt::Debug>(outcome: Result<T, String>, why: &str) {
+        let reason = outcome.expect_err("refused");
+        assert!(reason.contains(why), "{reason}");
+    }
+
+    #[test]
+    fn a_docker_check_is_taken_over() {
+        let docker = br#"{"Check":{"CheckID":"c","Name":"c","Type":"docker"},"ChkType":{"ScriptArgs":["a"],"DockerContainerID":"d","Interval":5}}"#;
+        assert_eq!(check(docker).map(|check| check.kind()), Ok("docker"));
+    }
+
+    #[test]
+    fn unsupported_registrations_are_refused_by_name() {
+        refused(service(br#"{"Service":{"ID":"s","Service":"s","SocketPath":"/s"}}"#), "Unix socket");
+        refused(service(br#"{"Service":{"ID":"s","Service":"s","Port":70000}}"#), "70000");
+        refused(service(b"{\"Service\":{\"ID\":\"s\""), "EOF");
+        let ping = br#"{"Check":{"CheckID":"c","Name":"c","Type":"h2ping"},"ChkType":{"H2PING":"a:1","Interval":5}}"#;
+        refused(check(ping), r#"check "c" is of type h2ping"#);
+        refused(
+            report(br#"{"CheckID":"c","Output":"","Status":"well","Expires":1}"#),
+            r#""well" is not a check status"#,
+        );
+    }
+}

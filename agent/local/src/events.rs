@@ -1,0 +1,129 @@
+//! Events about this agent's services and checks, for the event stream. Sending one never blocks.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use agent_config::check_definition::{Check, Probe};
+use agent_store::command::{CheckStatus, ServiceFields};
+use parking_lot::{Mutex, MutexGuard};
+use shared_events::{Body, CheckState, Registrar, ServiceState};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{Notify, mpsc};
+
+use super::state::{CheckInfo, EntryId, LocalState, Source};
+
+/// More services and checks than an agent has. Events beyond that are dropped and counted.
+const BACKLOG_MAX: usize = 65_536;
+
+/// Sends events to a bounded channel. While that is full, keeps the latest event of each service and check and counts
+/// those it replaces, so that a reader ends up with the present state.
+#[derive(Debug)]
+pub(super) struct EventQueue {
+    channel: Option<mpsc::Sender<Body>>,
+    backlog: Mutex<BTreeMap<EntryId, Body>>,
+    has_backlog: Notify,
+}
+
+impl EventQueue {
+    /// Without a channel, events are dropped.
+    pub(super) fn new(channel: Option<mpsc::Sender<Body>>) -> Self {
+        Self { channel, backlog: Mutex::default(), has_backlog: Notify::new() }
+    }
+
+    fn backlog(&self) -> MutexGuard<'_, BTreeMap<EntryId, Body>> {
+        self.backlog.lock()
+    }
+
+    pub(super) fn send(&self, entry: EntryId, event: Body) {
+        let Some(channel) = &self.channel else { return };
+        let mut backlog = self.backlog();
+        // An event must not overtake those in the backlog.
+        let event = match backlog.is_empty() {
+            true => match channel.try_send(event) {
+                Err(TrySendError::Full(event)) => event,
+                Ok(()) | Err(TrySendError::Closed(_)) => return,
+            },
+            false => event,
+        };
+        let has_room = backlog.len() < BACKLOG_MAX || backlog.contains_key(&entry);
+        if !has_room || backlog.insert(entry, event).is_some() {
+            metrics::counter!("quorate.events.local_dropped").increment(1);
+        }
+        self.has_backlog.notify_one();
+    }
+
+    /// Sends the backlog whenever the channel has room. Returns when the channel is closed.
+    pub(super) async fn send_backlog(&self) {
+        let Some(channel) = &self.channel else { return };
+        loop {
+            self.has_backlog.notified().await;
+            loop {
+                let Ok(permit) = channel.reserve().await else { return };
+                let mut backlog = self.backlog();
+                let Some((_, event)) = backlog.pop_first() else { break };
+                permit.send(event);
+            }
+        }
+    }
+}
+
+pub(super) fn check_info(check: &Check, source: Source) -> CheckInfo {
+    let info = CheckInfo { source, deregister_after: check.deregister_after(), ..CheckInfo::default() };
+    match check.probe() {
+        Probe::Ttl { ttl } => CheckInfo { ttl: Some(ttl), ..info },
+        Probe::Alias { .. } | Probe::Fixed => info,
+        _ => CheckInfo { interval: Some(check.interval()), timeout: Some(check.timeout()), ..info },
+    }
+}
+
+pub(super) fn service_state(fields: &ServiceFields, source: Source) -> ServiceState {
+    ServiceState {
+        service_id: fields.id.clone(),
+        service: fields.name.clone(),
+        address: fields.address.clone(),
+        port: fields.port,
+        tags: fields.tags.clone(),
+        meta: fields.meta.clone(),
+        registrar: registrar(source),
+    }
+}
+
+/// `None` if the check is not registered.
+pub(super) fn check_state(state: &LocalState, id: &str) -> Option<CheckState> {
+    let (fields, info) = (state.checks().get(id)?, state.check_info(id)?);
+    let service = state.services().get(&fields.service_id);
+    Some(CheckState {
+        check_id: fields.id.clone(),
+        name: fields.name.clone(),
+        status: status(fields.status),
+        output: fields.output.clone(),
+        notes: fields.notes.clone(),
+        check_type: fields.kind.clone(),
+        service_id: fields.service_id.clone(),
+        service: service.map(|service| service.name.clone()).unwrap_or_default(),
+        registrar: registrar(info.source),
+        deregister_after_ms: millis(info.deregister_after),
+        interval_ms: millis(info.interval),
+        timeout_ms: millis(info.timeout),
+        ttl_ms: millis(info.ttl),
+    })
+}
+
+fn millis(span: Option<Duration>) -> Option<u64> {
+    span.and_then(|span| u64::try_from(span.as_millis()).ok())
+}
+
+fn registrar(source: Source) -> Registrar {
+    match source {
+        Source::File => Registrar::File,
+        Source::Request => Registrar::Api,
+    }
+}
+
+pub(super) fn status(status: CheckStatus) -> shared_events::CheckStatus {
+    match status {
+        CheckStatus::Passing => shared_events::CheckStatus::Passing,
+        CheckStatus::Warning => shared_events::CheckStatus::Warning,
+        CheckStatus::Critical => shared_events::CheckStatus::Critical,
+    }
+}

@@ -1,0 +1,250 @@
+//! Small JSON files in the data directory.
+//!
+//! `checks/state/` has the last report of each TTL check. `services/` and `checks/` have one file for each
+//! registration, as HashiCorp's agent and early versions of this one wrote them: they are read once, and `registry`
+//! moves their contents to the journal. Blocks on the disk.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use agent_config::check_definition::Check;
+use agent_runtime::atomic_file::{self, replace_with};
+use parking_lot::{Mutex, MutexGuard};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::check_report::CheckReport;
+use super::consul_files;
+use super::record::StoredService;
+
+/// The format that this version writes, and the newest it reads.
+const FORMAT: u32 = 1;
+
+/// Longer files are not read. A definition comes from an HTTP request, whose size is limited too.
+const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+#[derive(Debug)]
+pub(super) struct Files {
+    services: PathBuf,
+    checks: PathBuf,
+    reports: PathBuf,
+    /// Held while a report is written or removed.
+    reports_lock: Mutex<()>,
+}
+
+/// The contents of one file.
+#[derive(Serialize, Deserialize)]
+struct Stored<T> {
+    format: u32,
+    kept: T,
+}
+
+/// The contents of one directory.
+#[derive(Debug)]
+pub(super) struct Loaded<T> {
+    pub(super) items: Vec<T>,
+    /// One for each file that could not be read. It was renamed, so that the next start does not read it again.
+    pub(super) warnings: Vec<String>,
+    /// The files of `items`, in the same order.
+    paths: Vec<PathBuf>,
+}
+
+impl<T> Loaded<T> {
+    /// Removes the files, once their contents are stored elsewhere. Returns a warning for each that remains.
+    pub(super) fn remove_files(&self) -> Vec<String> {
+        let removed = self.paths.iter().map(|path| (path, fs::remove_file(path)));
+        let failed = removed.filter_map(|(path, outcome)| outcome.err().map(|problem| (path, problem)));
+        failed.map(|(path, problem)| format!("failed to remove {}: {problem}", path.display())).collect()
+    }
+}
+
+impl Files {
+    pub(super) fn new(data_dir: &Path) -> Self {
+        let checks = data_dir.join("checks");
+        let (services, reports) = (data_dir.join("services"), checks.join("state"));
+        Self { services, checks, reports, reports_lock: Mutex::default() }
+    }
+
+    fn lock_reports(&self) -> MutexGuard<'_, ()> {
+        self.reports_lock.lock()
+    }
+
+    /// Writes the report that `report` gives, if any. `report` runs under the lock that [`Self::remove_report`] takes:
+    /// if it finds the check registered, no file is left behind once the check is removed.
+    pub(super) fn save_report(&self, report: impl FnOnce() -> Option<CheckReport>) -> io::Result<()> {
+        let _lock = self.lock_reports();
+        report().map_or(Ok(()), |report| write(&self.reports, &report.id, &report))
+    }
+
+    pub(super) fn remove_report(&self, check_id: &str) -> io::Result<()> {
+        let _lock = self.lock_reports();
+        match fs::remove_file(self.reports.join(file_name(check_id))) {
+            Err(problem) if problem.kind() != io::ErrorKind::NotFound => Err(problem),
+            _ => Ok(()),
+        }
+    }
+
+    /// Services that HashiCorp's agent or an early version stored.
+    pub(super) fn services(&self) -> Loaded<StoredService> {
+        load(&self.services, consul_files::service)
+    }
+
+    /// Checks that HashiCorp's agent or an early version stored.
+    pub(super) fn checks(&self) -> Loaded<Check> {
+        load(&self.checks, consul_files::check)
+    }
+
+    /// The reports of TTL checks. Those of HashiCorp's agent are converted to our format, so that later reports replace
+    /// them.
+    pub(super) fn reports(&self) -> Loaded<CheckReport> {
+        let mut loaded = load(&self.reports, consul_files::report);
+        for (report, path) in loaded.items.iter().zip(&loaded.paths).filter(|(_, path)| path.extension().is_none()) {
+            let converted = self.save_report(|| Some(report.clone())).and_then(|()| fs::remove_file(path));
+            if let Err(problem) = converted {
+                loaded.warnings.push(format!("failed to convert the check report {}: {problem}", path.display()));
+            }
+        }
+        loaded
+    }
+}
+
+/// A hash of the ID (FNV-1a, 128 bits), because IDs may have any length and contain any character.
+fn file_name(id: &str) -> String {
+    const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
+    const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    let hash = id.bytes().fold(BASIS, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME));
+    format!("{hash:032x}.json")
+}
+
+/// Not synced: the next report replaces this one soon, and a lost one only makes the check critical until then.
+fn write<T: Serialize>(dir: &Path, id: &str, item: &T) -> io::Result<()> {
+    let text = serde_json::to_vec(&Stored { format: FORMAT, kept: item })?;
+    fs::create_dir_all(dir)?;
+    // The output of a check may be secret.
+    let options = atomic_file::Options { mode: atomic_file::PRIVATE, is_synced: false };
+    replace_with(&dir.join(file_name(id)), options, |file| file.write_all(&text))?;
+    Ok(())
+}
+
+/// Reads the files of a directory: ours end in `.json`, those of HashiCorp's agent have no extension and are parsed by
+/// `parse_consul`.
+fn load<T: DeserializeOwned>(dir: &Path, parse_consul: fn(&[u8]) -> Result<T, String>) -> Loaded<T> {
+    let mut loaded = Loaded { items: Vec::new(), warnings: Vec::new(), paths: Vec::new() };
+    let entries = match fs::read_dir(dir) {
+        Ok(entries) => entries,
+        Err(problem) if problem.kind() == io::ErrorKind::NotFound => return loaded,
+        Err(problem) => {
+            loaded.warnings.push(format!("failed to read {}: {problem}", dir.display()));
+            return loaded;
+        }
+    };
+    let mut paths: Vec<_> = entries.filter_map(Result::ok).map(|entry| entry.path()).collect();
+    paths.sort();
+    for path in paths {
+        let outcome = match path.extension() {
+            Some(extension) if extension == "json" => read(&path).and_then(|text| parse(&text)),
+            None if path.is_file() => read(&path).and_then(|text| parse_consul(&text)),
+            _ => continue,
+        };
+        match outcome {
+            Ok(item) => {
+                loaded.items.push(item);
+                loaded.paths.push(path);
+            }
+            Err(why) => loaded.warnings.push(rename_damaged(&path, &why)),
+        }
+    }
+    loaded
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    let size = fs::metadata(path).map_err(|problem| problem.to_string())?.len();
+    if size > FILE_BYTES_MAX {
+        return Err(format!("{size} bytes are too many, the limit is {FILE_BYTES_MAX}"));
+    }
+    fs::read(path).map_err(|problem| problem.to_string())
+}
+
+fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, String> {
+    let format = serde_json::from_slice::<Stored<serde::de::IgnoredAny>>(text).map(|stored| stored.format);
+    match format {
+        Ok(format) if format > FORMAT => {
+            Err(format!("format {format} is not supported, this version reads up to {FORMAT}"))
+        }
+        _ => serde_json::from_slice::<Stored<T>>(text).map(|stored| stored.kept).map_err(|problem| problem.to_string()),
+    }
+}
+
+/// Keeps a damaged file for the operator, under a name that is not read. Returns the warning.
+fn rename_damaged(path: &Path, why: &str) -> String {
+    let bad = path.with_extension("bad");
+    match fs::rename(path, &bad) {
+        Ok(()) => format!("{} was not restored and is now {}: {why}", path.display(), bad.display()),
+        Err(problem) => format!("{} was not restored ({why}) and cannot be renamed: {problem}", path.display()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_store::command::{CheckStatus, ServiceFields};
+
+    use super::*;
+
+    fn service(id: &str) -> StoredService {
+        let fields = ServiceFields { id: id.to_owned(), name: "web".to_owned(), port: 80, ..ServiceFields::default() };
+        StoredService { fields, ..StoredService::default() }
+    }
+
+    #[test]
+    fn services_with_any_id_are_loaded_and_their_files_removed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let files = Files::new(dir.path());
+        assert!(files.services().items.is_empty());
+        let ids = ["a", "../../b/ü", &"x".repeat(5_000)];
+        for id in ids {
+            write(&files.services, id, &service(id)).expect("written");
+        }
+        write(&files.services, "a", &service("a")).expect("written again");
+        let loaded = files.services();
+        assert_eq!((loaded.items.len(), loaded.warnings.len()), (3, 0));
+        assert!(ids.iter().all(|id| loaded.items.contains(&service(id))));
+        assert_eq!(loaded.remove_files(), [""; 0]);
+        assert!(files.services().items.is_empty());
+        assert_eq!(loaded.remove_files().len(), 3, "a warning for each: they are gone already");
+    }
+
+    #[test]
+    fn a_report_is_saved_until_it_is_removed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let files = Files::new(dir.path());
+        let (status, output) = (CheckStatus::Passing, "ok".to_owned());
+        let report = CheckReport { id: "a/b".to_owned(), status, output, expires_at: 1 };
+        files.save_report(|| None).expect("nothing to write");
+        assert!(files.reports().items.is_empty());
+        files.save_report(|| Some(report.clone())).expect("written");
+        assert_eq!(files.reports().items, [report]);
+        files.remove_report("a/b").expect("removed");
+        files.remove_report("a/b").expect("gone already");
+        assert!(files.reports().items.is_empty());
+    }
+
+    #[test]
+    fn a_damaged_file_is_renamed_with_a_warning() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let files = Files::new(dir.path());
+        write(&files.services, "a", &service("a")).expect("written");
+        let check = |text: &str, why: &str| {
+            fs::write(dir.path().join("services/x.json"), text).expect("written");
+            let loaded = files.services();
+            assert_eq!(loaded.items.len(), 1, "{text}");
+            assert!(loaded.warnings[0].contains(why), "{:?}", loaded.warnings);
+            assert!(dir.path().join("services/x.bad").exists());
+            assert!(files.services().warnings.is_empty(), "read again");
+        };
+        check("", "EOF");
+        check(r#"{"format":1,"kept":{"id":5}}"#, "invalid type");
+        check(r#"{"format":2,"kept":{}}"#, "format 2 is not supported, this version reads up to 1");
+        check("\u{0}\u{0}", "expected value");
+    }
+}

@@ -1,0 +1,378 @@
+//! The services and checks registered with this agent, and their anti-entropy with the catalog.
+//!
+//! `registry` holds the definitions and writes them to disk under its lock (`group_commit`, `journal`, `restore`).
+//! `shared_state` has a short lock of its own, for reads, check results, events and `sync`, which writes the differences
+//! (`diff`) to the catalog. It cannot reach the registry, so the two locks are always taken in this order. `new_servers`
+//! requests a sync when a server appears.
+//!
+//! The root starts this module and connects it to `checks`.
+
+mod check_report;
+mod consul_files;
+#[cfg(test)]
+mod convergence_tests;
+pub mod diff;
+mod events;
+mod files;
+mod group_commit;
+#[cfg(test)]
+mod group_commit_tests;
+mod journal;
+mod new_servers;
+mod record;
+mod registry;
+mod restore;
+mod shared_state;
+pub mod state;
+mod sync;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use agent_backend::Backend;
+use agent_config::check_definition::{Check, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+use agent_config::service_definition::ServiceDefinition;
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use agent_store::command::{CheckFields, CheckStatus, NodeFields, Secret, ServiceFields};
+use agent_store::{SERF_HEALTH, is_same_name};
+use parking_lot::{Mutex, MutexGuard};
+use shared_api::registration::AGENT_METADATA;
+use shared_events::{Body, MemberState};
+use shared_time::Moment;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio_util::sync::CancellationToken;
+use tracing::info;
+
+use self::diff::LEADERS_SERVICE;
+pub use self::group_commit::Change;
+use self::group_commit::{CommitQueue, Outcome};
+pub use self::registry::RegistrationError;
+use self::registry::Registry;
+use self::shared_state::SharedState;
+use self::sync::Syncer;
+
+/// Consul: how often services are deregistered that have been critical for too long.
+const REAP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How long a leaving agent waits for a write to the catalog that is on its way.
+const SYNC_STOP_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// How long a request waits for its change to reach the catalog: longer than servers wait for a leader by default.
+const SYNC_WAIT_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// This node's entry in the catalog.
+    pub node: NodeFields,
+    /// How long a changed output may wait to be written while the status stays the same (`check_update_interval`).
+    pub update_interval: Duration,
+    /// Do not keep the output of checks (`discard_check_output`).
+    pub discard_output: bool,
+    /// Allow script checks in requests (`enable_script_checks`). Those in files are allowed when the file is read.
+    pub enable_script_checks: bool,
+    /// Keeps the registrations of requests for the next start; `None` with `-dev`.
+    pub data_dir: Option<PathBuf>,
+    /// Receives registrations and changes of checks. While the channel is full, only the latest event of each is kept.
+    pub events: Option<mpsc::Sender<Body>>,
+}
+
+/// Runs the registered checks. Implemented by the root, with `checks`.
+pub trait CheckRunner: Send + Sync {
+    /// Starts a check, in place of the one with its ID.
+    fn start(&self, check: &Check);
+
+    fn stop(&self, id: &str);
+
+    /// Renews a TTL check and returns the output as it is kept, or `None` if there is no TTL check with this ID.
+    fn renew(&self, id: &str, status: CheckStatus, output: String) -> Option<String>;
+}
+
+/// A handle; clones share the registrations.
+#[derive(Clone)]
+pub struct Local(Arc<Inner>);
+
+struct Inner {
+    registry: Mutex<Registry>,
+    commit_queue: CommitQueue,
+    shared: Arc<SharedState>,
+    /// Has one permit, for [`Local::run_blocking`].
+    blocking_work: Semaphore,
+    sync_stop: SyncStop,
+}
+
+/// Stops the sync before the rest of the agent.
+#[derive(Clone, Debug, Default)]
+struct SyncStop {
+    requested: CancellationToken,
+    done: CancellationToken,
+}
+
+impl Local {
+    pub fn new(settings: Settings) -> Self {
+        let shared = Arc::new(SharedState::new(settings));
+        Self(Arc::new(Inner {
+            registry: Mutex::new(Registry::new(Arc::clone(&shared))),
+            commit_queue: CommitQueue::default(),
+            shared,
+            blocking_work: Semaphore::new(1),
+            sync_stop: SyncStop::default(),
+        }))
+    }
+
+    /// To be called once, before anything is registered.
+    pub fn set_check_runner(&self, runner: Box<dyn CheckRunner>) {
+        // A second call changes nothing.
+        let _ = self.0.shared.check_runner.set(runner);
+    }
+
+    /// Registers what files define and what requests registered in earlier runs. An error is for the operator: the
+    /// agent does not start.
+    pub fn open(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), String> {
+        self.registry().restore(&self.0.shared, services, checks)?;
+        self.0.shared.notify_changed();
+        Ok(())
+    }
+
+    /// Replaces the definitions of files. An error changes nothing.
+    pub fn reload(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), String> {
+        self.registry().define(services, checks, &record::Registrations::default())?;
+        self.0.shared.notify_changed();
+        Ok(())
+    }
+
+    /// Starts the sync with the catalog. The size of `members` determines its interval.
+    pub fn start(&self, backend: Backend, members: watch::Receiver<Arc<Vec<MemberState>>>, tasks: &Tasks) {
+        let stop = self.0.sync_stop.clone();
+        let (shared, members_of_pool, token) = (Arc::clone(&self.0.shared), members.clone(), tasks.token());
+        tasks.spawn("local-new-servers", async move {
+            token.run_until_cancelled(new_servers::follow(members_of_pool, shared)).await;
+        });
+        let syncer = Syncer::new(Arc::clone(&self.0.shared), backend, members, stop.requested);
+        let (shared, token) = (Arc::clone(&self.0.shared), tasks.token());
+        shared.synced.send_replace(Some(0));
+        tasks.spawn("local-sync", async move {
+            token.run_until_cancelled(syncer.run()).await;
+            shared.synced.send_replace(None);
+            stop.done.cancel();
+        });
+        let (local, token) = (self.clone(), tasks.token());
+        tasks.spawn("local-reaper", async move {
+            token.run_until_cancelled(local.reap_periodically()).await;
+        });
+        let (shared, token) = (Arc::clone(&self.0.shared), tasks.token());
+        tasks.spawn("local-events", async move {
+            token.run_until_cancelled(shared.events.send_backlog()).await;
+        });
+        info!(target: "agent", "started state syncer");
+    }
+
+    /// Ends the sync for good. A leaving agent calls it first, so that it does not register again what the leader
+    /// removes from the catalog.
+    pub async fn stop_sync(&self) {
+        let SyncStop { requested, done } = &self.0.sync_stop;
+        requested.cancel();
+        if tokio::time::timeout(SYNC_STOP_TIME_MAX, done.cancelled()).await.is_err() {
+            tracing::debug!(target: "agent", "leaving while a write to the catalog is unanswered");
+        }
+    }
+
+    /// Returns once the changes so far are in the catalog, or writing them has failed. Consul: a failure is only
+    /// logged, since a later sync repeats the write.
+    pub async fn sync_changes(&self) {
+        if tokio::time::timeout(SYNC_WAIT_MAX, self.0.shared.sync_changes()).await.is_err() {
+            metrics::counter!("quorate.local.answered_before_sync").increment(1);
+        }
+    }
+
+    /// The catalog entry of this node.
+    pub fn node(&self) -> NodeFields {
+        self.0.shared.lock().node().clone()
+    }
+
+    /// Applies the settings that a reload may change.
+    pub fn reconfigure(&self, node: NodeFields, discard_output: bool) {
+        self.0.shared.lock().set_node(node);
+        self.0.shared.discard_output.store(discard_output, Ordering::Relaxed);
+        self.0.shared.notify_changed();
+    }
+
+    /// Requests a comparison with the catalog. Several requests before it starts are one.
+    pub fn request_sync(&self) {
+        self.0.shared.request_full_sync();
+    }
+
+    async fn reap_periodically(&self) {
+        loop {
+            tokio::time::sleep(REAP_INTERVAL).await;
+            self.run_blocking(|local| local.reap(clock::now())).await;
+        }
+    }
+
+    fn reap(&self, now: Moment) {
+        let has_removed = self.registry().remove_critical_services(now);
+        if has_removed {
+            self.0.shared.notify_changed();
+        }
+    }
+
+    /// In the order of their IDs.
+    pub fn services(&self) -> Vec<ServiceFields> {
+        self.0.shared.lock().services().values().cloned().collect()
+    }
+
+    pub fn service(&self, id: &str) -> Option<ServiceFields> {
+        self.0.shared.lock().services().get(id).cloned()
+    }
+
+    /// In the order of their IDs, each with its service.
+    pub fn checks(&self) -> Vec<(CheckFields, Option<ServiceFields>)> {
+        let state = self.0.shared.lock();
+        let with_service = |check: &CheckFields| (check.clone(), state.services().get(&check.service_id).cloned());
+        state.checks().values().map(with_service).collect()
+    }
+
+    /// The names of the services that a registration with this ID replaces here or in the catalog, which looks IDs up
+    /// without regard to case.
+    pub fn services_replaced_by(&self, id: &str) -> Vec<String> {
+        let state = self.0.shared.lock();
+        let replaced = state.services().values().filter(|service| is_same_name(&service.id, id));
+        let reserved = is_same_name(id, LEADERS_SERVICE).then(|| LEADERS_SERVICE.to_owned());
+        replaced.map(|service| service.name.clone()).chain(reserved).collect()
+    }
+
+    /// The same for a check: the IDs of the services of those checks, empty for the node. The IDs of gossip's check and
+    /// of maintenance mode are taken before their checks exist.
+    pub fn owners_replaced_by(&self, id: &str) -> Vec<String> {
+        let state = self.0.shared.lock();
+        let replaced = state.checks().values().filter(|check| is_same_name(&check.id, id));
+        let of_node = [SERF_HEALTH, NODE_MAINTENANCE].into_iter().any(|own| is_same_name(own, id)).then_some("");
+        let of_service = id.split_at_checked(SERVICE_MAINTENANCE.len());
+        let of_service = of_service.filter(|(prefix, _)| is_same_name(prefix, SERVICE_MAINTENANCE)).map(|(_, id)| id);
+        replaced.map(|check| check.service_id.as_str()).chain(of_node).chain(of_service).map(str::to_owned).collect()
+    }
+
+    /// Counts changes of services and checks.
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.0.shared.changes()
+    }
+
+    /// Records the result of a check.
+    pub fn update_check(&self, check_id: &str, status: CheckStatus, output: String) {
+        self.0.shared.update_check(check_id, status, output);
+    }
+
+    /// Records a report for a TTL check and keeps it for the next start. Blocks on the disk.
+    pub fn renew(&self, id: &str, status: CheckStatus, output: String) -> Result<(), RegistrationError> {
+        let runner = self.0.shared.check_runner.get();
+        let output = runner.and_then(|runner| runner.renew(id, status, output));
+        let output = output.ok_or_else(|| RegistrationError::NoTtl(id.to_owned()))?;
+        self.0.shared.save_report(id, status, output);
+        Ok(())
+    }
+
+    /// Starts or ends maintenance mode for a service, or for the node. `reason` is given to start it.
+    pub async fn set_maintenance(
+        &self,
+        service: Option<&str>,
+        reason: Option<&str>,
+        token: &Secret,
+    ) -> Result<(), RegistrationError> {
+        let Some(mut change) = self.maintenance_change(service, reason)? else { return Ok(()) };
+        if let Change::RegisterCheck(check) = &mut change {
+            check.token.clone_from(token);
+        }
+        self.change(change).await?;
+        match (service, reason.is_some()) {
+            (None, true) => info!(target: "agent", "Node entered maintenance mode"),
+            (None, false) => info!(target: "agent", "Node left maintenance mode"),
+            (Some(id), true) => info!(target: "agent", service = %id, "Service entered maintenance mode"),
+            (Some(id), false) => info!(target: "agent", service = %id, "Service left maintenance mode"),
+        }
+        Ok(())
+    }
+
+    /// `None` if the mode is as requested already.
+    fn maintenance_change(
+        &self,
+        service: Option<&str>,
+        reason: Option<&str>,
+    ) -> Result<Option<Change>, RegistrationError> {
+        let check = Check::maintenance(service, reason.unwrap_or_default());
+        // Not from the registry, whose lock may be held for as long as the disk takes.
+        let state = self.0.shared.lock();
+        if let Some(id) = service.filter(|id| !state.services().contains_key(*id)) {
+            return Err(RegistrationError::UnknownService(id.to_owned()));
+        }
+        let is_on = state.checks().contains_key(&check.id);
+        Ok(match (reason.is_some(), is_on) {
+            (true, true) | (false, false) => None,
+            (true, false) => Some(Change::RegisterCheck(Box::new(check))),
+            (false, true) => Some(Change::DeregisterCheck(check.id)),
+        })
+    }
+
+    /// Registers or deregisters, on disk too. For a removal, returns whether there was anything to remove.
+    pub async fn change(&self, change: Change) -> Result<bool, RegistrationError> {
+        if self.0.shared.files.is_none() {
+            return self.change_now(change);
+        }
+        let (outcome, is_first) = self.0.commit_queue.push(change)?;
+        if is_first {
+            let local = self.clone();
+            drop(tokio::task::spawn_blocking(move || local.0.commit_queue.drain(|changes| local.commit(changes))));
+        }
+        outcome.await.unwrap_or(Err(RegistrationError::ShuttingDown))
+    }
+
+    /// Without the queue, on this thread.
+    fn change_now(&self, change: Change) -> Result<bool, RegistrationError> {
+        self.commit(vec![change]).pop().unwrap_or(Err(RegistrationError::ShuttingDown))
+    }
+
+    fn commit(&self, changes: Vec<Change>) -> Vec<Outcome> {
+        let outcomes = self.registry().commit(changes);
+        if outcomes.iter().any(|outcome| matches!(outcome, Ok(true))) {
+            self.0.shared.notify_changed();
+        }
+        outcomes
+    }
+
+    /// Runs work that may write to disk on a thread for blocking work. `None` if it panicked or the agent ends.
+    pub async fn run_blocking<T: Send + 'static>(&self, work: impl FnOnce(&Self) -> T + Send + 'static) -> Option<T> {
+        if self.0.shared.files.is_none() {
+            return Some(work(self));
+        }
+        // One at a time, as the locks allow no more: many callers wait here instead of on a thread each.
+        let _permit = self.0.blocking_work.acquire().await.ok()?;
+        let local = self.clone();
+        tokio::task::spawn_blocking(move || work(&local)).await.ok()
+    }
+
+    fn registry(&self) -> MutexGuard<'_, Registry> {
+        self.0.registry.lock()
+    }
+}
+
+/// The catalog's entry of this node as Consul builds it: the addresses of both pools, and the default network segment.
+pub fn node_fields(name: &str, id: &str, datacenter: &str, lan: std::net::IpAddr, wan: std::net::IpAddr) -> NodeFields {
+    let family = |address: std::net::IpAddr| if address.is_ipv4() { "ipv4" } else { "ipv6" };
+    let tagged_addresses = [
+        ("lan".to_owned(), lan.to_string()),
+        (format!("lan_{}", family(lan)), lan.to_string()),
+        ("wan".to_owned(), wan.to_string()),
+        (format!("wan_{}", family(wan)), wan.to_string()),
+    ];
+    NodeFields {
+        name: name.to_owned(),
+        id: id.to_owned(),
+        address: lan.to_string(),
+        datacenter: datacenter.to_owned(),
+        tagged_addresses: tagged_addresses.into(),
+        meta: [(AGENT_METADATA.to_owned(), String::new())].into(),
+    }
+}

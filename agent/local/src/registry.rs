@@ -1,0 +1,387 @@
+//! The registry: the definitions of this agent's services and checks, whether a file or a request registered them, and
+//! their journal.
+//!
+//! Definitions in files take precedence over requests, and a reload removes only what files defined. Every change ends
+//! in the local state, from where `sync` writes it to the catalog. One mutex holds the registry while the disk is
+//! written.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_config::check_definition::{Check, DEREGISTER_AFTER_MIN, INTERVAL_MIN};
+use agent_config::service_definition::ServiceDefinition;
+use agent_runtime::clock;
+use agent_store::command::{CheckStatus, ServiceFields};
+use shared_events::{CheckEvent, ServiceEvent};
+use shared_go::quote::Quoted;
+use shared_time::Moment;
+use tracing::{debug, error, info, warn};
+
+use super::events::check_info;
+use super::journal::Journal;
+use super::record::{self, RecordRef, Registrations};
+use super::shared_state::SharedState;
+use super::state::{EntryId, Source};
+
+/// The longest label of a DNS name.
+const DNS_LABEL_BYTES_MAX: usize = 63;
+
+/// A registration was refused; nothing was changed.
+#[derive(Debug, thiserror::Error)]
+pub enum RegistrationError {
+    #[error(
+        "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true"
+    )]
+    ScriptsDisabled,
+    /// A check names a service that is not registered.
+    #[error("ServiceID {} does not exist", Quoted(.0))]
+    UnknownServiceOfCheck(String),
+    /// Maintenance was requested for a service that is not registered.
+    #[error("No service registered with ID {}", Quoted(.0))]
+    UnknownService(String),
+    #[error("CheckID {} does not have associated TTL", Quoted(.0))]
+    NoTtl(String),
+    #[error("failed to persist {0:?}: {1}")]
+    NotPersisted(String, Arc<io::Error>),
+    #[error("too many registrations wait for the disk, try again later")]
+    QueueFull,
+    #[error("the agent is shutting down")]
+    ShuttingDown,
+}
+
+pub(super) struct Registry {
+    shared: Arc<SharedState>,
+    /// By their IDs.
+    services: BTreeMap<String, Registered<ServiceDefinition>>,
+    /// By their IDs.
+    checks: BTreeMap<String, Registered<Check>>,
+    /// Script checks of requests, restored while `enable_script_checks` is off. They stay in the journal and do not
+    /// run.
+    suspended: Vec<Check>,
+    /// Has the registrations of requests. `None` if nothing is kept on disk.
+    journal: Option<Journal>,
+}
+
+#[derive(Debug)]
+struct Registered<T> {
+    source: Source,
+    definition: T,
+}
+
+/// The status of a check until its first result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum InitialStatus {
+    AsDefined,
+    /// The status of the check that it replaces, if any.
+    Inherited,
+    /// Critical whatever the definition says: nothing has checked the service while the agent was down.
+    Critical,
+}
+
+impl Registry {
+    /// Reads nothing from disk: `restore` does.
+    pub(super) fn new(shared: Arc<SharedState>) -> Self {
+        let journal = shared.settings.data_dir.as_deref().map(Journal::new);
+        Self { shared, services: BTreeMap::new(), checks: BTreeMap::new(), suspended: Vec::new(), journal }
+    }
+
+    pub(super) fn is_persistent(&self) -> bool {
+        self.journal.is_some()
+    }
+
+    pub(super) fn journal(&mut self) -> Option<&mut Journal> {
+        self.journal.as_mut()
+    }
+
+    pub(super) fn has_service(&self, id: &str) -> bool {
+        self.services.contains_key(id)
+    }
+
+    pub(super) fn has_check(&self, id: &str) -> bool {
+        self.checks.contains_key(id)
+    }
+
+    /// The IDs of a service's checks, suspended ones included.
+    pub(super) fn check_ids_of(&self, service_id: &str) -> Vec<String> {
+        let checks = self.checks.values().map(|check| &check.definition);
+        let of_service = checks.chain(&self.suspended).filter(|check| check.service_id == service_id);
+        of_service.map(|check| check.id.clone()).collect()
+    }
+
+    pub(super) fn suspend_check(&mut self, check: Check) {
+        self.suspended.push(check);
+    }
+
+    /// Drops the matching suspended checks.
+    pub(super) fn drop_suspended(&mut self, is_dropped: impl Fn(&Check) -> bool) {
+        self.suspended.retain(|check| !is_dropped(check));
+    }
+
+    /// Refuses script checks of requests unless they are enabled.
+    pub(super) fn authorize_scripts(&self, checks: &[Check]) -> Result<(), RegistrationError> {
+        let is_refused = !self.shared.settings.enable_script_checks && checks.iter().any(Check::is_script);
+        if is_refused { Err(RegistrationError::ScriptsDisabled) } else { Ok(()) }
+    }
+
+    /// Writes lines to the journal and syncs them; an error leaves none of them.
+    pub(super) fn persist(&mut self, lines: &[u8]) -> io::Result<()> {
+        let Self { services, checks, suspended, journal, .. } = self;
+        match journal {
+            Some(journal) if !lines.is_empty() => journal.append(lines, || journal_lines(services, checks, suspended)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Replaces the contents of the journal by what is registered now.
+    pub(super) fn rewrite_journal(&mut self) -> io::Result<()> {
+        let Self { services, checks, suspended, journal, .. } = self;
+        journal.as_mut().map_or(Ok(()), |journal| journal.rewrite(&journal_lines(services, checks, suspended)))
+    }
+
+    fn persist_removal(&mut self, record: &RecordRef<'_>) {
+        let mut lines = Vec::new();
+        record::append_line(record, &mut lines);
+        let outcome = self.persist(&lines);
+        self.note_removal_persisted(&outcome);
+    }
+
+    /// After a failure the removal takes effect anyway, and the next change rewrites the journal.
+    pub(super) fn note_removal_persisted<E: std::fmt::Display>(&mut self, outcome: &Result<(), E>) {
+        if let Err(problem) = outcome {
+            error!(target: "agent", error = %problem, "failed to remove a registration from the data directory; it returns if the agent restarts before the next change");
+            if let Some(journal) = &mut self.journal {
+                journal.mark_stale();
+            }
+        }
+    }
+
+    /// Replaces the definitions of files. `restored` is what `restore` will register afterwards. An error changes
+    /// nothing.
+    pub(super) fn define(
+        &mut self,
+        services: &[ServiceDefinition],
+        checks: &[Check],
+        restored: &Registrations,
+    ) -> Result<(), String> {
+        // If two definitions have one ID, the last one counts.
+        let defined: BTreeMap<&str, &ServiceDefinition> =
+            services.iter().map(|one| (one.fields.id.as_str(), one)).collect();
+        let is_requested = |id: &str| self.services.get(id).is_some_and(|service| service.source == Source::Request);
+        for check in checks.iter().filter(|check| !check.service_id.is_empty()) {
+            let id = check.service_id.as_str();
+            if !(defined.contains_key(id) || is_requested(id) || restored.services.contains_key(id)) {
+                let error = RegistrationError::UnknownServiceOfCheck(id.to_owned());
+                return Err(format!("Failed to register check '{}': {error}", check.name));
+            }
+        }
+        self.remove_undefined(&defined, checks);
+        for service in defined.into_values() {
+            self.put_service(service.clone(), Source::File);
+        }
+        // After the services: they may name one of them.
+        for check in checks {
+            self.put_check(check.clone(), Source::File, InitialStatus::Inherited);
+        }
+        Ok(())
+    }
+
+    /// Removes what files defined before and no longer define.
+    fn remove_undefined(&mut self, services: &BTreeMap<&str, &ServiceDefinition>, checks: &[Check]) {
+        let checks_of_services = services.values().flat_map(|service| &service.checks);
+        let check_ids: BTreeSet<&str> =
+            checks.iter().chain(checks_of_services).map(|check| check.id.as_str()).collect();
+        let is_gone = |source: Source, is_defined: bool| source == Source::File && !is_defined;
+        let gone_services =
+            self.services.iter().filter(|(id, s)| is_gone(s.source, services.contains_key(id.as_str())));
+        let gone_services: Vec<_> = gone_services.map(|(id, _)| id.clone()).collect();
+        let gone_checks = self.checks.iter().filter(|(id, c)| is_gone(c.source, check_ids.contains(id.as_str())));
+        let gone_checks: Vec<_> = gone_checks.map(|(id, _)| id.clone()).collect();
+        for id in gone_checks {
+            self.remove_check(&id);
+        }
+        for id in gone_services {
+            // Requests may have registered checks of this service.
+            let gone_checks = self.check_ids_of(&id);
+            if !gone_checks.is_empty() {
+                self.persist_removal(&RecordRef { gone_checks, ..RecordRef::default() });
+            }
+            self.remove_service(&id);
+        }
+    }
+
+    /// Removes services with a check that has been critical for longer than `deregister_critical_service_after`.
+    /// Returns whether there were any.
+    pub(super) fn remove_critical_services(&mut self, now: Moment) -> bool {
+        let is_overdue = |check: &Check, limit: Duration| {
+            self.shared.lock().critical_since(&check.id).is_some_and(|since| now.since(since) > limit)
+        };
+        let checks = self.checks.values().map(|check| &check.definition).filter(|check| !check.service_id.is_empty());
+        let overdue = checks.filter(|check| check.deregister_after().is_some_and(|limit| is_overdue(check, limit)));
+        let overdue: Vec<_> = overdue.map(|check| (check.service_id.clone(), check.id.clone())).collect();
+        for (service, check) in &overdue {
+            if self.has_service(service) {
+                let (gone_services, gone_checks) = (vec![service.clone()], self.check_ids_of(service));
+                self.persist_removal(&RecordRef { gone_services, gone_checks, ..RecordRef::default() });
+            }
+            if self.remove_service(service) {
+                let text = "deregistered service with critical health due to health check";
+                info!(target: "agent", service = %service, check = %check, "{text}");
+            }
+        }
+        !overdue.is_empty()
+    }
+
+    /// Registers a service with its checks, or replaces the one with its ID, whose other checks stay.
+    pub(super) fn put_service(&mut self, service: ServiceDefinition, source: Source) {
+        let id = service.fields.id.clone();
+        let old = self.services.get(&id);
+        let is_same = old.is_some_and(|old| old.source == source && old.definition == service);
+        if source == Source::File && old.is_some_and(|old| old.source == Source::Request) {
+            self.persist_removal(&RecordRef { gone_services: vec![id.clone()], ..RecordRef::default() });
+        }
+        // After a reload, an unchanged service keeps the tags that it adopted from the catalog.
+        if !(source == Source::File && is_same) {
+            warn_of_dns_names(&service.fields);
+            let mut state = self.shared.lock();
+            state.put_service(service.fields.clone());
+            state.set_token(EntryId::Service(id.clone()), &service.token);
+        }
+        if !is_same {
+            self.shared.send_service_event(&service.fields, source, ServiceEvent::Registered);
+        }
+        for check in service.checks.clone() {
+            self.put_check(check, source, InitialStatus::Inherited);
+        }
+        self.services.insert(id, Registered { source, definition: service });
+    }
+
+    /// Registers and starts a check, or replaces the one with its ID. After a reload, an unchanged check runs on.
+    pub(super) fn put_check(&mut self, check: Check, source: Source, initial: InitialStatus) {
+        let id = check.id.clone();
+        let old = self.checks.get(&id);
+        let is_same = old.is_some_and(|old| old.source == source && old.definition == check);
+        if source == Source::File {
+            if is_same {
+                return;
+            }
+            if old.is_some_and(|old| old.source == Source::Request) {
+                self.persist_removal(&RecordRef { gone_checks: vec![id.clone()], ..RecordRef::default() });
+            }
+        }
+        warn_of_durations(&check);
+        let mut fields = check.fields();
+        {
+            let mut state = self.shared.lock();
+            let old = state.checks().get(&id).map(|old| (old.status, old.output.clone()));
+            match (initial, old) {
+                (InitialStatus::Inherited, Some((status, output))) => (fields.status, fields.output) = (status, output),
+                (InitialStatus::Critical, _) => fields.status = CheckStatus::Critical,
+                _ => {}
+            }
+            state.put_check(fields, check_info(&check, source), clock::now());
+            state.set_token(EntryId::Check(id.clone()), &check.token);
+        }
+        if let Some(runner) = self.shared.check_runner.get() {
+            runner.start(&check);
+        }
+        self.drop_suspended(|suspended| suspended.id == id);
+        self.checks.insert(id.clone(), Registered { source, definition: check });
+        if !is_same {
+            self.shared.send_check_event(&id, CheckEvent::Registered);
+        }
+    }
+
+    /// Removes a service with its checks. Returns whether it was registered.
+    pub(super) fn remove_service(&mut self, id: &str) -> bool {
+        if !self.has_service(id) {
+            return false;
+        }
+        self.drop_suspended(|check| check.service_id == id);
+        for check in self.check_ids_of(id) {
+            self.remove_check(&check);
+        }
+        let Some(Registered { source, definition }) = self.services.remove(id) else { return false };
+        self.shared.lock().remove_service(id);
+        self.shared.send_service_event(&definition.fields, source, ServiceEvent::Deregistered);
+        debug!(target: "agent", service = %id, "removed service");
+        true
+    }
+
+    /// Stops and removes a check. Returns whether it was registered.
+    pub(super) fn remove_check(&mut self, id: &str) -> bool {
+        if !self.has_check(id) {
+            return false;
+        }
+        if let Some(runner) = self.shared.check_runner.get() {
+            runner.stop(id);
+        }
+        self.shared.send_check_event(id, CheckEvent::Deregistered);
+        self.checks.remove(id);
+        // Before its report: one that arrives now is no longer saved.
+        self.shared.lock().remove_check(id);
+        self.shared.remove_report(id);
+        debug!(target: "agent", check = %id, "removed check");
+        true
+    }
+}
+
+/// The journal's lines for everything that requests registered.
+fn journal_lines(
+    services: &BTreeMap<String, Registered<ServiceDefinition>>,
+    checks: &BTreeMap<String, Registered<Check>>,
+    suspended: &[Check],
+) -> Vec<u8> {
+    let mut lines = Vec::new();
+    // Checks first. If the end of the file is lost, a start drops checks without a service, but would take a service
+    // without its checks for healthy.
+    let requested = checks.values().filter(|check| check.source == Source::Request).map(|check| &check.definition);
+    for check in requested.chain(suspended) {
+        record::append_line(&RecordRef { checks: vec![check], ..RecordRef::default() }, &mut lines);
+    }
+    for service in services.values().filter(|service| service.source == Source::Request) {
+        let services = vec![(&service.definition).into()];
+        record::append_line(&RecordRef { services, ..RecordRef::default() }, &mut lines);
+    }
+    lines
+}
+
+/// Consul: its warnings of names and tags that DNS cannot serve.
+fn warn_of_dns_names(service: &ServiceFields) {
+    let is_plain = |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
+    let problem = |name: &str| {
+        if !is_plain(name) {
+            Some("due to invalid characters. Valid characters include all alpha-numerics and dashes.")
+        } else if name.len() > DNS_LABEL_BYTES_MAX {
+            Some("due to it being too long. Valid lengths are between 1 and 63 bytes.")
+        } else {
+            None
+        }
+    };
+    if let Some(problem) = problem(&service.name) {
+        warn!(target: "agent", service = %service.name, "Service name will not be discoverable via DNS {problem}");
+    }
+    for tag in &service.tags {
+        if let Some(problem) = problem(tag) {
+            debug!(target: "agent", tag = %tag, "Service tag will not be discoverable via DNS {problem}");
+        }
+    }
+}
+
+/// Warns of durations without a unit and, as Consul does, of those below the minimum.
+fn warn_of_durations(check: &Check) {
+    let id = &check.id;
+    for (field, number, meant) in check.durations_without_unit() {
+        let meant = shared_go::duration::format(meant);
+        warn!(target: "agent", check = %id,
+            "{field} = {number} has no unit and means {number} nanoseconds; for {meant} write \"{meant}\"");
+    }
+    if check.interval < INTERVAL_MIN && !check.interval.is_zero() {
+        warn!(target: "agent", check = %id, minimum_interval = "1s", "check has interval below minimum");
+    }
+    let after = check.deregister_critical_service_after;
+    if after < DEREGISTER_AFTER_MIN && !after.is_zero() {
+        warn!(target: "agent", check = %id, minimum_interval = "1m0s", "check has deregister interval below minimum");
+    }
+}

@@ -1,0 +1,165 @@
+//! The local state behind its lock, and everything that a change of it wakes: the sync, subscribers, events, checks.
+//!
+//! HTTP reads, check results and the sync use it without the registry's lock, which is held while the disk is written.
+//! `Registry` holds a reference to it and it holds none to the registry, so the registry's lock is always taken first.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use agent_runtime::clock;
+use agent_store::command::{CheckStatus, ServiceFields};
+use parking_lot::{Mutex, MutexGuard};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use shared_events::{Body, CheckEvent, CheckState, ServiceEvent, ServiceState};
+use tokio::sync::watch;
+use tracing::error;
+
+use super::check_report::CheckReport;
+use super::events::{self, EventQueue};
+use super::files::Files;
+use super::state::{CheckChange, CheckResult, EntryId, LocalState, Source};
+use super::{CheckRunner, Settings};
+
+pub(super) struct SharedState {
+    pub(super) settings: Settings,
+    /// That of `settings`, until a reload changes it.
+    pub(super) discard_output: AtomicBool,
+    state: Mutex<LocalState>,
+    /// `None` if nothing is kept on disk.
+    pub(super) files: Option<Files>,
+    /// Set once, before anything is registered.
+    pub(super) check_runner: OnceLock<Box<dyn CheckRunner>>,
+    pub(super) events: EventQueue,
+    sync_requests: watch::Sender<SyncRequests>,
+    /// [`SyncRequests::awaited`] at the start of the last sync that has ended. None while no syncs run.
+    pub(super) synced: watch::Sender<Option<u64>>,
+    /// Counts changes of services and checks.
+    changes: watch::Sender<u64>,
+}
+
+/// How many syncs have been requested; several requests before the next sync are one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct SyncRequests {
+    /// Compare with the catalog, then write the differences.
+    pub(super) full: u64,
+    /// Write what is known to be out of sync.
+    pub(super) partial: u64,
+    /// The same, for a request that waits for it.
+    pub(super) awaited: u64,
+}
+
+impl SharedState {
+    pub(super) fn new(settings: Settings) -> Self {
+        Self {
+            state: Mutex::new(LocalState::new(settings.node.clone())),
+            files: settings.data_dir.as_deref().map(Files::new),
+            check_runner: OnceLock::new(),
+            events: EventQueue::new(settings.events.clone()),
+            sync_requests: watch::Sender::new(SyncRequests::default()),
+            synced: watch::Sender::new(None),
+            changes: watch::Sender::new(0),
+            discard_output: settings.discard_output.into(),
+            settings,
+        }
+    }
+
+    /// Held for moments: never across a disk access or a call of the check runner.
+    pub(super) fn lock(&self) -> MutexGuard<'_, LocalState> {
+        self.state.lock()
+    }
+
+    pub(super) fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    pub(super) fn sync_requests(&self) -> watch::Receiver<SyncRequests> {
+        self.sync_requests.subscribe()
+    }
+
+    pub(super) fn request_full_sync(&self) {
+        self.sync_requests.send_modify(|requests| requests.full += 1);
+    }
+
+    /// Returns once a sync has tried to write every change so far. Concurrent callers share one.
+    pub(super) async fn sync_changes(&self) {
+        if !self.lock().has_changes() {
+            return;
+        }
+        let mut number = 0;
+        self.sync_requests.send_modify(|requests| {
+            requests.awaited += 1;
+            number = requests.awaited;
+        });
+        // Cannot fail: `self` has the sender.
+        let _ = self.synced.subscribe().wait_for(|synced| synced.is_none_or(|synced| synced >= number)).await;
+    }
+
+    /// Wakes subscribers, and the sync to write the change.
+    pub(super) fn notify_changed(&self) {
+        self.changes.send_modify(|count| *count += 1);
+        self.sync_requests.send_modify(|requests| requests.partial += 1);
+    }
+
+    /// Records the result of a check. Checks call it while they hold their own locks.
+    pub(super) fn update_check(&self, check_id: &str, status: CheckStatus, output: String) {
+        let Settings { update_interval, .. } = &self.settings;
+        let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
+        let now = clock::now();
+        // Consul: between half the interval and one and a half, so that agents do not write together.
+        let defer_until = (!update_interval.is_zero()).then(|| {
+            let share: f64 = SmallRng::from_os_rng().random();
+            now + *update_interval / 2 + update_interval.mul_f64(share)
+        });
+        let change = self.lock().update_check(check_id, CheckResult { status, output }, now, defer_until);
+        match change {
+            CheckChange::Nothing => return,
+            CheckChange::Status(from) => {
+                let from = events::status(from);
+                self.send_check_event(check_id, |state| CheckEvent::StatusChanged { state, from });
+            }
+            CheckChange::Output | CheckChange::OutputDeferred => {}
+        }
+        // Also for a deferred output: the sync must learn when it is due.
+        self.notify_changed();
+    }
+
+    pub(super) fn send_service_event(
+        &self,
+        fields: &ServiceFields,
+        source: Source,
+        event: fn(ServiceState) -> ServiceEvent,
+    ) {
+        let event = event(events::service_state(fields, source));
+        self.events.send(EntryId::Service(fields.id.clone()), Body::Service(event));
+    }
+
+    /// Sends nothing if the check is not registered.
+    pub(super) fn send_check_event(&self, id: &str, event: impl FnOnce(CheckState) -> CheckEvent) {
+        let state = events::check_state(&self.lock(), id);
+        if let Some(state) = state {
+            self.events.send(EntryId::Check(id.to_owned()), Body::Check(event(state)));
+        }
+    }
+
+    /// Keeps the last report of a TTL check for the next start.
+    pub(super) fn save_report(&self, id: &str, status: CheckStatus, output: String) {
+        let Some(files) = &self.files else { return };
+        let report = || {
+            let ttl = self.lock().check_info(id)?.ttl?;
+            let ttl = i64::try_from(ttl.as_micros()).unwrap_or(i64::MAX);
+            let expires_at = clock::wall().micros().saturating_add(ttl);
+            Some(CheckReport { id: id.to_owned(), status, output, expires_at })
+        };
+        if let Err(problem) = files.save_report(report) {
+            error!(target: "agent", check = %id, error = %problem, "failed to persist state for check");
+        }
+    }
+
+    pub(super) fn remove_report(&self, check_id: &str) {
+        let Some(files) = &self.files else { return };
+        if let Err(problem) = files.remove_report(check_id) {
+            error!(target: "agent", check = %check_id, error = %problem, "failed to remove the saved report of a check");
+        }
+    }
+}

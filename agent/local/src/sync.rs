@@ -1,0 +1,319 @@
+//! Anti-entropy: writes the local state to the catalog. A full sync first compares the two (`diff`): at the start,
+//! periodically, on request and after a failure. A local change writes only the entries that are known to differ.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::{Backend, Error, ReadOptions, Reply};
+use agent_runtime::clock;
+use agent_store::command::Secret;
+use agent_store::query::{Answer, Query};
+use futures_util::future::join_all;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use shared_events::MemberState;
+use shared_time::Moment;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, error, info, warn};
+
+use super::diff::{CatalogWrite, batches, compare, confirm_write, pending_writes};
+use super::shared_state::{SharedState, SyncRequests};
+use super::state::{EntryId, LocalState};
+
+/// Consul: the interval of full syncs in pools of up to [`UNSCALED_POOL_MAX`] members.
+const SYNC_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Consul: each doubling of the pool beyond this adds one [`SYNC_INTERVAL`], to spare the servers.
+const UNSCALED_POOL_MAX: usize = 128;
+
+/// Consul: the pause after a failure, plus up to as much again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The pause after a request that failed because there was no leader. It is short, because the servers have already
+/// held the request for a while.
+const LEADERLESS_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long to wait for the leader to register this node if the catalog does not hold it yet.
+const LEADER_REGISTRATION_TIME_MAX: Duration = Duration::from_millis(500);
+
+const CONCURRENT_WRITES_MAX: usize = 64;
+
+pub(super) struct Syncer {
+    shared: Arc<SharedState>,
+    backend: Backend,
+    members: watch::Receiver<Arc<Vec<MemberState>>>,
+    requests: watch::Receiver<SyncRequests>,
+    stop: CancellationToken,
+    next_full_sync: Moment,
+    /// `SyncRequests::full` at the last successful full sync.
+    served_full_requests: u64,
+    rng: SmallRng,
+    /// A failure is logged once until a full sync succeeds.
+    has_logged_failure: bool,
+    /// There was no leader before: the next one may still be creating the tokens of the configuration.
+    expects_tokens: bool,
+    /// Entries that their token may not write. Not tried again before the next full sync, or with another token.
+    blocked: BTreeMap<EntryId, Option<Secret>>,
+}
+
+impl Syncer {
+    pub(super) fn new(
+        shared: Arc<SharedState>,
+        backend: Backend,
+        members: watch::Receiver<Arc<Vec<MemberState>>>,
+        stop: CancellationToken,
+    ) -> Self {
+        let requests = shared.sync_requests();
+        Self {
+            shared,
+            backend,
+            members,
+            requests,
+            stop,
+            next_full_sync: clock::now(),
+            served_full_requests: 0,
+            rng: SmallRng::from_os_rng(),
+            has_logged_failure: false,
+            expects_tokens: true,
+            blocked: BTreeMap::new(),
+        }
+    }
+
+    /// Returns when `stop` is cancelled, after the writes that are on their way.
+    pub(super) async fn run(mut self) {
+        let stop = self.stop.clone();
+        while !stop.is_cancelled() {
+            let requests = *self.requests.borrow_and_update();
+            let is_full = requests.full != self.served_full_requests || clock::now() >= self.next_full_sync;
+            let is_awaited = *self.shared.synced.borrow() < Some(requests.awaited);
+            let outcome = if is_full { self.sync_full(is_awaited).await } else { self.push().await };
+            self.shared.synced.send_replace(Some(requests.awaited));
+            match outcome {
+                Ok(()) if is_full => {
+                    self.has_logged_failure = false;
+                    self.served_full_requests = requests.full;
+                    let len = self.members.borrow().len();
+                    self.next_full_sync = clock::now() + self.stagger(SYNC_INTERVAL * scale(len));
+                }
+                Ok(()) => {}
+                // After any failure it is uncertain what the catalog holds.
+                Err(failure) => self.next_full_sync = clock::now() + self.handle_failure(&failure),
+            }
+            let output_due = self.shared.lock().next_output_due();
+            let due = output_due.map_or(self.next_full_sync, |due| due.min(self.next_full_sync));
+            let pause = timeout(due.since(clock::now()), self.requests.changed());
+            stop.run_until_cancelled(pause).await;
+            self.shared.lock().mark_due_outputs(clock::now());
+        }
+    }
+
+    /// Compares with the catalog, then writes the differences.
+    async fn sync_full(&mut self, is_awaited: bool) -> Result<(), Error> {
+        self.blocked.clear();
+        let query = Query::NodeHealth { node: Some(self.shared.lock().node().name.clone()) };
+        let Some(reply) = self.read(query.clone(), ReadOptions::default()).await else { return Ok(()) };
+        let mut reply = match reply {
+            // The token of the request that waits may work where the agent's does not.
+            Err(error) if is_awaited && is_denied(&error) => return self.push().await.and(Err(error)),
+            reply => reply?,
+        };
+        if matches!(&reply.answer, Answer::NodeHealth(nodes) if nodes.is_empty()) {
+            let wait = LEADER_REGISTRATION_TIME_MAX;
+            let options = ReadOptions { min_index: reply.index, wait, ..ReadOptions::default() };
+            let Some(later) = self.read(query, options).await else { return Ok(()) };
+            reply = later?;
+        }
+        let Answer::NodeHealth(nodes) = reply.answer else { return Ok(()) };
+        {
+            let mut state = self.shared.lock();
+            compare(&mut state, nodes.first());
+            log_in_sync(&state);
+        }
+        self.push().await
+    }
+
+    /// `None` if the sync is to stop.
+    async fn read(&self, query: Query, options: ReadOptions) -> Option<Result<Reply, Error>> {
+        self.stop.run_until_cancelled(self.own_backend().read(query, options)).await
+    }
+
+    /// Writes what is known to be out of sync.
+    async fn push(&mut self) -> Result<(), Error> {
+        let pending_writes = self.pending_writes();
+        let batches: Vec<_> = batches(&pending_writes, CONCURRENT_WRITES_MAX).collect();
+        let mut refused = None;
+        for batch in batches {
+            if self.stop.is_cancelled() {
+                break;
+            }
+            let outcomes = join_all(batch.iter().map(|write| self.write(write))).await;
+            let mut failed = None;
+            for (write, outcome) in batch.iter().zip(outcomes) {
+                match outcome {
+                    Ok(_) => {
+                        confirm_write(&mut self.shared.lock(), write);
+                        log_written(write);
+                    }
+                    Err(error) if is_denied(&error) => self.block(write).await,
+                    // The other entries can still be written.
+                    Err(error) if matches!(error.origin(), Error::Refused(_)) => refused = Some(error),
+                    Err(error) => failed = Some(error),
+                }
+            }
+            if let Some(error) = failed {
+                return Err(error);
+            }
+        }
+        refused.map_or(Ok(()), Err)
+    }
+
+    /// The writes that are not blocked.
+    fn pending_writes(&self) -> Vec<CatalogWrite> {
+        let state = self.shared.lock();
+        let mut writes = pending_writes(&state);
+        writes.retain(|write| {
+            let entry = entry_of(write);
+            self.blocked.get(entry).is_none_or(|token| token.as_ref() != state.token_of(entry))
+        });
+        writes
+    }
+
+    /// The backend with the rights of the agent's own token.
+    fn own_backend(&self) -> Backend {
+        self.backend.with_agent_token()
+    }
+
+    /// The backend with the rights of the entry's token. Consul: without one, the node and its checks are written with
+    /// the `agent` token, and services with the `default` one.
+    fn backend_of(&self, entry: &EntryId) -> Backend {
+        let state = self.shared.lock();
+        match (state.token_of(entry), entry) {
+            (Some(token), _) => self.backend.with_token(token.as_str()),
+            (None, EntryId::Service(_)) => self.backend.with_token(""),
+            (None, EntryId::Check(id)) if state.checks().get(id).is_some_and(|check| !check.service_id.is_empty()) => {
+                self.backend.with_token("")
+            }
+            (None, EntryId::Node | EntryId::Check(_)) => self.own_backend(),
+        }
+    }
+
+    async fn write(&self, write: &CatalogWrite) -> Result<(), Error> {
+        let written = self.backend_of(entry_of(write)).write(write.command.clone()).await;
+        let written = match written {
+            // The token of a service may be deleted before the service.
+            Err(error) if write.is_removal && is_denied(&error) => {
+                self.own_backend().write(write.command.clone()).await
+            }
+            written => written,
+        };
+        written.map(|_| ())
+    }
+
+    /// Notes that the token of an entry may not write it.
+    async fn block(&mut self, write: &CatalogWrite) {
+        let entry = entry_of(write);
+        let accessor = self.backend_of(entry).accessor().await;
+        log_blocked(entry, write.is_removal, self.shared.lock().node().id.as_str(), &accessor);
+        let token = self.shared.lock().token_of(entry).cloned();
+        self.blocked.insert(entry.clone(), token);
+    }
+
+    /// Logs the first of successive failures. Returns the pause before the next try.
+    fn handle_failure(&mut self, failure: &Error) -> Duration {
+        if !self.has_logged_failure {
+            self.has_logged_failure = true;
+            error!(target: "agent.anti_entropy", error = %failure, "failed to sync remote state");
+        }
+        match failure.origin() {
+            // Both are cheap to retry and resolve without this agent.
+            Error::NoLeader | Error::NoServers => {
+                self.expects_tokens = true;
+                LEADERLESS_RETRY_INTERVAL
+            }
+            Error::AclNotFound if std::mem::take(&mut self.expects_tokens) => LEADERLESS_RETRY_INTERVAL,
+            _ => self.stagger(RETRY_INTERVAL),
+        }
+    }
+
+    /// Adds up to as much again, so that agents that start together do not stay in step.
+    fn stagger(&mut self, span: Duration) -> Duration {
+        span + span.mul_f64(self.rng.random())
+    }
+}
+
+/// The entry that a write was made for.
+fn entry_of(write: &CatalogWrite) -> &EntryId {
+    write.entries.first().unwrap_or(&EntryId::Node)
+}
+
+fn is_denied(error: &Error) -> bool {
+    matches!(error.origin(), Error::PermissionDenied | Error::AclNotFound)
+}
+
+fn log_blocked(entry: &EntryId, is_removal: bool, node_id: &str, accessor: &str) {
+    let what = if is_removal { "deregistration" } else { "registration" };
+    match entry {
+        EntryId::Node => {
+            warn!(target: "agent", node = %node_id, accessorID = %accessor, "Node info update blocked by ACLs");
+        }
+        EntryId::Service(id) => {
+            warn!(target: "agent", service = %id, accessorID = %accessor, "Service {what} blocked by ACLs");
+        }
+        EntryId::Check(id) => {
+            warn!(target: "agent", check = %id, accessorID = %accessor, "Check {what} blocked by ACLs");
+        }
+    }
+}
+
+fn log_written(write: &CatalogWrite) {
+    match (write.entries.first(), write.is_removal) {
+        (Some(EntryId::Service(id)), false) => info!(target: "agent", service = %id, "Synced service"),
+        (Some(EntryId::Service(id)), true) => info!(target: "agent", service = %id, "Deregistered service"),
+        (Some(EntryId::Check(id)), false) => info!(target: "agent", check = %id, "Synced check"),
+        (Some(EntryId::Check(id)), true) => info!(target: "agent", check = %id, "Deregistered check"),
+        (Some(EntryId::Node) | None, _) => info!(target: "agent", "Synced node info"),
+    }
+}
+
+fn log_in_sync(state: &LocalState) {
+    if state.is_in_sync(&EntryId::Node) {
+        debug!(target: "agent", "Node info in sync");
+    }
+    for id in state.services().keys().filter(|id| state.is_in_sync(&EntryId::Service((*id).clone()))) {
+        debug!(target: "agent", service = %id, "Service in sync");
+    }
+    for id in state.checks().keys().filter(|id| state.is_in_sync(&EntryId::Check((*id).clone()))) {
+        debug!(target: "agent", check = %id, "Check in sync");
+    }
+}
+
+/// The factor by which a pool of `len` members extends the interval.
+pub(super) fn scale(len: usize) -> u32 {
+    len.div_ceil(UNSCALED_POOL_MAX).max(1).next_power_of_two().trailing_zeros() + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(len: usize, expected: u32) {
+        assert_eq!(scale(len), expected, "{len} members");
+    }
+
+    #[test]
+    fn each_doubling_of_the_pool_adds_one_interval() {
+        check(0, 1);
+        check(1, 1);
+        check(128, 1);
+        check(129, 2);
+        check(256, 2);
+        check(257, 3);
+        check(512, 3);
+        check(513, 4);
+        check(8192, 7);
+    }
+}

@@ -1,0 +1,155 @@
+//! Executes prepared queries for the edges: finds the query, reads the service, then selects and orders the instances.
+
+mod validation;
+
+use std::net::IpAddr;
+
+use agent_acl::{Access, Resource};
+use agent_backend::query_rules::{move_to_front, render, select};
+use agent_backend::{Backend, QueryExecution, ReadOptions};
+use agent_gossip::Gossip;
+use agent_store::command::{PreparedQueryFields, QueriedService};
+use agent_store::query::{Answer, InstanceHealth, PreparedQuery, Query};
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
+use uuid::Uuid;
+
+pub use self::validation::validate;
+
+/// Values of `Near` that stand for a node: the agent that is asked, and the node with the client's address.
+const NEAR_AGENT: &str = "_agent";
+const NEAR_CLIENT: &str = "_ip";
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("Query not found")]
+    NotFound,
+    #[error("prepared query templates can only be resolved up by name, not by ID")]
+    TemplateById,
+    /// Stored templates are valid, so this is one that Consul accepts and this version does not.
+    #[error("{0}")]
+    InvalidTemplate(String),
+    #[error("the backend answered another query")]
+    WrongAnswerType,
+    #[error(transparent)]
+    Backend(#[from] agent_backend::Error),
+}
+
+/// The dependencies of an execution. Clones are cheap and equal.
+#[derive(Clone)]
+pub struct PreparedQueries {
+    pub backend: Backend,
+    /// The pool with the coordinates of the nodes. None: `Near` only moves the node itself to the front.
+    pub lan: Option<Gossip>,
+    /// The name of this agent's node.
+    pub node_name: String,
+}
+
+/// A request to execute a query.
+#[derive(Clone, Copy, Debug)]
+pub struct Execution<'a> {
+    pub id_or_name: &'a str,
+    /// Replaces the query's own `Near`, unless it is empty.
+    pub near: &'a str,
+    pub client: IpAddr,
+    pub options: ReadOptions,
+}
+
+/// The query as it was executed, and the instances in order.
+#[derive(Clone, Debug)]
+pub struct Executed {
+    pub query: PreparedQuery,
+    pub instances: Vec<InstanceHealth>,
+    pub known_leader: bool,
+    pub last_contact_ms: u64,
+}
+
+/// Refuses a template unless the token may write it. Called before [`validate`], which compiles and renders it.
+pub async fn authorize_template(backend: &Backend, query: &PreparedQueryFields) -> Result<(), agent_backend::Error> {
+    let is_allowed =
+        !query.is_template() || backend.authorizer().await?.allows(Resource::Query, &query.name, Access::Write);
+    if is_allowed { Ok(()) } else { Err(agent_backend::Error::PermissionDenied) }
+}
+
+impl PreparedQueries {
+    /// The query that an ID or a name stands for. A template is applied to the name.
+    pub async fn resolve(&self, id_or_name: &str, options: ReadOptions) -> Result<Executed, Error> {
+        let query = Query::ResolvePreparedQuery { id_or_name: id_or_name.to_owned() };
+        let reply = self.backend.read(query, options).await?;
+        let Answer::PreparedQueries(found) = reply.answer else { return Err(Error::WrongAnswerType) };
+        let mut query = PreparedQuery::clone(found.first().ok_or(Error::NotFound)?);
+        if query.fields.is_template() {
+            if Uuid::try_parse(id_or_name).is_ok_and(|id| id == query.fields.id) {
+                return Err(Error::TemplateById);
+            }
+            query.fields = render(&query.fields, id_or_name).map_err(Error::InvalidTemplate)?;
+        }
+        let (known_leader, last_contact_ms) = (reply.known_leader, reply.last_contact_ms);
+        Ok(Executed { query, instances: Vec::new(), known_leader, last_contact_ms })
+    }
+
+    pub async fn execute(&self, execution: Execution<'_>) -> Result<Executed, Error> {
+        if self.backend.asks_consul().await {
+            return self.execute_elsewhere(execution).await;
+        }
+        let resolved = self.resolve(execution.id_or_name, execution.options).await?;
+        let service = &resolved.query.fields.service;
+        // There is no service mesh, so that no instance is part of it.
+        if service.connect {
+            return Ok(resolved);
+        }
+        let query = Query::ServiceHealth { service: service.service.clone(), tag: None, passing_only: false };
+        let backend = self.backend.executing(&resolved.query.fields, execution.id_or_name);
+        let reply = backend.read(query, execution.options).await?;
+        let Answer::Health(mut instances) = reply.answer else { return Err(Error::WrongAnswerType) };
+        select(service, &mut instances);
+        instances.shuffle(&mut SmallRng::from_os_rng());
+        let near = if execution.near.is_empty() { service.near.as_str() } else { execution.near };
+        if let Some(node) = self.node_near(near, execution).await? {
+            if let Some(lan) = &self.lan
+                && let Some(distances) = lan.distances_from(&node).await
+            {
+                distances.sort(&mut instances, |instance| &instance.node.fields.name);
+            }
+            move_to_front(&mut instances, &node);
+        }
+        Ok(Executed { instances, ..resolved })
+    }
+
+    /// Has a server execute the query. The result has only the fields of the query that clients see.
+    async fn execute_elsewhere(&self, execution: Execution<'_>) -> Result<Executed, Error> {
+        let query = QueryExecution {
+            id_or_name: execution.id_or_name.to_owned(),
+            near: execution.near.to_owned(),
+            client: execution.client.to_canonical(),
+            agent: self.node_name.clone(),
+        };
+        let executed = self.backend.execute_query(query, execution.options.consistency).await?;
+        let executed = executed.ok_or(Error::NotFound)?;
+        let service = QueriedService { service: executed.service, ..QueriedService::default() };
+        let fields = PreparedQueryFields { service, dns_ttl: executed.dns_ttl, ..PreparedQueryFields::default() };
+        Ok(Executed {
+            query: PreparedQuery { fields, create_index: 0, modify_index: 0 },
+            instances: executed.instances,
+            known_leader: executed.known_leader,
+            last_contact_ms: executed.last_contact_ms,
+        })
+    }
+
+    /// The node that a value of `Near` stands for.
+    async fn node_near(&self, near: &str, execution: Execution<'_>) -> Result<Option<String>, Error> {
+        Ok(match near {
+            "" => None,
+            NEAR_AGENT => Some(self.node_name.clone()),
+            NEAR_CLIENT => {
+                let query = Query::AtAddress { address: execution.client.to_canonical() };
+                let Answer::Node(found) = self.backend.read(query, execution.options).await?.answer else {
+                    return Err(Error::WrongAnswerType);
+                };
+                found.map(|found| found.node.fields.name.clone())
+            }
+            node => Some(node.to_owned()),
+        })
+    }
+}

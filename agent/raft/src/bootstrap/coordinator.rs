@@ -1,0 +1,286 @@
+//! Forms a cluster of `bootstrap_expect` servers: watches gossip, proposes a cluster or agrees to one, and starts Raft
+//! once all have agreed. `plan` decides, this carries it out. The root starts it on a server without Raft state; it
+//! ends once there is some.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::{
+    Call, Connection, DialError, Handler, HandlerResult, Pool, Priority, Refusal, RefusalCode, Service, payload,
+};
+use agent_runtime::tasks::Tasks;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::net::lookup_host;
+use tokio::sync::{Mutex, watch};
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::initialize::Initializer;
+use super::plan::{BootstrapConfig, Founder, Founders, Step, check_proposal, next_step};
+use crate::GossipServer;
+
+const FORMAT: u8 = 1;
+/// The other server has to write its agreement to disk.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Other servers may see the same members a little later.
+const RETRY_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// For probing a host that should be a server; members that come meanwhile are handled afterwards.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A log line about more hosts would be of no use.
+const PROBES_MAX: usize = 16;
+
+/// Asks a server to agree to a cluster.
+#[derive(Debug, Serialize, Deserialize)]
+struct Proposal {
+    datacenter: String,
+    servers: Vec<(u128, Founder)>,
+    /// The servers that have agreed already, the proposer among them.
+    agreed: Vec<u128>,
+}
+
+/// The answer to a [`Proposal`].
+#[derive(Debug, Serialize, Deserialize)]
+enum ProposalResponse {
+    Agreed,
+    /// The server is part of a cluster already.
+    HasState,
+    Refused(String),
+}
+
+/// Clones act for the same server.
+#[derive(Clone)]
+pub struct BootstrapCoordinator {
+    own: BootstrapConfig,
+    initializer: Initializer,
+    pool: Pool,
+    members: watch::Receiver<Arc<Vec<GossipServer>>>,
+    targets: JoinTargets,
+    /// Held from reading the agreement until it is replaced or acted on.
+    turn: Arc<Mutex<()>>,
+}
+
+/// The hosts that this server is configured to join, and which may be the missing servers.
+#[derive(Clone, Debug, Default)]
+pub struct JoinTargets {
+    /// Addresses and names, without ports.
+    pub hosts: Vec<String>,
+    /// The RPC port of a server with this server's configuration.
+    pub port: u16,
+}
+
+impl BootstrapCoordinator {
+    pub fn new(
+        own: BootstrapConfig,
+        initializer: Initializer,
+        pool: Pool,
+        members: watch::Receiver<Arc<Vec<GossipServer>>>,
+        targets: JoinTargets,
+    ) -> Self {
+        Self { own, initializer, pool, members, targets, turn: Arc::default() }
+    }
+
+    /// Answers the proposals of other servers, also after a cluster has formed.
+    pub fn handler(&self) -> Handler {
+        let this = Arc::new(self.clone());
+        Arc::new(move |call| {
+            let this = Arc::clone(&this);
+            Box::pin(async move { this.answer(call).await })
+        })
+    }
+
+    /// Runs until this server has Raft state; does nothing without `bootstrap_expect`.
+    pub fn start(self, tasks: &Tasks) {
+        if self.own.expect < 2 {
+            return;
+        }
+        let token = tasks.token();
+        tasks.spawn("raft-bootstrap", async move {
+            token.run_until_cancelled(self.run()).await;
+        });
+    }
+
+    async fn run(self) {
+        let (mut state, mut members) = (self.initializer.state(), self.members.clone());
+        let (mut logged, mut complete) = (String::new(), None);
+        let mut retry_in = RETRY_INTERVAL_MIN;
+        while state.borrow_and_update().last_log == 0 {
+            let alive = Arc::clone(&members.borrow_and_update());
+            let text = match next_step(&self.own, &alive) {
+                Step::Wait(why) => tokio::select! {
+                    absent = self.describe_absent(&alive) => why + &absent,
+                    // A new member may be the missing one.
+                    changed = members.changed() => if changed.is_ok() { continue } else { return },
+                    changed = state.changed() => if changed.is_ok() { continue } else { return },
+                },
+                Step::AwaitProposal { founders, proposer } => {
+                    log_complete(&founders, &mut complete);
+                    let count = founders.len();
+                    format!("{count} of {count} servers; {proposer} has the lowest ID and forms the cluster")
+                }
+                Step::Propose(founders) => {
+                    log_complete(&founders, &mut complete);
+                    match self.propose(&founders).await {
+                        Ok(()) => return,
+                        Err(why) => why,
+                    }
+                }
+            };
+            if text != logged {
+                tracing::info!(target: "agent.server", "bootstrap: {text}");
+                logged = text;
+                retry_in = RETRY_INTERVAL_MIN;
+            }
+            tokio::select! {
+                changed = members.changed() => if changed.is_err() { return },
+                changed = state.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(retry_in) => retry_in = (retry_in * 2).min(RETRY_INTERVAL_MAX),
+            }
+        }
+    }
+
+    /// Probes the configured hosts that are no live servers, and says why each one is not.
+    async fn describe_absent(&self, alive: &[GossipServer]) -> String {
+        let address_of = |server: &GossipServer| Some(server.address.parse::<SocketAddr>().ok()?.ip());
+        let alive: Vec<IpAddr> = alive.iter().filter_map(address_of).collect();
+        let probe = |host: &String| {
+            let (host, alive) = (host.clone(), &alive);
+            async move {
+                let address = match timeout(PROBE_TIMEOUT, lookup_host((host.as_str(), self.targets.port))).await {
+                    Ok(Ok(mut found)) => found.next(),
+                    Ok(Err(_)) | Err(_) => None,
+                };
+                let Some(address) = address else { return Some(format!("; {host} is a name without an address")) };
+                if alive.contains(&address.ip()) {
+                    return None;
+                }
+                let opened = timeout(PROBE_TIMEOUT, self.pool.open(address, Priority::Urgent)).await;
+                Some(format!("; {host} {}", opened.map_or("does not answer", |opened| describe_probe(&opened))))
+            }
+        };
+        let probes = self.targets.hosts.iter().take(PROBES_MAX).map(probe);
+        futures_util::future::join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    /// Agrees, gets the agreement of all others, and forms the cluster.
+    async fn propose(&self, founders: &Founders) -> Result<(), String> {
+        let _turn = self.turn.lock().await;
+        if self.initializer.has_state().await {
+            return Err("this server has Raft state, and waits for its leader".to_owned());
+        }
+        let written = self.initializer.agree(founders).await;
+        written.map_err(|error| format!("cannot write the agreement to form a cluster: {error}"))?;
+        let mut agreed = vec![self.own.id.as_u128()];
+        let mut missing = Vec::new();
+        // Two rounds: a server that agrees in the first may release another one for the second.
+        for _ in 0..2 {
+            missing.clear();
+            let others = founders.iter().filter(|(id, _)| !agreed.contains(&id.as_u128()));
+            let requests = others.map(|(id, founder)| {
+                let agreed = agreed.clone();
+                async move { (*id, founder, self.request_agreement(founders, founder, agreed).await) }
+            });
+            for (id, founder, response) in futures_util::future::join_all(requests).await {
+                match response {
+                    Ok(ProposalResponse::Agreed) => agreed.push(id.as_u128()),
+                    Ok(ProposalResponse::HasState) => {
+                        let name = &founder.name;
+                        return Err(format!(
+                            "{name} has Raft state already: this server waits to be added by its leader"
+                        ));
+                    }
+                    Ok(ProposalResponse::Refused(why)) | Err(why) => missing.push(format!("{}: {why}", founder.name)),
+                }
+            }
+            if missing.is_empty() {
+                return self.initializer.form(founders).await;
+            }
+        }
+        Err(format!("{} of {} servers have agreed; {}", agreed.len(), founders.len(), missing.join("; ")))
+    }
+
+    async fn request_agreement(
+        &self,
+        founders: &Founders,
+        to: &Founder,
+        agreed: Vec<u128>,
+    ) -> Result<ProposalResponse, String> {
+        let address: SocketAddr =
+            to.address.parse().map_err(|_| format!("{} is no IP address and port", to.address))?;
+        let servers = founders.iter().map(|(id, founder)| (id.as_u128(), founder.clone())).collect();
+        let proposal = Proposal { datacenter: self.own.datacenter.clone(), servers, agreed };
+        let proposal = payload::encode(FORMAT, &proposal);
+        let response = self.pool.call(address, Priority::Urgent, Service::Bootstrap, proposal, REQUEST_TIMEOUT).await;
+        payload::decode(FORMAT, &response.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+    }
+
+    async fn answer(&self, call: Call) -> HandlerResult {
+        let proposal: Proposal = payload::decode(FORMAT, &call.payload)?;
+        let response = self.consider(proposal).await?;
+        Ok::<Bytes, Refusal>(payload::encode(FORMAT, &response))
+    }
+
+    async fn consider(&self, proposal: Proposal) -> Result<ProposalResponse, Refusal> {
+        if proposal.datacenter != self.own.datacenter {
+            return Ok(ProposalResponse::Refused(format!("it is in datacenter {}", self.own.datacenter)));
+        }
+        // Two servers that propose to each other must not wait for each other.
+        let Ok(_turn) = timeout(REQUEST_TIMEOUT / 2, self.turn.lock()).await else {
+            return Ok(ProposalResponse::Refused("it proposes a cluster itself".to_owned()));
+        };
+        if self.initializer.has_state().await {
+            return Ok(ProposalResponse::HasState);
+        }
+        let servers = proposal.servers.into_iter();
+        let founders: Founders = servers.map(|(id, founder)| (Uuid::from_u128(id), founder)).collect();
+        let agreed: Vec<Uuid> = proposal.agreed.into_iter().map(Uuid::from_u128).collect();
+        let alive = Arc::clone(&self.members.borrow());
+        let current = self.initializer.agreement();
+        if let Err(why) = check_proposal(&self.own, current.as_ref(), &alive, &founders, &agreed) {
+            return Ok(ProposalResponse::Refused(why));
+        }
+        let written = self.initializer.agree(&founders).await;
+        written.map_err(|error| {
+            Refusal::new(RefusalCode::Failed, format!("cannot write the agreement to form a cluster: {error}"))
+        })?;
+        Ok(ProposalResponse::Agreed)
+    }
+}
+
+/// Consul: the line is written once the expected number of servers is there, here again for other servers.
+fn log_complete(founders: &Founders, logged: &mut Option<Founders>) {
+    if logged.as_ref() != Some(founders) {
+        let peers = founders.values().map(|founder| founder.address.as_str()).collect::<Vec<_>>().join(",");
+        tracing::info!(target: "agent.server", %peers, "Found expected number of peers, attempting bootstrap");
+        *logged = Some(founders.clone());
+    }
+}
+
+/// The result of probing a host that is no live server, for an operator.
+fn describe_probe(opened: &Result<Connection, DialError>) -> &'static str {
+    match opened {
+        Ok(_) => "runs an agent that is not in this pool yet",
+        Err(DialError::Refused) => "refused the connection",
+        Err(DialError::TimedOut(_)) => "does not answer",
+        Err(DialError::Tls(_)) => "fails the TLS handshake",
+        Err(DialError::Closed | DialError::Protocol(_)) => "runs something else",
+        Err(DialError::Io(_) | DialError::Stopping) => "cannot be reached",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proposal_and_its_responses_have_these_bytes() {
+        let founder = Founder { name: "a".to_owned(), address: "b".to_owned() };
+        let proposal = Proposal { datacenter: "dc1".to_owned(), servers: vec![(1, founder)], agreed: vec![300] };
+        assert_eq!(&payload::encode(FORMAT, &proposal)[..], b"\x01\x03dc1\x01\x01\x01a\x01b\x01\xac\x02");
+        assert_eq!(&payload::encode(FORMAT, &ProposalResponse::Agreed)[..], b"\x01\x00");
+        assert_eq!(&payload::encode(FORMAT, &ProposalResponse::HasState)[..], b"\x01\x01");
+        assert_eq!(&payload::encode(FORMAT, &ProposalResponse::Refused("x".to_owned()))[..], b"\x01\x02\x01x");
+    }
+}

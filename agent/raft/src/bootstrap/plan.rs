@@ -1,0 +1,210 @@
+//! PURE: which servers form a cluster with `bootstrap_expect`, and which of them proposes it. `coordinator` carries it out.
+//!
+//! Only the server with the lowest ID of exactly `bootstrap_expect` servers proposes, and forms the cluster once all
+//! have agreed durably. An agreement binds a server until the proposer of that cluster, the only one that could have
+//! formed it, has agreed to another.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::GossipServer;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Founder {
+    pub(crate) name: String,
+    /// `address:port` of its RPC.
+    pub(crate) address: String,
+}
+
+/// The servers that form a cluster. The one with the lowest ID proposes it.
+pub(crate) type Founders = BTreeMap<Uuid, Founder>;
+
+/// This server, and the part of its configuration that decides how it forms a cluster.
+#[derive(Clone, Debug)]
+pub struct BootstrapConfig {
+    pub id: Uuid,
+    pub name: String,
+    pub datacenter: String,
+    /// `bootstrap_expect`; 0 when it is not set.
+    pub expect: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// The servers do not fit yet; the text says why.
+    Wait(String),
+    /// This server proposes the cluster.
+    Propose(Founders),
+    /// The server named `proposer` proposes the cluster.
+    AwaitProposal { founders: Founders, proposer: String },
+}
+
+/// The next step of `own`, given the servers that gossip reports as alive, `own` among them.
+pub(crate) fn next_step(own: &BootstrapConfig, alive: &[GossipServer]) -> Step {
+    let expect = own.expect;
+    let mut conflicts: Vec<String> = Vec::new();
+    for other in alive.iter().filter(|s| s.id != own.id) {
+        let name = &other.name;
+        if other.datacenter != own.datacenter {
+            conflicts.push(format!("{name} is in datacenter {}, this server in {}", other.datacenter, own.datacenter));
+        } else if other.bootstrap {
+            conflicts.push(format!("{name} has bootstrap set, and forms a cluster alone"));
+        } else if other.expect != expect && other.expect != 0 {
+            conflicts.push(format!("{name} has bootstrap_expect {}, this server {expect}", other.expect));
+        }
+    }
+    let is_founder =
+        |s: &&GossipServer| s.id == own.id || (s.datacenter == own.datacenter && s.expect == expect && !s.bootstrap);
+    let founder = |s: &GossipServer| (s.id, Founder { name: s.name.clone(), address: s.address.clone() });
+    let founders: Founders = alive.iter().filter(is_founder).map(founder).collect();
+    let names = join_names(&founders);
+    let count = founders.len();
+    let missing = (expect as usize).saturating_sub(count);
+    let mut text = format!("{count} of {expect} servers: {names}");
+    if count > expect as usize {
+        text.push_str("; more than were expected, set bootstrap_expect to the same number of servers everywhere");
+    } else if missing > 0 {
+        let what = if missing == 1 { "one more server".to_owned() } else { format!("{missing} more servers") };
+        text.push_str(&format!("; missing {what}"));
+    }
+    if !conflicts.is_empty() {
+        return Step::Wait(format!("{text}; {}", conflicts.join("; ")));
+    }
+    let names: BTreeSet<&str> = founders.values().map(|founder| founder.name.as_str()).collect();
+    match founders.first_key_value().map(|(id, founder)| (*id, founder.name.clone())) {
+        Some(_) if count != expect as usize => Step::Wait(text),
+        Some(_) if names.len() != count => Step::Wait(format!("{text}; two of them have the same name")),
+        Some((lowest, _)) if lowest == own.id => Step::Propose(founders),
+        Some((_, proposer)) => Step::AwaitProposal { founders, proposer },
+        None => Step::Wait(text),
+    }
+}
+
+/// Decides whether a server without Raft state agrees to form a cluster of `proposed`, or why not. `current` is its
+/// agreement so far, `agreed` the servers that have agreed already, the proposer among them.
+pub(crate) fn check_proposal(
+    own: &BootstrapConfig,
+    current: Option<&Founders>,
+    alive: &[GossipServer],
+    proposed: &Founders,
+    agreed: &[Uuid],
+) -> Result<(), String> {
+    if !proposed.contains_key(&own.id) {
+        return Err("this server is not among those named".to_owned());
+    }
+    if let Some(current) = current.filter(|current| *current != proposed) {
+        let proposer = current.first_key_value();
+        let is_released = proposer.is_some_and(|(id, _)| *id == own.id || agreed.contains(id));
+        if !is_released {
+            let proposer = proposer.map_or("nobody", |(_, founder)| founder.name.as_str());
+            let names = join_names(current);
+            return Err(format!(
+                "it has agreed to form a cluster of {names}, and {proposer}, which proposed that, has not released it"
+            ));
+        }
+    }
+    match next_step(own, alive) {
+        Step::Wait(why) => Err(why),
+        Step::Propose(founders) | Step::AwaitProposal { founders, .. } if founders == *proposed => Ok(()),
+        Step::Propose(_) | Step::AwaitProposal { .. } => Err("it sees other servers than those named".to_owned()),
+    }
+}
+
+fn join_names(founders: &Founders) -> String {
+    founders.values().map(|founder| founder.name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(n: u128) -> Uuid {
+        Uuid::from_u128(n)
+    }
+
+    fn alive(n: u128) -> GossipServer {
+        GossipServer {
+            id: id(n),
+            name: format!("n{n}"),
+            address: format!("10.0.0.{n}:8300"),
+            datacenter: "dc1".to_owned(),
+            expect: 3,
+            bootstrap: false,
+        }
+    }
+
+    fn own(n: u128) -> BootstrapConfig {
+        BootstrapConfig { id: id(n), name: format!("n{n}"), datacenter: "dc1".to_owned(), expect: 3 }
+    }
+
+    fn founders(ids: &[u128]) -> Founders {
+        let founder = |n: &u128| Founder { name: format!("n{n}"), address: format!("10.0.0.{n}:8300") };
+        ids.iter().map(|n| (id(*n), founder(n))).collect()
+    }
+
+    #[track_caller]
+    fn check_waits(own: &BootstrapConfig, alive: &[GossipServer], words: &[&str]) {
+        let Step::Wait(text) = next_step(own, alive) else { panic!("does not wait") };
+        for word in words {
+            assert!(text.contains(word), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_lowest_id_of_the_expected_number_of_servers_proposes() {
+        let all = [alive(3), alive(1), alive(2)];
+        assert_eq!(next_step(&own(1), &all), Step::Propose(founders(&[1, 2, 3])));
+        for other in [2, 3] {
+            let expected = Step::AwaitProposal { founders: founders(&[1, 2, 3]), proposer: "n1".to_owned() };
+            assert_eq!(next_step(&own(other), &all), expected);
+        }
+    }
+
+    #[test]
+    fn too_few_and_too_many_servers_wait_and_say_why() {
+        check_waits(&own(1), &[alive(1)], &["1 of 3 servers: n1", "missing 2 more servers"]);
+        check_waits(&own(1), &[alive(1), alive(2)], &["2 of 3 servers: n1, n2", "missing one more server"]);
+        let four = [alive(1), alive(2), alive(3), alive(4)];
+        check_waits(&own(1), &four, &["4 of 3", "more than were expected"]);
+    }
+
+    #[test]
+    fn conflicts_name_the_other_server() {
+        let mut other = alive(2);
+        other.expect = 5;
+        check_waits(&own(1), &[alive(1), other.clone(), alive(3)], &["n2 has bootstrap_expect 5, this server 3"]);
+        other.expect = 0;
+        other.bootstrap = true;
+        check_waits(&own(1), &[alive(1), other.clone(), alive(3)], &["n2 has bootstrap set"]);
+        other.datacenter = "dc2".to_owned();
+        check_waits(&own(1), &[alive(1), other, alive(3)], &["n2 is in datacenter dc2, this server in dc1"]);
+        let mut twin = alive(2);
+        twin.name = "n3".to_owned();
+        check_waits(&own(1), &[alive(1), twin, alive(3)], &["the same name"]);
+    }
+
+    #[test]
+    fn an_agreement_binds_until_its_proposer_has_agreed_to_another() {
+        let (first, second) = (founders(&[1, 2, 3]), founders(&[1, 2, 4]));
+        let all = [alive(1), alive(2), alive(4)];
+        let check =
+            |current: Option<&Founders>, agreed: &[Uuid]| check_proposal(&own(2), current, &all, &second, agreed);
+        assert_eq!(check(None, &[id(1)]), Ok(()));
+        assert_eq!(check(Some(&second), &[id(1)]), Ok(()));
+        assert_eq!(check(Some(&first), &[id(1)]), Ok(()), "the same proposer");
+        let binding = founders(&[0, 2, 3]);
+        assert!(check(Some(&binding), &[id(1)]).is_err_and(|why| why.contains("n0, which proposed that, has not")));
+        assert_eq!(check(Some(&binding), &[id(1), id(0)]), Ok(()), "its proposer has agreed");
+    }
+
+    #[test]
+    fn a_server_that_sees_others_or_is_not_named_does_not_agree() {
+        let proposed = founders(&[1, 2, 3]);
+        let check = |n: u128, all: &[GossipServer]| check_proposal(&own(n), None, all, &proposed, &[id(1)]);
+        assert!(check(4, &[alive(1), alive(2), alive(4)]).is_err_and(|why| why.contains("not among")));
+        assert!(check(2, &[alive(1), alive(2), alive(4)]).is_err_and(|why| why.contains("other servers")));
+        assert!(check(2, &[alive(1), alive(2)]).is_err_and(|why| why.contains("missing one more")));
+    }
+}

@@ -1,0 +1,185 @@
+//! The leader's response to disks that take no entries. If its own is full or hangs, it transfers the leadership to a
+//! voter whose disk works; without such a voter it stays. If the disks of too many followers are full or hang, it
+//! refuses writes with that cause. `node` starts it.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::Priority;
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use shared_events::{RaftState, Role};
+use shared_time::Moment;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::membership::changes::{ChangeError, Follower, Reconfiguration};
+use super::membership::peer_directory::Suffrage;
+use super::storage::log::{LogStore, SLOW_AFTER};
+use super::transport::message::{Message, Response};
+use super::transport::request;
+
+/// Between searches for a voter with space.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Followers whose last response is older than this are not asked.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+
+/// A disk hangs when one operation takes this long.
+const HANGS_AFTER: Duration = Duration::from_secs(5);
+/// A disk counts as slow for this long after a slow operation.
+const SLOW_FOR: Duration = Duration::from_secs(60);
+/// The leader asks for the followers' disks when it commits nothing for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
+
+/// Why no quorum can store entries; none while one can.
+pub(super) type Stall = watch::Receiver<Option<Arc<str>>>;
+
+pub(super) fn start(raft: Reconfiguration, log: LogStore, tasks: &Tasks) -> Stall {
+    let (end, (stall, receiver)) = (tasks.token(), watch::channel(None));
+    tasks.spawn("raft-disk-faults", async move {
+        let all =
+            async { tokio::join!(watch_space(&raft, &log), watch_hangs(&raft, &log), watch_quorum(&raft, &stall)) };
+        end.run_until_cancelled(all).await;
+    });
+    receiver
+}
+
+/// Returns whether an operation of this server's disk is slow, or was lately.
+pub(super) fn watch_slowness(log: &LogStore, tasks: &Tasks) -> watch::Receiver<bool> {
+    let (end, mut busy, (is_slow, receiver)) = (tasks.token(), log.busy_since(), watch::channel(false));
+    let watch = async move {
+        loop {
+            if timeout(SLOW_FOR, slow_operation(&mut busy)).await.is_err() {
+                is_slow.send_replace(false);
+                slow_operation(&mut busy).await;
+            }
+            is_slow.send_replace(true);
+            sleep(SLOW_AFTER).await;
+        }
+    };
+    tasks.spawn("raft-slow-disk", async move {
+        end.run_until_cancelled(watch).await;
+    });
+    receiver
+}
+
+/// Returns when a disk operation has become slow.
+async fn slow_operation(busy: &mut watch::Receiver<Option<Moment>>) {
+    while let Ok(Some(since)) = busy.wait_for(Option::is_some).await.map(|since| *since) {
+        sleep((since + SLOW_AFTER).since(clock::now())).await;
+        if *busy.borrow() == Some(since) {
+            return;
+        }
+    }
+    std::future::pending().await
+}
+
+async fn watch_space(raft: &Reconfiguration, log: &LogStore) {
+    let (mut no_space, mut state) = (log.no_space(), raft.state.clone());
+    loop {
+        // Both fail only when Raft has ended.
+        if no_space.wait_for(Option::is_some).await.is_err()
+            || state.wait_for(|state| state.role == Role::Leader).await.is_err()
+        {
+            return;
+        }
+        if no_space.borrow().is_some() {
+            hand_over(raft, "is full").await;
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn watch_hangs(raft: &Reconfiguration, log: &LogStore) {
+    let mut busy = log.busy_since();
+    while let Ok(Some(since)) = busy.wait_for(Option::is_some).await.map(|since| *since) {
+        sleep((since + HANGS_AFTER).since(clock::now())).await;
+        let hangs = || *busy.borrow() == Some(since);
+        if hangs() {
+            metrics::counter!("quorate.raft.disk_hangs").increment(1);
+            tracing::error!(
+                target: "agent.server.raft",
+                "the disk of the Raft log hangs: a write has not ended within {HANGS_AFTER:?}; check the disk"
+            );
+        }
+        while hangs() {
+            hand_over(raft, "hangs").await;
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
+async fn watch_quorum(raft: &Reconfiguration, stall: &watch::Sender<Option<Arc<str>>>) {
+    let mut state = raft.state.clone();
+    let is_pending = |state: &RaftState| state.role == Role::Leader && state.last_log > state.commit;
+    while let Ok(commit) = state.wait_for(is_pending).await.map(|state| state.commit) {
+        let has_moved = |state: &RaftState| !is_pending(state) || state.commit != commit;
+        sleep(STALLED_AFTER).await;
+        while !has_moved(&state.borrow()) {
+            let cause = stall_cause(raft).await;
+            if let Some(cause) = cause.as_ref().filter(|_| stall.borrow().is_none()) {
+                tracing::error!(target: "agent.server.raft", "{cause}");
+            }
+            stall.send_replace(cause);
+            let _ = timeout(STALLED_AFTER, state.wait_for(has_moved)).await;
+        }
+        stall.send_if_modified(|cause| cause.take().is_some());
+    }
+}
+
+/// Names the voters that take no entries, if the others are no quorum.
+async fn stall_cause(raft: &Reconfiguration) -> Option<Arc<str>> {
+    let mut names = Vec::new();
+    for follower in raft.followers() {
+        if has_space(raft, &follower).await == Some(false) {
+            names.push(raft.peers.name_of(follower.id.into()));
+        }
+    }
+    let voters = raft.state.borrow().peers.iter().filter(|peer| peer.voter).count();
+    let is_stalled = !names.is_empty() && voters.saturating_sub(names.len()) <= voters / 2;
+    let names = names.join(", ");
+    is_stalled
+        .then(|| format!("no quorum can store writes: the disk is full or hangs on {names}; see the log there").into())
+}
+
+/// `fault` continues "this server's disk".
+async fn hand_over(raft: &Reconfiguration, fault: &str) {
+    let mut followers = raft.followers();
+    followers.sort_by_key(|follower| Reverse(follower.matched));
+    for follower in followers {
+        if follower.last_contact.is_none_or(|contact| contact > SILENCE_MAX)
+            || has_space(raft, &follower).await != Some(true)
+        {
+            continue;
+        }
+        match raft.transfer_leadership(Some(follower.id)).await {
+            Ok(name) => {
+                let text = format!("this server's disk {fault}: it handed the leadership over");
+                return tracing::warn!(target: "agent.server.raft", to = %name, "{text}");
+            }
+            // A server whose disk hangs cannot store its successor's term, and so does not see it.
+            Err(ChangeError::Unknown(_)) => {
+                let text = format!("this server's disk {fault}: it asked another server to take the leadership");
+                return tracing::warn!(target: "agent.server.raft", to = %raft.peers.name_of(follower.id.into()), "{text}");
+            }
+            Err(error) => tracing::warn!(
+                target: "agent.server.raft",
+                { to = %follower.id, error = %error },
+                "this server's disk {fault}, and it cannot hand the leadership over"
+            ),
+        }
+    }
+}
+
+/// Whether the follower takes entries. None: it is no voter, or does not answer. Earlier versions do not know the
+/// message; they stop when their disk is full, so one that answers has space.
+async fn has_space(raft: &Reconfiguration, follower: &Follower) -> Option<bool> {
+    let id = follower.id.into();
+    let address = raft.peers.address_of(id).filter(|_| raft.peers.suffrage_of(id) == Some(Suffrage::Voter))?;
+    match request::send(&raft.pool, Priority::Urgent, (id, address), Message::HasSpace, REQUEST_TIMEOUT).await {
+        Ok(response) => Some(matches!(response, Response::HasSpace(true))),
+        Err(error) => error.is_unsupported().then_some(true),
+    }
+}

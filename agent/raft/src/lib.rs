@@ -1,0 +1,138 @@
+//! Raft among the servers: openraft with our log, snapshots, state machine and network.
+
+pub mod bootstrap;
+mod disk_faults;
+mod election;
+mod follower_progress;
+mod membership;
+mod node;
+mod open;
+mod recovery;
+#[cfg(test)]
+pub(crate) mod sim;
+pub(crate) mod storage;
+#[cfg(test)]
+mod tests;
+mod transport;
+mod types;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_store::command::{Command, KvCommand, RestoreCommand, TxnOp};
+use agent_store::{Changes, Store};
+use shared_events::{ElectionEvent, RaftEvent, ReplicationEvent};
+use tokio::sync::mpsc;
+
+pub use self::membership::changes::{ChangeError, Follower, Reconfiguration};
+pub use self::membership::operator::Operation;
+pub use self::node::Raft;
+pub use self::storage::server_id;
+
+/// The root's settings for Raft.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// `raft/` under the data directory; none keeps the log in memory (`-dev`).
+    pub dir: Option<PathBuf>,
+    /// The persisted node ID (a UUID), which is also the server ID that users see.
+    pub node_id: uuid::Uuid,
+    pub node_name: String,
+    /// `address:port` at which other servers reach this one.
+    pub address: String,
+    /// Multiplies heartbeat interval and election timeout: 1 to 10.
+    pub multiplier: u32,
+    /// Forms a cluster of this server alone when there is no Raft state yet.
+    pub bootstrap: bool,
+    pub retention: Retention,
+}
+
+/// When snapshots are taken, and how much of the log stays. A reload changes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    pub snapshot_threshold: u64,
+    pub snapshot_interval: Duration,
+    /// Entries that stay in the log below the newest snapshot.
+    pub trailing_logs: u64,
+}
+
+/// A server that gossip reports as alive.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GossipServer {
+    pub id: uuid::Uuid,
+    pub name: String,
+    /// `address:port` of its RPC.
+    pub address: String,
+    pub datacenter: String,
+    /// Its `bootstrap_expect`; 0 for none.
+    pub expect: u32,
+    /// It has `bootstrap`, and forms a cluster alone.
+    pub bootstrap: bool,
+}
+
+/// An event for the event pump.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Notice {
+    Raft(RaftEvent),
+    Election(ElectionEvent),
+    Replication(ReplicationEvent),
+}
+
+/// Counts a notice that does not fit into the queue instead of waiting.
+fn send_notice(notices: &mpsc::Sender<Notice>, notice: Notice) {
+    if notices.try_send(notice).is_err() {
+        metrics::counter!("quorate.raft.notices_dropped").increment(1);
+    }
+}
+
+/// Called after a batch was applied and its view published.
+pub type OnApplied = Arc<dyn Fn(&Arc<Store>, &Changes) + Send + Sync>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// Nothing was written.
+    #[error("{0}")]
+    Refused(String),
+    #[error("open the Raft log in {dir}")]
+    Io { dir: PathBuf, source: std::io::Error },
+    /// Nothing was written. The text says what is damaged and what to do.
+    #[error("{0}")]
+    Damaged(String),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    /// Never appended: a retry is safe.
+    #[error("not the leader")]
+    NotLeader,
+    /// Never appended: the leader's disk is full.
+    #[error("{0}")]
+    NoSpace(String),
+    /// The command may or may not take effect: a retry may apply it twice.
+    #[error("the outcome of the write is unknown: {0}")]
+    Unknown(String),
+}
+
+/// Counted for each command, in addition to its value.
+const COMMAND_BYTES: u32 = 512;
+
+/// The rough size of a command, for limits.
+fn command_size(command: &Command) -> u32 {
+    let value = match command {
+        Command::Kv(command) => value_bytes(command),
+        Command::Txn(ops) => {
+            ops.iter().map(|op| if let TxnOp::Kv(command) = op { value_bytes(command) } else { 0 }).sum()
+        }
+        Command::Restore(RestoreCommand::Piece { records, .. }) => records.len(),
+        _ => 0,
+    };
+    u32::try_from(value).unwrap_or(u32::MAX).saturating_add(COMMAND_BYTES)
+}
+
+fn value_bytes(command: &KvCommand) -> usize {
+    match command {
+        KvCommand::Set { value, .. } | KvCommand::Cas { value, .. } => value.len(),
+        KvCommand::Lock(fields) | KvCommand::Unlock(fields) => fields.value.len(),
+        KvCommand::Delete { .. } | KvCommand::DeleteCas { .. } | KvCommand::DeleteTree { .. } => 0,
+    }
+}

@@ -1,0 +1,218 @@
+//! Membership changes and leadership transfers, executed on the leader. `leader` and operators request them; only one
+//! task changes the configuration.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use agent_rpc::{Error, Pool, Priority, Service};
+use bytes::Bytes;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::{ChangeMembers, Instant as _, ServerState};
+use shared_events::RaftState;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::data_loss::LostVoters;
+use super::peer_directory::PeerDirectory;
+use crate::storage::OpenRaft;
+use crate::types::{LogId, Peer, ServerId, consul_index};
+
+/// A change is two entries, each acknowledged by a majority.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Within this time the new leader is known, or the transfer has failed and the old one still leads.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The leadership is not transferred to a voter whose last response is older than this.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+
+/// Why the configuration or the leadership was not changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ChangeError {
+    /// Nothing changed.
+    #[error("not the leader")]
+    NotLeader,
+    /// Nothing changed; retry once the current change is complete.
+    #[error("another change of the Raft configuration is in progress")]
+    Busy,
+    /// Nothing changed.
+    #[error("{0}")]
+    Refused(String),
+    /// The change may still take effect.
+    #[error("the outcome of the change is unknown: {0}")]
+    Unknown(String),
+}
+
+/// Another server's replication, as its leader knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Follower {
+    pub id: Uuid,
+    /// Index of the last entry known to be on its disk, as Consul counts; 0 for none.
+    pub matched: u64,
+    /// The term of the entry.
+    pub matched_term: u64,
+    /// Time since its last answer; none when it never answered this leader.
+    pub last_contact: Option<Duration>,
+    /// It is a voter without its log, which must be removed and added again.
+    pub has_lost_log: bool,
+}
+
+/// Changes the configuration and the leadership. Clones change the same ones.
+#[derive(Clone)]
+pub struct Reconfiguration {
+    pub(crate) core: OpenRaft,
+    pub(crate) pool: Pool,
+    pub(crate) state: watch::Receiver<RaftState>,
+    pub(crate) peers: PeerDirectory,
+    pub(crate) lost_voters: LostVoters,
+}
+
+impl Reconfiguration {
+    /// The other servers; none on a server that does not lead.
+    pub fn followers(&self) -> Vec<Follower> {
+        let metrics = self.core.metrics().borrow_watched().clone();
+        let answered_at = metrics.heartbeat.clone().unwrap_or_default();
+        let follower = |(id, matched): (ServerId, Option<LogId>)| Follower {
+            id: Uuid::from_u128(id.0),
+            matched: matched.as_ref().map_or(0, |id| consul_index(id.index)),
+            matched_term: matched.as_ref().map_or(0, |id| id.committed_leader_id().term),
+            last_contact: answered_at.get(&id).and_then(|at| at.as_ref().map(|at| at.elapsed())),
+            has_lost_log: self.lost_voters.contains(id, metrics.current_term),
+        };
+        let own = metrics.id;
+        metrics.replication.unwrap_or_default().into_iter().filter(|(id, _)| *id != own).map(follower).collect()
+    }
+
+    /// Changes with each voter that is found without its log.
+    pub fn lost_voters(&self) -> watch::Receiver<()> {
+        self.lost_voters.changes()
+    }
+
+    pub fn heartbeat_interval(&self) -> Duration {
+        Duration::from_millis(self.core.config().heartbeat_interval)
+    }
+
+    /// Whether a change of the configuration was begun and is not complete.
+    pub fn is_changing(&self) -> bool {
+        let metrics = self.core.metrics().borrow_watched().clone();
+        metrics.membership_config.membership().get_joint_config().len() > 1
+            || metrics.membership_config.log_id() != metrics.committed_membership_config.log_id()
+    }
+
+    /// Completes a change that an earlier leader began.
+    pub async fn finish_change(&self) -> Result<(), ChangeError> {
+        self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
+    }
+
+    pub async fn add_learner(&self, id: Uuid, name: &str, address: &str) -> Result<(), ChangeError> {
+        self.change(ChangeMembers::AddNodes(node(id, name, address))).await
+    }
+
+    /// Makes a learner a voter.
+    pub async fn promote(&self, id: Uuid) -> Result<(), ChangeError> {
+        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id.into()]))).await
+    }
+
+    pub async fn set_name_and_address(&self, id: Uuid, name: &str, address: &str) -> Result<(), ChangeError> {
+        self.change(ChangeMembers::SetNodes(node(id, name, address))).await
+    }
+
+    pub async fn remove(&self, id: Uuid) -> Result<(), ChangeError> {
+        let id = ServerId::from(id);
+        let membership = self.core.metrics().borrow_watched().membership_config.clone();
+        let is_voter = membership.voter_ids().any(|voter| voter == id);
+        let ids = BTreeSet::from([id]);
+        self.change(if is_voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) }).await
+    }
+
+    /// Keeps this server from starting elections after it was removed: it never learns of its removal from the log.
+    pub fn disable_elections(&self) {
+        self.core.runtime_config().elect(false);
+    }
+
+    async fn change(&self, change: ChangeMembers<ServerId, Peer>) -> Result<(), ChangeError> {
+        let metrics = self.core.metrics().borrow_watched().clone();
+        // A removed leader keeps leading until the transfer is complete, but only its successor may change the
+        // configuration.
+        if metrics.membership_config.membership().get_node(&metrics.id).is_none() {
+            return Err(ChangeError::NotLeader);
+        }
+        let changed = timeout(CHANGE_TIMEOUT, self.core.change_membership(change, false)).await;
+        match changed {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(ChangeError::NotLeader),
+            Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::InProgress(_),
+            )))) => Err(ChangeError::Busy),
+            Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => {
+                Err(ChangeError::Refused(error.to_string()))
+            }
+            Ok(Err(error)) => Err(ChangeError::Unknown(error.to_string())),
+            Err(_) => Err(ChangeError::Unknown(format!("no answer from Raft within {CHANGE_TIMEOUT:?}"))),
+        }
+    }
+
+    /// Transfers the leadership to `to`, or to the voter with the longest log. Returns the new leader's name once it
+    /// leads.
+    pub async fn transfer_leadership(&self, to: Option<Uuid>) -> Result<String, ChangeError> {
+        let before = self.core.metrics().borrow_watched().clone();
+        if before.state != ServerState::Leader {
+            return Err(ChangeError::NotLeader);
+        }
+        let voters: Vec<ServerId> = before.membership_config.voter_ids().filter(|id| *id != before.id).collect();
+        let target = self.successor(&voters, to.map(ServerId::from)).await?;
+        self.core.trigger().transfer_leader(target).await.map_err(|error| ChangeError::Refused(error.to_string()))?;
+        let mut state = self.state.clone();
+        let own = before.id.to_string();
+        let has_other_leader = |s: &RaftState| s.leader_id.as_ref().is_some_and(|id| *id != own);
+        let changed = timeout(TRANSFER_TIMEOUT, state.wait_for(has_other_leader)).await;
+        match changed {
+            Ok(Ok(state)) => {
+                let leader = state.leader_id.as_ref().and_then(|id| id.parse::<Uuid>().ok()).map(ServerId::from);
+                let name = leader.map(|id| self.peers.name_of(id)).unwrap_or_default();
+                if to.is_some() && leader != Some(target) {
+                    let target = self.peers.name_of(target);
+                    return Err(ChangeError::Refused(format!("{name} became the leader instead of {target}")));
+                }
+                Ok(name)
+            }
+            Ok(Err(_)) => Err(ChangeError::Unknown("this agent is stopping".to_owned())),
+            Err(_) => Err(ChangeError::Unknown(format!("no other leader within {TRANSFER_TIMEOUT:?}"))),
+        }
+    }
+
+    /// `to`, or the one of `voters` with the longest log, if it answers. A transfer to a dead server would leave the
+    /// cluster without a leader for a while.
+    async fn successor(&self, voters: &[ServerId], to: Option<ServerId>) -> Result<ServerId, ChangeError> {
+        if let Some(id) = to.filter(|id| !voters.contains(id)) {
+            return Err(ChangeError::Refused(format!("server {id} is no other voter")));
+        }
+        let is_candidate = |f: &Follower| voters.contains(&f.id.into()) && to.is_none_or(|id| id == f.id.into());
+        let mut followers = self.followers();
+        followers.retain(|f| is_candidate(f) && f.last_contact.is_some_and(|contact| contact < SILENCE_MAX));
+        followers.sort_by_key(|f| std::cmp::Reverse(f.matched));
+        for follower in followers {
+            let id = ServerId::from(follower.id);
+            let Some(address) = self.peers.address_of(id) else { continue };
+            if self.is_running(address).await {
+                return Ok(id);
+            }
+        }
+        Err(ChangeError::Refused(to.map_or("no other voter answers".to_owned(), |id| {
+            format!("{} does not answer, and cannot lead", self.peers.name_of(id))
+        })))
+    }
+
+    /// Whether a server answers at `address`. An open connection is no proof: the process may have been killed a moment
+    /// ago.
+    async fn is_running(&self, address: SocketAddr) -> bool {
+        let answer = self.pool.call(address, Priority::Urgent, Service::Raft, Bytes::new(), SILENCE_MAX).await;
+        // Raft refuses an empty message, which is an answer too.
+        matches!(answer, Ok(_) | Err(Error::Refused { .. }))
+    }
+}
+
+fn node(id: Uuid, name: &str, address: &str) -> BTreeMap<ServerId, Peer> {
+    BTreeMap::from([(id.into(), Peer { name: name.to_owned(), address: address.to_owned() })])
+}

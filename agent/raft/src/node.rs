@@ -1,0 +1,467 @@
+//! One Raft server: starts openraft on the opened log and state, writes and reads. The root opens it, `backend` writes
+//! and reads through it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use agent_rpc::{Handler, Pool};
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use agent_store::Store;
+use agent_store::command::{Command, Outcome};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
+use openraft::{Instant as _, ReadPolicy, ServerState, SnapshotPolicy};
+use parking_lot::Mutex;
+use shared_events::{RaftState, Role};
+use shared_time::{Moment, WallTime};
+use tokio::sync::{Mutex as AsyncMutex, Semaphore, mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::bootstrap::agreement::Agreement;
+use super::bootstrap::initialize::Initializer;
+use super::election::heartbeat::Heartbeat;
+use super::election::observations::Observations;
+use super::election::observer::{self, ObservedServer};
+use super::election::peer_liveness::PeerMonitor;
+use super::membership::changes::{ChangeError, Reconfiguration};
+use super::membership::data_loss::Admission;
+use super::membership::maintenance::Maintenance;
+use super::membership::operator::Operation;
+use super::open::{self, Storage};
+use super::storage::OpenRaft;
+use super::storage::compaction::Compaction;
+use super::storage::entry_time::EntryClock;
+use super::storage::log::{LogStore, NoSpace};
+use super::storage::snapshot::Snapshots;
+use super::storage::state_machine::{PublishedStore, StateMachine};
+use super::transport::client::ClientFactory;
+use super::transport::incoming_snapshot::IncomingSnapshot;
+use super::transport::server::Server;
+use super::transport::{copy_probe, forward};
+use super::types::{LogId, Membership, Peer, Proposal, ServerId, StoredMembership, consul_index};
+use super::{
+    GossipServer, Notice, OnApplied, OpenError, Options, Retention, WriteError, command_size, disk_faults, recovery,
+};
+
+/// Milliseconds at multiplier 1. openraft's lease is the longest election timeout.
+const HEARTBEAT_MS: u64 = 100;
+const ELECTION_MS_MIN: u64 = 300;
+const ELECTION_MS_MAX: u64 = 600;
+/// Bytes of commands being replicated at once; further writers wait.
+const IN_FLIGHT_BYTES_MAX: u32 = 64 << 20;
+
+/// A Raft server; clones share it.
+#[derive(Clone)]
+pub struct Raft {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    id: ServerId,
+    core: OpenRaft,
+    log: LogStore,
+    published: Arc<PublishedStore>,
+    state: watch::Receiver<RaftState>,
+    entry_clock: Mutex<EntryClock>,
+    stall: disk_faults::Stall,
+    in_flight: Semaphore,
+    applies: metrics::Counter,
+    commit_time: metrics::Histogram,
+    /// No other server can lead for this long after a majority acknowledged this one.
+    lease: Duration,
+    first_step: FirstStep,
+    observed: Observations,
+    agreement: Agreement,
+    reconfiguration: Reconfiguration,
+    incoming: Arc<AsyncMutex<IncomingSnapshot>>,
+    /// Cancelled when Raft is stopped on purpose.
+    stopping: CancellationToken,
+    retention: watch::Sender<Retention>,
+    tasks: Tasks,
+}
+
+/// The action of [`Raft::start_first_election`].
+#[derive(Debug, PartialEq, Eq)]
+enum FirstStep {
+    /// Forms a cluster of this server alone.
+    Initialize(BTreeMap<ServerId, Peer>),
+    /// Starts an election at once, as the only voter.
+    Elect,
+    /// Waits for other servers.
+    Follow,
+}
+
+impl Raft {
+    /// Opens the log, restores the state and starts taking part. The only voter starts an election at once.
+    pub async fn open(
+        options: Options,
+        tasks: &Tasks,
+        notices: mpsc::Sender<Notice>,
+        on_applied: OnApplied,
+    ) -> Result<Self, OpenError> {
+        let raft = Self::prepare(options, Pool::new(None, tasks), tasks, notices, on_applied).await?;
+        raft.start_first_election().await?;
+        Ok(raft)
+    }
+
+    /// Like [`Raft::open`], but without the election, for a caller that has to be ready to lead first. Other servers
+    /// reach this one once [`Raft::handler`] is served.
+    pub async fn prepare(
+        options: Options,
+        pool: Pool,
+        tasks: &Tasks,
+        notices: mpsc::Sender<Notice>,
+        on_applied: OnApplied,
+    ) -> Result<Self, OpenError> {
+        let storage = open::open(&options, tasks).await?;
+        Self::prepare_on(storage, options, pool, tasks, notices, on_applied).await
+    }
+
+    /// [`Raft::prepare`] on storage that was just opened.
+    pub(super) async fn prepare_on(
+        storage: Storage,
+        options: Options,
+        pool: Pool,
+        tasks: &Tasks,
+        notices: mpsc::Sender<Notice>,
+        on_applied: OnApplied,
+    ) -> Result<Self, OpenError> {
+        let id = ServerId::from(options.node_id);
+        let own = Peer { name: options.node_name.clone(), address: options.address.clone() };
+        let published = Arc::new(PublishedStore::default());
+        let Storage { log, snapshots, incoming, agreement, chunk_bytes } = storage;
+        let observed = Observations::new(id, own.clone(), notices.clone());
+        let clients =
+            ClientFactory { id, pool: pool.clone(), observed: observed.clone(), log: log.clone(), chunk_bytes };
+        let machine = StateMachine::new(Arc::clone(&published), on_applied, Arc::clone(&snapshots));
+        let core = OpenRaft::new(id, Arc::new(openraft_config(&options)?), clients, log.clone(), machine)
+            .await
+            .map_err(|e| OpenError::Damaged(format!("start Raft: {e}")))?;
+        let (membership, term, first_step) = first_step(&core, id, &own, options.bootstrap).await?;
+        let stopping = CancellationToken::new();
+        let retention = watch::Sender::new(options.retention);
+        let maintenance = maintenance(&options, &core, retention.subscribe(), &snapshots, &stopping, tasks);
+        let is_disk_slow = disk_faults::watch_slowness(&log, tasks);
+        let context = observer::Context { maintenance, observed: observed.clone(), is_disk_slow, notices };
+        let lease = Duration::from_millis(ELECTION_MS_MAX * multiplier(&options));
+        let state = observer::start(ObservedServer { id, peer: own, lease }, context, &membership, term, tasks);
+        copy_probe::start(id, pool.clone(), observed.clone(), tasks);
+        PeerMonitor { core: core.clone(), id, pool: pool.clone(), observed: observed.clone() }
+            .start(state.clone(), tasks);
+        let interval = Duration::from_millis(HEARTBEAT_MS * multiplier(&options));
+        Heartbeat { core: core.clone(), id: id.to_string(), contact: observed.contact.clone(), interval }
+            .start(state.clone(), tasks);
+        start_storage_tasks(&options, &core, &log, snapshots, retention.subscribe(), &state, tasks);
+        let (peers, lost_voters) = (observed.peers.clone(), observed.lost_voters.clone());
+        let reconfiguration = Reconfiguration { core: core.clone(), pool, state: state.clone(), peers, lost_voters };
+        let inner = Inner {
+            stall: disk_faults::start(reconfiguration.clone(), log.clone(), tasks),
+            id,
+            core,
+            log,
+            published,
+            state,
+            entry_clock: Mutex::default(),
+            in_flight: Semaphore::new(IN_FLIGHT_BYTES_MAX as usize),
+            applies: metrics::counter!("consul.raft.apply"),
+            commit_time: metrics::histogram!("consul.raft.commitTime"),
+            lease,
+            first_step,
+            observed,
+            agreement,
+            reconfiguration,
+            incoming: Arc::new(AsyncMutex::new(incoming)),
+            stopping,
+            retention,
+            tasks: tasks.clone(),
+        };
+        Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// Starts an election now if this server is the only voter: no other server can lead or refuse its vote.
+    pub async fn start_first_election(&self) -> Result<(), OpenError> {
+        let inner = &self.inner;
+        if inner.first_step == FirstStep::Follow {
+            return Ok(());
+        }
+        inner.observed.elections.set_cause("the only voter");
+        match &inner.first_step {
+            // openraft then starts the election itself.
+            FirstStep::Initialize(members) => inner.core.initialize(members.clone()).await.map_err(|e| e.to_string()),
+            FirstStep::Elect | FirstStep::Follow => inner.core.trigger().elect(false).await.map_err(|e| e.to_string()),
+        }
+        .map_err(|e| OpenError::Refused(format!("stand for election: {e}")))
+    }
+
+    /// Replicates and applies a command. Returns its index (Consul's count) and the store's outcome.
+    pub async fn write(&self, command: Command) -> Result<(u64, Outcome), WriteError> {
+        let inner = &self.inner;
+        // openraft stops while it waits for the disk, so this server may still appear to lead.
+        if inner.log.is_slow() && !self.has_lease() {
+            return Err(WriteError::NotLeader);
+        }
+        let permit = inner.in_flight.acquire_many(command_size(&command).min(IN_FLIGHT_BYTES_MAX)).await;
+        let _permit = permit.map_err(|_| WriteError::NotLeader)?;
+        let mut stall = inner.stall.clone();
+        if let Some(cause) = stall.borrow_and_update().as_ref() {
+            metrics::counter!("quorate.raft.refused_no_space").increment(1);
+            return Err(WriteError::NoSpace(format!("{cause}; nothing was written")));
+        }
+        let in_flight = IN_FLIGHT_BYTES_MAX as usize - inner.in_flight.available_permits();
+        if let Err(reason) = inner.log.has_space(in_flight as u64, Duration::ZERO).await {
+            return Err(self.no_space(&reason));
+        }
+        let proposal = Proposal { at: self.entry_time(), command };
+        let start = clock::now();
+        let written = tokio::select! {
+            biased;
+            written = inner.core.client_write(proposal) => written,
+            Ok(cause) = stall.wait_for(Option::is_some) => {
+                return Err(WriteError::Unknown(cause.as_deref().unwrap_or_default().to_owned()));
+            }
+        };
+        match written {
+            Ok(written) => {
+                inner.applies.increment(1);
+                inner.commit_time.record(clock::now().since(start).as_secs_f64() * 1_000.0);
+                Ok((consul_index(written.log_id.index), written.data))
+            }
+            // openraft returns this only before it appends.
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(WriteError::NotLeader),
+            Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => {
+                Err(WriteError::Unknown("another server became the leader".to_owned()))
+            }
+            Err(error) => Err(WriteError::Unknown(error.to_string())),
+        }
+    }
+
+    fn no_space(&self, NoSpace { reason, remedy }: &NoSpace) -> WriteError {
+        if self.inner.state.borrow().role != Role::Leader {
+            return WriteError::NotLeader;
+        }
+        metrics::counter!("quorate.raft.refused_no_space").increment(1);
+        let name = self.inner.observed.peers.name_of(self.inner.id);
+        WriteError::NoSpace(format!("{reason}; nothing was written: {remedy} of server {name}"))
+    }
+
+    /// Returns once [`Raft::store`] has everything that was acknowledged before the call, and this server was the
+    /// leader after the call began.
+    pub async fn barrier(&self) -> Result<(), WriteError> {
+        match self.inner.core.ensure_linearizable(ReadPolicy::ReadIndex).await {
+            Ok(_) => Ok(()),
+            Err(RaftError::APIError(
+                LinearizableReadError::ForwardToLeader(_) | LinearizableReadError::QuorumNotEnough(_),
+            )) => Err(WriteError::NotLeader),
+            Err(error) => Err(WriteError::Unknown(error.to_string())),
+        }
+    }
+
+    /// Whether a majority acknowledged this leader so recently that no other server can lead.
+    pub fn has_lease(&self) -> bool {
+        let metrics = self.inner.core.metrics();
+        let metrics = metrics.borrow_watched();
+        let is_only_voter = metrics.membership_config.voter_ids().eq([self.inner.id]);
+        let is_recent = metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < self.inner.lease);
+        metrics.state == ServerState::Leader && (is_only_voter || is_recent)
+    }
+
+    /// The last message of a leader, or the last answer of a quorum to this server. None: there was none since the start.
+    pub fn last_contact(&self) -> Option<Moment> {
+        self.inner.observed.contact.latest()
+    }
+
+    /// The state after the last applied batch.
+    pub fn store(&self) -> Arc<Store> {
+        self.inner.published.store()
+    }
+
+    /// Role, term, leader and indexes. Never hold the borrow across an `.await`.
+    pub fn state(&self) -> watch::Receiver<RaftState> {
+        self.inner.state.clone()
+    }
+
+    /// Has the leader execute `operation`, on any server. Waits up to `hold` while there is no leader or another change
+    /// is under way.
+    pub async fn operate(&self, operation: Operation, hold: Duration) -> Result<String, ChangeError> {
+        forward::operate(&self.inner.reconfiguration, operation, hold).await
+    }
+
+    /// Changes of the configuration and the leadership, for the leader.
+    pub fn reconfiguration(&self) -> &Reconfiguration {
+        &self.inner.reconfiguration
+    }
+
+    /// The first start of Raft on a server without state.
+    pub fn initializer(&self) -> Initializer {
+        let inner = &self.inner;
+        Initializer {
+            core: inner.core.clone(),
+            state: inner.state.clone(),
+            agreement: inner.agreement.clone(),
+            observed: inner.observed.clone(),
+        }
+    }
+
+    pub fn set_retention(&self, retention: Retention) {
+        self.inner.retention.send_if_modified(|current| std::mem::replace(current, retention) != retention);
+    }
+
+    /// Stops Raft on this server, which stays in the configuration.
+    pub async fn shutdown(&self) {
+        self.inner.stopping.cancel();
+        self.inner.log.stop_waiting();
+        if let Err(error) = self.inner.core.shutdown().await {
+            tracing::error!(target: "agent.server.raft", %error, "raft did not stop in order");
+        }
+        self.inner.log.close().await;
+    }
+
+    /// Answers the Raft messages of other servers.
+    pub fn handler(&self) -> Handler {
+        let inner = &self.inner;
+        Server {
+            id: inner.id,
+            log: inner.log.clone(),
+            reconfiguration: inner.reconfiguration.clone(),
+            observed: inner.observed.clone(),
+            agreement: inner.agreement.clone(),
+            incoming: Arc::clone(&inner.incoming),
+            admission: Admission::default(),
+            is_installing: AtomicBool::new(false),
+            is_loss_logged: AtomicBool::new(false),
+            tasks: inner.tasks.clone(),
+        }
+        .handler()
+    }
+
+    pub fn id(&self) -> uuid::Uuid {
+        uuid::Uuid::from_u128(self.inner.id.0)
+    }
+
+    /// Reaches other servers at the addresses that gossip has, where those differ from the configuration.
+    pub fn follow_gossip(&self, members: watch::Receiver<Arc<Vec<GossipServer>>>, tasks: &Tasks) {
+        self.inner.observed.peers.follow_gossip(members, tasks);
+    }
+
+    /// How many connections to each other server have opened: changes when a server is reached again.
+    pub fn connections(&self) -> watch::Receiver<BTreeMap<uuid::Uuid, u64>> {
+        self.inner.observed.peers.connections()
+    }
+
+    /// Returns once this server's data directory is known to be a copy of another live server's. From then on it takes
+    /// no part in Raft. False: only gossip says so, which may not have noticed a death yet.
+    pub async fn until_copy(&self) -> bool {
+        self.inner.observed.elections.until_copy().await
+    }
+
+    #[cfg(test)]
+    pub(super) fn core(&self) -> &OpenRaft {
+        &self.inner.core
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_copy(&self) -> bool {
+        self.inner.observed.elections.is_copy()
+    }
+
+    fn entry_time(&self) -> WallTime {
+        let term = self.inner.state.borrow().term;
+        let mut entry_clock = self.inner.entry_clock.lock();
+        entry_clock.next(term, clock::now(), clock::wall(), self.inner.published.times())
+    }
+}
+
+fn maintenance(
+    options: &Options,
+    core: &OpenRaft,
+    retention: watch::Receiver<Retention>,
+    snapshots: &Arc<Snapshots>,
+    stopping: &CancellationToken,
+    tasks: &Tasks,
+) -> Maintenance {
+    Maintenance {
+        core: core.clone(),
+        id: options.node_id.into(),
+        peer: Peer { name: options.node_name.clone(), address: options.address.clone() },
+        snapshots: Arc::clone(snapshots),
+        retention,
+        place: options.dir.as_ref().map_or_else(|| "memory".to_owned(), |dir| dir.display().to_string()),
+        stopping: stopping.clone(),
+        tasks: tasks.clone(),
+        is_correcting: Arc::default(),
+    }
+}
+
+/// Starts compaction, and the task that keeps the list of servers for an outage current.
+fn start_storage_tasks(
+    options: &Options,
+    core: &OpenRaft,
+    log: &LogStore,
+    snapshots: Arc<Snapshots>,
+    retention: watch::Receiver<Retention>,
+    state: &watch::Receiver<RaftState>,
+    tasks: &Tasks,
+) {
+    if let Some(dir) = options.dir.clone() {
+        recovery::start_recording_peers(dir, state.clone(), tasks);
+    }
+    let (core, log, state) = (core.clone(), log.clone(), state.clone());
+    let seed = options.node_id.as_u64_pair().1;
+    Compaction { retention, is_in_memory: options.dir.is_none(), seed, core, log, snapshots, state }.start(tasks);
+}
+
+/// Returns the configuration and the term of the log, too.
+async fn first_step(
+    core: &OpenRaft,
+    id: ServerId,
+    own: &Peer,
+    bootstrap: bool,
+) -> Result<(StoredMembership, u64, FirstStep), OpenError> {
+    let (mut membership, term) = core
+        .with_raft_state(|s| ((**s.membership_state.effective()).clone(), s.vote_ref().leader_id.term))
+        .await
+        .map_err(|e| OpenError::Refused(format!("read the Raft configuration: {e}")))?;
+    let is_new = !core.is_initialized().await.map_err(|e| OpenError::Refused(e.to_string()))?;
+    let first_step = if is_new && bootstrap {
+        let members = BTreeMap::from([(id, own.clone())]);
+        let entry = LogId::new_term_index(0, 0);
+        membership = StoredMembership::new(Some(entry), Membership::from(members.clone()));
+        FirstStep::Initialize(members)
+    } else if membership.voter_ids().eq([id]) {
+        FirstStep::Elect
+    } else {
+        FirstStep::Follow
+    };
+    Ok((membership, term, first_step))
+}
+
+fn multiplier(options: &Options) -> u64 {
+    u64::from(options.multiplier.clamp(1, 10))
+}
+
+fn openraft_config(options: &Options) -> Result<openraft::Config, OpenError> {
+    let multiplier = multiplier(options);
+    openraft::Config {
+        cluster_name: "agent".to_owned(),
+        heartbeat_interval: HEARTBEAT_MS * multiplier,
+        election_timeout_min: ELECTION_MS_MIN * multiplier,
+        election_timeout_max: ELECTION_MS_MAX * multiplier,
+        // `compaction` triggers snapshots.
+        snapshot_policy: SnapshotPolicy::Never,
+        // openraft purges nothing by itself: `maintenance` does, and keeps what the older snapshot needs.
+        max_in_snapshot_log_to_keep: u64::MAX,
+        enable_pre_vote: Some(true),
+        // A restart is a new term: no server leads without having been elected since it started.
+        enable_leader_restore: Some(false),
+        // A server whose log went back gets the missing entries. `data_loss` has the consequences for its vote.
+        allow_log_reversion: Some(true),
+        // `heartbeat` turns openraft's ticks on while they are needed.
+        enable_tick: false,
+        ..openraft::Config::default()
+    }
+    .validate()
+    .map_err(|e| OpenError::Refused(format!("Raft settings: {e}")))
+}

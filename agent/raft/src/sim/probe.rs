@@ -1,0 +1,33 @@
+//! Checks that a cluster is of use while a fault lasts: its leader accepts writes, and a lock delay ends.
+
+use std::time::Duration;
+
+use agent_store::command::{
+    Command, KvCommand, LockFields, NodeFields, Outcome, Registration, SessionCommand, SessionFields,
+};
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+use super::client::{RunningServers, leader};
+
+const LOCK_DELAY: Duration = Duration::from_secs(1);
+
+/// `number` makes the names unique. The error has the step that failed.
+pub(super) async fn run(running: &RunningServers, number: u64) -> Result<(), String> {
+    let (name, raft) = (format!("probe/{number}"), leader(running).ok_or("no leader")?);
+    let write = async |command: Command| match timeout(LOCK_DELAY, raft.write(command.clone())).await {
+        Ok(Ok((_, Outcome::Done | Outcome::Cas(true)))) => Ok(()),
+        other => Err(format!("{command:?} returned {other:?}")),
+    };
+    let node = NodeFields { name: name.clone(), ..NodeFields::default() };
+    write(Registration { node, ..Registration::default() }.into()).await?;
+    for id in [1, 2].map(|turn| Uuid::from_u64_pair(number, turn)) {
+        let session = SessionFields { id, node: name.clone(), lock_delay: LOCK_DELAY, ..SessionFields::default() };
+        write(Command::Session(SessionCommand::Create(Box::new(session)))).await?;
+        let lock = LockFields { key: name.clone(), value: id.to_string().into(), flags: 0, session: id };
+        write(Command::Kv(KvCommand::Lock(Box::new(lock)))).await?;
+        write(Command::Session(SessionCommand::Destroy { id })).await?;
+        sleep(LOCK_DELAY + LOCK_DELAY / 10).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,164 @@
+//! Triggers snapshots, so that the log can be purged. As Consul: every `raft_snapshot_interval`, up to twice that, if
+//! `raft_snapshot_threshold` entries were applied since the last one. Beyond Consul, a log that grows fast gets one at
+//! once, which bounds it in memory and on disk. A snapshot that cannot be written is tried again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::tasks::Tasks;
+use openraft::async_runtime::WatchReceiver as _;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use shared_events::RaftState;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::OpenRaft;
+use super::log::LogStore;
+use super::snapshot::Snapshots;
+use crate::Retention;
+
+/// A snapshot is due at once after this many times the threshold.
+const THRESHOLD_FACTOR: u64 = 8;
+/// A snapshot is due at once when the log has this many bytes and more than the last snapshot: writing one costs as
+/// much as it holds.
+const LOG_BYTES_MAX: u64 = 256 << 20;
+/// The same for a server without a directory, whose log takes memory.
+const LOG_BYTES_MAX_IN_MEMORY: u64 = 16 << 20;
+/// However short the configured interval is.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+/// When a snapshot is due.
+#[derive(Clone, Copy, Debug)]
+struct Policy {
+    threshold: u64,
+    log_bytes_max: u64,
+}
+
+/// The log since the last snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Growth {
+    pub(crate) entries: u64,
+    pub(crate) log_bytes: u64,
+    pub(crate) snapshot_bytes: u64,
+}
+
+impl Policy {
+    fn new(threshold: u64, in_memory: bool) -> Self {
+        let log_bytes_max = if in_memory { LOG_BYTES_MAX_IN_MEMORY } else { LOG_BYTES_MAX };
+        Self { threshold: threshold.max(1), log_bytes_max }
+    }
+
+    /// At the end of an interval.
+    fn is_due(&self, growth: Growth) -> bool {
+        growth.entries >= self.threshold
+    }
+
+    fn is_due_at_once(&self, growth: Growth) -> bool {
+        growth.entries >= self.threshold.saturating_mul(THRESHOLD_FACTOR)
+            || (growth.entries > 0 && growth.log_bytes >= self.log_bytes_max.max(growth.snapshot_bytes))
+    }
+}
+
+pub(crate) struct Compaction {
+    pub(crate) retention: watch::Receiver<Retention>,
+    pub(crate) is_in_memory: bool,
+    /// Seeds the random part of the interval, which keeps servers from writing their snapshots at the same time.
+    pub(crate) seed: u64,
+    pub(crate) core: OpenRaft,
+    pub(crate) log: LogStore,
+    pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) state: watch::Receiver<RaftState>,
+}
+
+impl Compaction {
+    /// Runs until `tasks` end.
+    pub(crate) fn start(self, tasks: &Tasks) {
+        let end = tasks.token();
+        tasks.spawn("raft-snapshots", async move {
+            end.run_until_cancelled(self.run()).await;
+        });
+    }
+
+    async fn run(self) {
+        let mut retention = self.retention.clone();
+        loop {
+            let current = *retention.borrow_and_update();
+            tokio::select! {
+                biased;
+                () = self.run_with(current) => return,
+                Ok(()) = retention.changed() => {}
+            }
+        }
+    }
+
+    /// Returns when Raft has stopped.
+    async fn run_with(&self, retention: Retention) {
+        let mut rng = SmallRng::seed_from_u64(self.seed);
+        let policy = Policy::new(retention.snapshot_threshold, self.is_in_memory);
+        let interval = retention.snapshot_interval.max(INTERVAL_MIN);
+        let mut state = self.state.clone();
+        let is_due_at_once = |state: &RaftState| policy.is_due_at_once(self.growth(state));
+        loop {
+            let wait = interval.mul_f64(rng.random_range(1.0..2.0));
+            let at_once = match timeout(wait, state.wait_for(is_due_at_once)).await {
+                Ok(Ok(_)) => true,
+                Ok(Err(_)) => return,
+                Err(_) => false,
+            };
+            let before = state.borrow().clone();
+            if !at_once && !policy.is_due(self.growth(&before)) {
+                continue;
+            }
+            // An error says that Raft has stopped, which `state` shows next.
+            let _ = self.core.trigger().snapshot().await;
+            // After a failed snapshot the state stays as it is, and the loop tries again.
+            let _ = timeout(interval, state.wait_for(|state| state.snapshot > before.snapshot)).await;
+        }
+    }
+
+    fn growth(&self, state: &RaftState) -> Growth {
+        // openraft's own index, too: the one in `state` may lag behind a snapshot that was just installed.
+        let latest = self.core.metrics().borrow_watched().snapshot.as_ref().map_or(0, |id| id.index + 1);
+        let from = state.snapshot.max(latest);
+        Growth {
+            entries: state.applied.saturating_sub(from),
+            log_bytes: self.log.bytes_from(from),
+            snapshot_bytes: self.snapshots.newest().map_or(0, |body| body.size()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(entries: u64, log_mib: u64, snapshot_mib: u64, at_interval: bool, at_once: bool) {
+        let policy = Policy::new(1_000, false);
+        let growth = Growth { entries, log_bytes: log_mib << 20, snapshot_bytes: snapshot_mib << 20 };
+        assert_eq!((policy.is_due(growth), policy.is_due_at_once(growth)), (at_interval, at_once), "{growth:?}");
+    }
+
+    #[test]
+    fn a_snapshot_is_due_by_entries_at_an_interval_and_at_once_after_many_more() {
+        check(0, 0, 0, false, false);
+        check(999, 1, 0, false, false);
+        check(1_000, 1, 0, true, false);
+        check(7_999, 1, 0, true, false);
+        check(8_000, 1, 0, true, true);
+        check(10, 255, 0, false, false);
+        check(10, 256, 0, false, true);
+        check(10, 256, 300, false, false);
+        check(10, 300, 300, false, true);
+        check(0, 300, 0, false, false);
+    }
+
+    #[test]
+    fn a_log_in_memory_has_a_lower_limit_and_a_threshold_of_0_counts_as_1() {
+        let growth = |entries, mib: u64| Growth { entries, log_bytes: mib << 20, snapshot_bytes: 0 };
+        assert!(Policy::new(1_000, true).is_due_at_once(growth(10, 16)));
+        assert!(!Policy::new(0, false).is_due(growth(0, 0)));
+        assert!(Policy::new(0, false).is_due(growth(1, 0)));
+    }
+}

@@ -1,0 +1,445 @@
+//! openraft's log storage: entries, votes and the committed position as one chain of frames in preallocated segments,
+//! written by one thread with group commit.
+//! `recover` opens a log, `state` is the running log, `sync` writes it. `frame` and `index` are pure.
+
+#[cfg(test)]
+mod crash_tests;
+mod frame;
+#[cfg(test)]
+mod golden_tests;
+mod index;
+mod recover;
+mod segment;
+#[cfg(test)]
+mod space_tests;
+mod state;
+mod sync;
+#[cfg(test)]
+mod sync_task;
+#[cfg(test)]
+mod tests;
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, RangeBounds, RangeInclusive};
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::clock;
+use openraft::entry::RaftPayload as _;
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, OptionalSend, RaftLogReader};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use shared_time::{Moment, WallTime};
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::timeout;
+
+use self::frame::{FRAME_BYTES, FrameHeader, Kind};
+pub(crate) use self::recover::{RecoverError, describe_missing};
+use self::state::{EntryLocation, State, Waiter};
+pub(crate) use self::sync::SLOW_AFTER;
+use super::file::{Disk, read_exact_at};
+use super::record;
+use crate::types::{Config, Entry, LogId, Payload, Stamp, Vote};
+
+/// A segment on a real disk.
+pub(crate) const SEGMENT_BYTES: u64 = 64 << 20;
+/// A segment in memory: small ones are freed sooner.
+pub(crate) const SEGMENT_BYTES_IN_MEMORY: u64 = 1 << 20;
+/// Bytes of frames that wait for the disk; further appends wait.
+const PENDING_BYTES_MAX: u64 = 64 << 20;
+/// Bytes of entries that are read for a peer at once.
+const READ_BYTES_MAX: u64 = 4 << 20;
+/// Entries that are searched for the last command.
+const STAMP_SEARCH_MAX: usize = 64;
+
+/// Called once when the log fails, from the sync thread, with the reason.
+pub(crate) type OnFailure = Box<dyn Fn(&str) + Send + Sync>;
+
+/// Whether `disk` has no log.
+pub(crate) fn is_missing(disk: &dyn Disk) -> io::Result<bool> {
+    Ok(!disk.list()?.iter().any(|name| frame::segment_number(name).is_some()))
+}
+
+/// Whether there is a log in `dir`, which may not exist.
+pub(crate) fn exists(dir: &std::path::Path) -> bool {
+    let mut entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_name().to_str().and_then(frame::segment_number).is_some())
+}
+
+/// Why the log cannot grow.
+#[derive(Clone, Debug)]
+pub(crate) struct NoSpace {
+    pub(crate) reason: Arc<str>,
+    /// The next step for the operator.
+    pub(crate) remedy: &'static str,
+}
+
+struct Shared {
+    disk: Arc<dyn Disk>,
+    state: Mutex<State>,
+    /// Wakes the sync thread.
+    wakeup: Condvar,
+    /// Notified when frames were written, and when the space on the disk has changed.
+    progress: Notify,
+    /// Why the log cannot grow; none while it can.
+    no_space: watch::Sender<Option<NoSpace>>,
+    /// The start of the disk operation in progress.
+    busy_since: watch::Sender<Option<Moment>>,
+    on_failure: OnFailure,
+    /// Cancelled when the sync thread has ended.
+    ended: tokio_util::sync::CancellationToken,
+    #[cfg(test)]
+    simulated: sync_task::Wakeup,
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        // No code under the lock calls out. After a panic there the frames are still in order.
+        self.state.lock()
+    }
+
+    /// Wakes the sync thread.
+    fn wake(&self) {
+        self.wakeup.notify_one();
+        #[cfg(test)]
+        self.simulated.notify();
+    }
+
+    /// Starts the sync thread.
+    fn start(self: Arc<Self>) -> io::Result<()> {
+        #[cfg(test)]
+        if crate::sim::seams::is_here() {
+            let writes = sync_task::run(self, crate::sim::seams::sync_takes);
+            crate::sim::seams::spawn("raft-log", writes);
+            return Ok(());
+        }
+        std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || {
+            // Cancelled on a panic too, or `close` would wait for ever.
+            let _ended = self.ended.clone().drop_guard();
+            sync::run(&self);
+        })?;
+        Ok(())
+    }
+}
+
+/// Clones share one log.
+#[derive(Clone)]
+pub(crate) struct LogStore {
+    shared: Arc<Shared>,
+}
+
+impl LogStore {
+    /// Opens the log, or creates one unless one `is_expected`, and starts its sync thread, which ends with
+    /// [`LogStore::close`]. Also returns how many bytes of an unsynced tail were cut off.
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        segment_bytes: u64,
+        is_expected: bool,
+        on_failure: OnFailure,
+    ) -> Result<(Self, u64), RecoverError> {
+        let recovered = recover::recover(&*disk, segment_bytes, is_expected)?;
+        let cut_bytes = recovered.as_ref().map_or(0, |r| r.cut_bytes);
+        let shared = Arc::new(Shared {
+            disk,
+            state: Mutex::new(State::new(recovered, segment_bytes)),
+            wakeup: Condvar::new(),
+            progress: Notify::new(),
+            no_space: watch::Sender::new(None),
+            busy_since: watch::Sender::new(None),
+            on_failure,
+            ended: tokio_util::sync::CancellationToken::new(),
+            #[cfg(test)]
+            simulated: sync_task::Wakeup::default(),
+        });
+        // Reports a directory that cannot be written now, with its path, and not later from the thread.
+        sync::write_first(&shared)?;
+        Arc::clone(&shared).start()?;
+        Ok((Self { shared }, cut_bytes))
+    }
+
+    /// Why the log cannot grow; none while it can.
+    pub(crate) fn no_space(&self) -> watch::Receiver<Option<NoSpace>> {
+        self.shared.no_space.subscribe()
+    }
+
+    /// The start of the disk operation in progress.
+    pub(crate) fn busy_since(&self) -> watch::Receiver<Option<Moment>> {
+        self.shared.busy_since.subscribe()
+    }
+
+    /// Whether the disk operation in progress is slow.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.shared.busy_since.borrow().is_some_and(|since| clock::now().since(since) >= SLOW_AFTER)
+    }
+
+    /// Returns once entries of `bytes` have space on the disk, or with the reason if they have none `within` that time.
+    /// Must be called before openraft gets the entries: it cannot take them back, and stops when the log fails.
+    pub(crate) async fn has_space(&self, bytes: u64, within: Duration) -> Result<(), NoSpace> {
+        let until = clock::now() + within;
+        loop {
+            let mut changed = std::pin::pin!(self.shared.progress.notified());
+            // As in `wait_for_room`.
+            changed.as_mut().enable();
+            let no_space = {
+                let mut state = self.shared.lock();
+                // A log that has failed or was closed returns its error when entries are appended.
+                if state.fits(bytes) || state.ready().is_err() {
+                    return Ok(());
+                }
+                let no_space = self.shared.no_space.borrow().clone();
+                if no_space.is_none() {
+                    state.requested_bytes = state.requested_bytes.max(bytes);
+                }
+                no_space
+            };
+            match no_space {
+                None => {
+                    self.shared.wake();
+                    changed.await;
+                }
+                Some(reason) => {
+                    if timeout(until.since(clock::now()), changed).await.is_err() {
+                        return Err(reason);
+                    }
+                }
+            }
+        }
+    }
+
+    /// This server is stopping: frames that wait for space on a full disk fail instead.
+    pub(crate) fn stop_waiting(&self) {
+        self.shared.lock().is_stopping = true;
+        self.shared.wake();
+    }
+
+    /// Writes the remaining frames and ends the sync thread. Nothing can be appended afterwards.
+    pub(crate) async fn close(&self) {
+        self.shared.lock().is_closing = true;
+        self.shared.wake();
+        self.shared.ended.cancelled().await;
+    }
+
+    /// The last purged entry.
+    pub(crate) fn purged(&self) -> Option<LogId> {
+        self.shared.lock().index.purged()
+    }
+
+    /// The stamp of an entry, unless it is purged or not in the log.
+    pub(crate) fn stamp(&self, index: u64) -> Option<Stamp> {
+        self.shared.lock().index.stamp(index)
+    }
+
+    /// The stamp of the last command up to `index`. Each election adds an entry that is no command.
+    pub(crate) fn last_command_stamp(&self, index: u64) -> Option<Stamp> {
+        let state = self.shared.lock();
+        let mut stamps = (0..=index).rev().take(STAMP_SEARCH_MAX).map_while(|index| state.index.stamp(index));
+        stamps.find(|stamp| stamp.at != WallTime::default())
+    }
+
+    /// Returns once everything that was appended so far is on disk.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        self.write_now("it was flushed", |_| {}).await
+    }
+
+    /// Purges the entries up to `upto`, durably.
+    pub(crate) async fn purge_now(&self, upto: LogId) -> io::Result<()> {
+        self.write_now("entries were purged", |state| state.purge(upto)).await
+    }
+
+    /// Appends the frames of `change`, which are on disk when this returns.
+    async fn write_now(&self, what: &str, change: impl FnOnce(&mut State) + Send) -> io::Result<()> {
+        let (call, written) = oneshot::channel();
+        {
+            let mut state = self.shared.lock();
+            state.ready()?;
+            change(&mut state);
+            state.waiters.push(Waiter::Call(call));
+        }
+        self.shared.wake();
+        written.await.map_err(|_| io::Error::other(format!("the Raft log ended before {what}")))?
+    }
+
+    /// Bytes of the log from entry `from` on.
+    pub(crate) fn bytes_from(&self, from: u64) -> u64 {
+        let state = self.shared.lock();
+        state.index.slot(from).map_or(0, |slot| state.end().saturating_sub(slot.position))
+    }
+
+    /// Waits until there is room for more frames in memory.
+    async fn wait_for_room(&self) -> io::Result<MutexGuard<'_, State>> {
+        loop {
+            let notified = self.shared.progress.notified();
+            let mut notified = std::pin::pin!(notified);
+            // Registered before the check, so that no notification in between is missed.
+            notified.as_mut().enable();
+            {
+                let state = self.shared.lock();
+                state.ready()?;
+                if state.pending_bytes < PENDING_BYTES_MAX {
+                    return Ok(state);
+                }
+            }
+            notified.await;
+        }
+    }
+
+    /// Reads entries from the files. This blocks, but the pages are mostly in memory, and callers read few at once.
+    fn read(locations: &[EntryLocation], out: &mut Vec<Entry>) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        for place in locations {
+            bytes.resize(place.length, 0);
+            read_exact_at(&*place.file, place.offset, &mut bytes)?;
+            out.push(decode(place, &bytes)?);
+        }
+        Ok(())
+    }
+
+    fn entries(&self, range: std::ops::Range<u64>) -> io::Result<Vec<Entry>> {
+        let (locations, recent) = self.shared.lock().read(range);
+        let mut entries = Vec::with_capacity(locations.len() + recent.len());
+        Self::read(&locations, &mut entries)?;
+        entries.extend(recent);
+        Ok(entries)
+    }
+}
+
+/// Decodes the frame of an entry. Its checksum was verified when the log was opened, or it was written since.
+fn decode(place: &EntryLocation, bytes: &[u8]) -> io::Result<Entry> {
+    let damaged = |what: &str| {
+        io::Error::new(io::ErrorKind::InvalidData, format!("read entry {} of the Raft log: {what}", place.log_id))
+    };
+    let head = bytes.first_chunk::<FRAME_BYTES>().ok_or_else(|| damaged("no frame"))?;
+    let header = FrameHeader::read(head, u64::MAX).filter(|c| c.index == place.log_id.index);
+    let header = header.ok_or_else(|| damaged("another frame"))?;
+    let payload = bytes.get(frame::payload(header.length)).ok_or_else(|| damaged("a frame of another length"))?;
+    let payload = match Kind::of(header.kind) {
+        Some(Kind::Blank) => Payload::blank(),
+        Some(Kind::Command) => Payload::normal(record::read_proposal(payload).map_err(|e| damaged(&e.to_string()))?),
+        Some(Kind::Membership) => {
+            Payload::membership(record::read_membership(payload).map_err(|e| damaged(&e.to_string()))?)
+        }
+        _ => return Err(damaged("not an entry")),
+    };
+    Ok(Entry { log_id: place.log_id, payload })
+}
+
+/// Converts any range to a half-open one.
+fn half_open(range: &impl RangeBounds<u64>) -> std::ops::Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(at) => *at,
+        Bound::Excluded(at) => at.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(at) => at.saturating_add(1),
+        Bound::Excluded(at) => *at,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
+}
+
+impl RaftLogReader<Config> for LogStore {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: R,
+    ) -> io::Result<Vec<Entry>> {
+        self.entries(half_open(&range))
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.shared.lock().index.vote())
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let end = {
+            let state = self.shared.lock();
+            // The entry was purged meanwhile. Later entries would leave a gap, and an error would stop openraft.
+            // Without entries it sends an empty message, for which `transport::client` ends the stream.
+            if state.index.slot(start).is_none() {
+                return Ok(Vec::new());
+            }
+            let mut room = READ_BYTES_MAX;
+            let fits = |index: &u64| {
+                let length = state.index.slot(*index).map_or(0, |slot| u64::from(slot.length));
+                let fits = *index == start || length <= room;
+                room = room.saturating_sub(length);
+                fits
+            };
+            start + (start..end).take_while(fits).count() as u64
+        };
+        self.entries(start..end)
+    }
+
+    /// openraft's documentation asks for the first log ID of each leader, its test suite and its engine for the last.
+    async fn get_key_log_ids(&mut self, range: RangeInclusive<LogId>) -> io::Result<Vec<LogId>> {
+        let range = range.start().index..range.end().index.saturating_add(1);
+        Ok(self.shared.lock().index.term_ends(range))
+    }
+}
+
+impl RaftLogStorage<Config> for LogStore {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<Config>> {
+        let state = self.shared.lock();
+        Ok(LogState { last_purged_log_id: state.index.purged(), last_log_id: state.index.last() })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.write_now("the vote was saved", |state| state.vote(vote)).await
+    }
+
+    /// Written with the next batch: see `sync`.
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        let is_asleep = {
+            let mut state = self.shared.lock();
+            state.ready()?;
+            state.index.set_committed(committed);
+            state.is_asleep
+        };
+        if is_asleep {
+            self.shared.wake();
+        }
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        Ok(self.shared.lock().index.committed())
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Config>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        {
+            let mut state = self.wait_for_room().await?;
+            for entry in entries {
+                state.append(entry)?;
+            }
+            state.waiters.push(Waiter::Openraft(callback));
+        }
+        self.shared.wake();
+        Ok(())
+    }
+
+    /// Durable when this returns: otherwise, after a power loss, the log could contradict the snapshot that openraft
+    /// installs next.
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.write_now("entries were truncated", |state| state.truncate(last.map_or(0, |id| id.index + 1))).await
+    }
+
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        let mut state = self.shared.lock();
+        state.ready()?;
+        state.purge(upto);
+        drop(state);
+        self.shared.wake();
+        Ok(())
+    }
+}

@@ -1,0 +1,382 @@
+//! The thread that writes the log, with group commit: it takes everything that was appended while the disk was busy,
+//! writes it, syncs once, and answers all waiting callers. It allocates the next segment ahead, so that a full disk is
+//! noticed before entries are appended that do not fit. A batch that still runs out of space is retried. Any other
+//! failed write, and any failed sync, ends the log: the content of the disk is then unknown, so nothing more is
+//! acknowledged and the agent stops.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::clock;
+use parking_lot::MutexGuard;
+use rustix::io::Errno;
+use shared_time::Moment;
+
+use super::state::{DiskStep, State, Waiter};
+use super::{NoSpace, Shared, frame};
+use crate::storage::failed_disk_advice;
+use crate::storage::file::{File, is_no_space};
+
+/// How long the committed position waits for a next batch before it is written alone. It is not synced: it only
+/// shortens the next start.
+pub(super) const COMMITTED_LINGER: Duration = Duration::from_millis(20);
+
+/// Between attempts to write to a full disk.
+pub(super) const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// A disk operation that takes this long is logged.
+pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(1);
+/// The name of the next segment until it is in use. A file with this name is deleted when the log is opened.
+const NEXT: &str = "next.tmp";
+
+/// Runs until the log is closed or fails.
+pub(super) fn run(shared: &Shared) {
+    let mut writer = Writer::new(shared);
+    loop {
+        if let Some((mut batch, closing)) = wait_for_batch(shared) {
+            loop {
+                match write_batch(shared, &mut writer, &mut batch) {
+                    BatchResult::Done if closing => return,
+                    BatchResult::Done => break,
+                    BatchResult::Failed => return,
+                    BatchResult::NoSpace => {
+                        let waits_for_space = |state: &mut State| !state.is_stopping && !state.is_closing;
+                        // The next attempt finds out whether there is space now.
+                        shared.wakeup.wait_while_for(&mut lock(shared), waits_for_space, SPACE_RETRY_INTERVAL);
+                    }
+                }
+            }
+        }
+        writer.allocate_ahead();
+    }
+}
+
+/// Marks the disk as busy until it is dropped.
+pub(super) struct Busy<'a>(&'a Shared);
+
+impl<'a> Busy<'a> {
+    pub(super) fn begin(shared: &'a Shared) -> Self {
+        shared.busy_since.send_replace(Some(clock::now()));
+        Self(shared)
+    }
+}
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        let took = self.0.busy_since.send_replace(None).map(|since| clock::now().since(since));
+        if let Some(took) = took.filter(|took| *took >= SLOW_AFTER) {
+            metrics::counter!("quorate.raft.slow_syncs").increment(1);
+            tracing::warn!(
+                target: "agent.server.raft",
+                { path = %self.0.disk.place(), took = %shared_go::duration::format(took) },
+                "slow write of the Raft log: check the disk"
+            );
+        }
+    }
+}
+
+/// The result of writing a batch.
+pub(super) enum BatchResult {
+    /// All waiting callers are answered.
+    Done,
+    /// The rest of the batch has to be written again later.
+    NoSpace,
+    /// The log has failed, and all callers got the error.
+    Failed,
+}
+
+/// Writes a batch, or the rest of one.
+pub(super) fn write_batch(shared: &Shared, writer: &mut Writer<'_>, batch: &mut Batch) -> BatchResult {
+    let place = shared.disk.place();
+    let error = match writer.write(batch) {
+        Ok(()) => {
+            let mut state = lock(shared);
+            state.advance(batch.end, batch.sync.then_some(batch.end));
+            state.is_out_of_space = false;
+            drop(state);
+            shared.progress.notify_waiters();
+            batch.waiters.drain(..).for_each(|waiter| waiter.answer(None));
+            return BatchResult::Done;
+        }
+        Err(BatchError::Broken(error)) => error,
+        Err(BatchError::NoSpace(error)) => {
+            let mut state = lock(shared);
+            if !state.is_stopping && !state.is_closing {
+                state.is_out_of_space = true;
+                drop(state);
+                writer.report_no_space(&error);
+                return BatchResult::NoSpace;
+            }
+            error
+        }
+    };
+    let text = format!("write the Raft log in {place}: {error}; {}", failed_disk_advice(&place));
+    let mut state = lock(shared);
+    state.failed = Some(text.clone());
+    state.steps.clear();
+    let mut waiters = std::mem::take(&mut batch.waiters);
+    waiters.append(&mut state.waiters);
+    drop(state);
+    // Before the callers are answered: openraft stops then too, with a less exact reason.
+    (shared.on_failure)(&text);
+    shared.progress.notify_waiters();
+    for waiter in waiters {
+        waiter.answer(Some(&text));
+    }
+    BatchResult::Failed
+}
+
+/// Writes the start of a new log, so that an unusable directory is reported when the log is opened.
+pub(super) fn write_first(shared: &Shared) -> io::Result<()> {
+    match shared.disk.remove(NEXT) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let mut state = lock(shared);
+    let steps = std::mem::take(&mut state.steps);
+    let mut batch = Batch { steps, done: 0, waiters: Vec::new(), end: state.end(), sync: true };
+    let bytes = state.segments.back().map_or(0, |segment| segment.size);
+    state.pending_bytes = 0;
+    drop(state);
+    match Writer::new(shared).write(&mut batch) {
+        Ok(()) => {}
+        Err(BatchError::Broken(error)) => return Err(error),
+        Err(BatchError::NoSpace(error)) => {
+            let text = format!("a new log takes {} MiB of disk space, make room for it: {error}", bytes >> 20);
+            return Err(io::Error::new(error.kind(), text));
+        }
+    }
+    lock(shared).advance(batch.end, Some(batch.end));
+    Ok(())
+}
+
+pub(super) struct Batch {
+    steps: Vec<DiskStep>,
+    /// The number of steps that are done.
+    done: usize,
+    waiters: Vec<Waiter>,
+    /// Position after its last frame.
+    end: u64,
+    sync: bool,
+}
+
+fn lock(shared: &Shared) -> MutexGuard<'_, State> {
+    shared.state.lock()
+}
+
+/// Waits for the next batch; also returns whether it is the last one. None: it is time to check for space.
+fn wait_for_batch(shared: &Shared) -> Option<(Batch, bool)> {
+    let mut state = lock(shared);
+    let mut lingered = false;
+    loop {
+        if let Some(batch) = take_batch(&mut state, lingered) {
+            return Some((batch, state.is_closing));
+        }
+        let has_space = shared.no_space.borrow().is_none();
+        if state.requested_bytes > 0 && has_space {
+            return None;
+        }
+        state.is_asleep = lingered;
+        if lingered && has_space {
+            shared.wakeup.wait(&mut state);
+            (state.is_asleep, lingered) = (false, false);
+            continue;
+        }
+        let rest = if lingered { SPACE_RETRY_INTERVAL } else { COMMITTED_LINGER };
+        let has_timed_out = shared.wakeup.wait_for(&mut state, rest).timed_out();
+        state.is_asleep = false;
+        if lingered && has_timed_out {
+            return None;
+        }
+        lingered = has_timed_out;
+    }
+}
+
+/// Takes everything that is to be written. The committed position is written alone only after it `lingered`.
+pub(super) fn take_batch(state: &mut State, lingered: bool) -> Option<Batch> {
+    let sync = !state.steps.is_empty() || !state.waiters.is_empty() || state.is_closing;
+    let is_due = sync || (lingered && state.is_committed_unwritten());
+    if !is_due {
+        return None;
+    }
+    state.write_committed();
+    state.pending_bytes = 0;
+    Some(Batch {
+        steps: std::mem::take(&mut state.steps),
+        done: 0,
+        waiters: std::mem::take(&mut state.waiters),
+        end: state.end(),
+        sync,
+    })
+}
+
+/// Why a batch was not written.
+enum BatchError {
+    /// Nothing is lost: the rest can be written once there is space.
+    NoSpace(io::Error),
+    Broken(io::Error),
+}
+
+impl From<io::Error> for BatchError {
+    fn from(error: io::Error) -> Self {
+        Self::Broken(error)
+    }
+}
+
+/// Classifies an error of an allocation or a write. After a sync that failed for lack of space, data may be lost.
+fn write_error(error: io::Error) -> BatchError {
+    if is_no_space(&error) { BatchError::NoSpace(error) } else { BatchError::Broken(error) }
+}
+
+pub(super) struct Writer<'a> {
+    shared: &'a Shared,
+    sync_time: metrics::Histogram,
+    /// The segment that was written last, with its number.
+    file: Option<(u64, Arc<dyn File>)>,
+    /// The allocated next segment, with its size.
+    next: Option<(Arc<dyn File>, u64)>,
+    /// When the disk last had no space; none once it has space again.
+    no_space_at: Option<Moment>,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(shared: &'a Shared) -> Self {
+        let sync_time = metrics::histogram!("quorate.raft.sync");
+        Self { shared, sync_time, file: None, next: None, no_space_at: None }
+    }
+
+    fn write(&mut self, batch: &mut Batch) -> Result<(), BatchError> {
+        let _busy = Busy::begin(self.shared);
+        while let Some(step) = batch.steps.get(batch.done) {
+            match step {
+                DiskStep::Create { number, size, head } => self.create(*number, *size, head)?,
+                DiskStep::Write { number, offset, bytes } => {
+                    self.segment(*number)?.write_at(*offset, bytes).map_err(write_error)?;
+                }
+                DiskStep::Remove { .. } => {}
+            }
+            batch.done += 1;
+        }
+        if batch.sync {
+            self.sync()?;
+        }
+        for step in &batch.steps {
+            if let DiskStep::Remove { number } = step {
+                self.shared.disk.remove(&frame::segment_name(*number))?;
+                // Synced one by one, so that the remaining ones are always consecutive.
+                self.shared.disk.sync()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A head claims that everything before it is on disk, so that is synced first. The head itself is synced before
+    /// anything follows it: an invalid head with data after it is damage, never an interrupted creation.
+    fn create(&mut self, number: u64, size: u64, head: &[u8]) -> Result<(), BatchError> {
+        self.sync()?;
+        let file = self.allocate(size).map_err(write_error)?;
+        file.write_at(0, head).map_err(write_error)?;
+        file.sync()?;
+        self.shared.disk.rename(NEXT, &frame::segment_name(number))?;
+        self.shared.disk.sync()?;
+        self.next = None;
+        let mut state = lock(self.shared);
+        state.is_unallocated = false;
+        if let Some(segment) = state.segments.iter_mut().find(|s| s.number == number) {
+            segment.file = Some(Arc::clone(&file));
+        }
+        drop(state);
+        self.file = Some((number, file));
+        Ok(())
+    }
+
+    /// Allocates the next segment with at least `size` bytes.
+    fn allocate(&mut self, size: u64) -> io::Result<Arc<dyn File>> {
+        let file = match &self.next {
+            Some((file, allocated)) if *allocated >= size => return Ok(Arc::clone(file)),
+            Some((file, _)) => {
+                file.extend(size)?;
+                Arc::clone(file)
+            }
+            None => self.shared.disk.create(NEXT, size)?,
+        };
+        self.next = Some((Arc::clone(&file), size));
+        Ok(file)
+    }
+
+    /// Allocates the next segment with the first of `sizes` that there is space for.
+    fn allocate_largest(&mut self, sizes: &[u64]) -> io::Result<u64> {
+        let _busy = Busy::begin(self.shared);
+        let mut allocated = Err(io::ErrorKind::StorageFull.into());
+        for size in sizes {
+            allocated = self.allocate(*size).map(|_| *size);
+            if allocated.is_ok() {
+                break;
+            }
+        }
+        allocated
+    }
+
+    /// Allocates the next segment when it is time to; on a full disk, once in each retry interval.
+    pub(super) fn allocate_ahead(&mut self) {
+        if self.no_space_at.is_some_and(|at| clock::now().since(at) < SPACE_RETRY_INTERVAL) {
+            return;
+        }
+        let (sizes, is_awaited) = {
+            let mut state = lock(self.shared);
+            (state.next_segment_sizes(), std::mem::take(&mut state.requested_bytes) > 0)
+        };
+        if let Some(sizes) = sizes {
+            match self.allocate_largest(&sizes) {
+                Ok(size) => lock(self.shared).next_bytes = size,
+                Err(error) => return self.report_no_space(&error),
+            }
+        }
+        let had_no_space = self.no_space_at.take().is_some();
+        if had_no_space {
+            self.shared.no_space.send_replace(None);
+            let place = self.shared.disk.place();
+            tracing::info!(target: "agent.server.raft", path = %place, "there is space for the Raft log again");
+        }
+        if is_awaited || had_no_space {
+            self.shared.progress.notify_waiters();
+        }
+    }
+
+    /// Publishes that the log cannot grow, and wakes the callers that wait for space.
+    fn report_no_space(&mut self, error: &io::Error) {
+        let place = self.shared.disk.place();
+        let (cause, remedy) = match Errno::from_io_error(error) {
+            Some(Errno::MFILE | Errno::NFILE) => ("no file descriptor", "raise the limit of open files"),
+            _ if is_no_space(error) => ("no space", "make room on that disk"),
+            _ => ("no new file", "check that disk"),
+        };
+        let reason = format!("{cause} for the Raft log in {place}: {error}");
+        if self.no_space_at.replace(clock::now()).is_none() {
+            tracing::error!(target: "agent.server.raft", "{reason}; this server takes only writes that still fit: {remedy}");
+        }
+        self.shared.no_space.send_replace(Some(NoSpace { reason: reason.into(), remedy }));
+        self.shared.progress.notify_waiters();
+    }
+
+    fn segment(&mut self, number: u64) -> io::Result<&dyn File> {
+        if self.file.as_ref().is_none_or(|(open, _)| *open != number) {
+            let state = lock(self.shared);
+            let file = state.segments.iter().find(|s| s.number == number).and_then(|s| s.file.clone());
+            drop(state);
+            self.file = file.map(|file| (number, file));
+        }
+        match &self.file {
+            Some((_, file)) => Ok(&**file),
+            None => Err(io::Error::other("a segment of the Raft log is not open")),
+        }
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let Some((_, file)) = &self.file else { return Ok(()) };
+        let start = clock::now();
+        file.sync()?;
+        self.sync_time.record(clock::now().since(start).as_secs_f64() * 1_000.0);
+        Ok(())
+    }
+}

@@ -1,0 +1,242 @@
+//! openraft's state machine: applies committed entries to the store in order, publishes the result, and writes and
+//! installs snapshots. openraft's worker task is the only caller; others read the [`PublishedStore`].
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
+
+use agent_runtime::clock;
+use agent_store::command::Outcome;
+use agent_store::{Changes, Store};
+use arc_swap::ArcSwap;
+use futures_util::{Stream, TryStreamExt};
+use metrics::{Gauge, Histogram, gauge, histogram};
+use openraft::alias::SnapshotOf;
+use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot};
+use shared_time::{Moment, WallTime};
+
+use super::entry_time::Applied;
+use super::file::{blocking, is_no_space};
+use super::record::SnapshotMetadata;
+use super::snapshot::{SnapshotFile, Snapshots};
+use crate::OnApplied;
+use crate::types::{Config, LogId, SnapshotMeta, StoredMembership, consul_index};
+
+/// Between attempts to write to a full disk.
+const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The state after the last applied batch, and the time of its last entry.
+#[derive(Default)]
+pub(crate) struct PublishedStore {
+    store: ArcSwap<Store>,
+    at_micros: AtomicI64,
+    /// When the batch was applied, on the monotonic clock.
+    applied_micros: AtomicU64,
+}
+
+impl PublishedStore {
+    pub(crate) fn store(&self) -> Arc<Store> {
+        self.store.load_full()
+    }
+
+    /// The times from which a leader continues.
+    pub(crate) fn times(&self) -> Applied {
+        // In the reverse order of `publish`: a later moment than that of the time is safe, an earlier one is not.
+        let time = WallTime::from_micros(self.at_micros.load(Ordering::Acquire));
+        let at = Moment::from_micros(self.applied_micros.load(Ordering::Relaxed));
+        Applied { time, at, deadline: self.store.load().last_deadline() }
+    }
+}
+
+pub(crate) struct StateMachine {
+    store: Store,
+    last_applied: Option<LogId>,
+    membership: StoredMembership,
+    at: WallTime,
+    published: Arc<PublishedStore>,
+    on_applied: OnApplied,
+    snapshots: Arc<Snapshots>,
+    apply_time: Histogram,
+    batch_entries: Gauge,
+}
+
+impl StateMachine {
+    pub(crate) fn new(published: Arc<PublishedStore>, on_applied: OnApplied, snapshots: Arc<Snapshots>) -> Self {
+        Self {
+            store: Store::default(),
+            last_applied: None,
+            membership: StoredMembership::default(),
+            at: WallTime::default(),
+            published,
+            on_applied,
+            snapshots,
+            apply_time: histogram!("consul.raft.fsm.apply"),
+            batch_entries: gauge!("consul.raft.commitNumLogs"),
+        }
+    }
+
+    fn publish(&self, changes: Option<&Changes>) {
+        let store = Arc::new(self.store.clone());
+        self.published.store.store(Arc::clone(&store));
+        self.published.applied_micros.store(clock::now().micros(), Ordering::Relaxed);
+        self.published.at_micros.store(self.at.micros(), Ordering::Release);
+        if let Some(changes) = changes {
+            (self.on_applied)(&store, changes);
+        }
+    }
+
+    /// Replaces the configuration by writing a new snapshot; it is on disk when this returns.
+    pub(crate) async fn replace_membership(&mut self, membership: StoredMembership) -> io::Result<()> {
+        self.membership = membership;
+        let Builder { store, meta, snapshots } = self.builder();
+        blocking(move || snapshots.write(&meta, |out| store.dump(out)).map(|_| ())).await
+    }
+
+    /// Stores a snapshot from the leader as the newest one here. An error would stop openraft, so this waits while the
+    /// disk is full.
+    async fn adopt(&self, body: SnapshotFile) -> io::Result<SnapshotFile> {
+        let mut is_first = true;
+        loop {
+            let (snapshots, body) = (Arc::clone(&self.snapshots), body.clone());
+            match blocking(move || snapshots.adopt(&body)).await {
+                Err(error) if is_no_space(&error) => {
+                    if std::mem::take(&mut is_first) {
+                        tracing::error!(
+                            target: "agent.server.raft",
+                            { path = %self.snapshots.place(), error = %error },
+                            "no space for the leader's snapshot, it is installed as soon as there is room on that disk"
+                        );
+                    }
+                    tokio::time::sleep(SPACE_RETRY_INTERVAL).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    fn builder(&self) -> Builder {
+        let meta = SnapshotMetadata { last: self.last_applied, membership: self.membership.clone(), at: self.at };
+        Builder { store: self.store.clone(), meta, snapshots: Arc::clone(&self.snapshots) }
+    }
+}
+
+impl RaftStateMachine<Config> for StateMachine {
+    type SnapshotData = SnapshotFile;
+    type SnapshotBuilder = Builder;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
+        Ok((self.last_applied, self.membership.clone()))
+    }
+
+    /// Answers the writers once the whole batch is published, so that they can read it.
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Config>>> + Unpin + OptionalSend,
+    {
+        let (start, mut count) = (clock::now(), 0_u32);
+        let mut answers: Vec<(ApplyResponder<Config>, Outcome)> = Vec::new();
+        let mut all_changes: Option<Changes> = None;
+        while let Some((entry, responder)) = entries.try_next().await? {
+            #[cfg(test)]
+            let command = crate::sim::seams::command(&entry.payload);
+            let outcome = match entry.payload {
+                EntryPayload::Blank => Outcome::Done,
+                EntryPayload::Membership(membership) => {
+                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                    Outcome::Done
+                }
+                EntryPayload::Normal(proposal) => {
+                    // Concurrent writes may be appended in another order than that in which they got their times.
+                    self.at = self.at.max(proposal.at);
+                    let (outcome, changes) =
+                        self.store.apply(consul_index(entry.log_id.index), self.at, proposal.command);
+                    match &mut all_changes {
+                        Some(all) => all.merge(changes),
+                        None => all_changes = Some(changes),
+                    }
+                    outcome
+                }
+            };
+            self.last_applied = Some(entry.log_id);
+            count += 1;
+            #[cfg(test)]
+            crate::sim::seams::applied(&self.snapshots.place(), entry.log_id, command.as_ref(), &outcome, &self.store);
+            if let Some(responder) = responder {
+                answers.push((responder, outcome));
+            }
+        }
+        self.publish(all_changes.as_ref());
+        for (responder, outcome) in answers {
+            responder.send(outcome);
+        }
+        // Only the batch is timed; each entry counts its share.
+        let share = clock::now().since(start).as_secs_f64() * 1_000.0 / f64::from(count.max(1));
+        self.apply_time.record_many(share, count as usize);
+        self.batch_entries.set(count);
+        Ok(())
+    }
+
+    /// `compaction` triggers this.
+    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
+        Some(self.builder())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        self.builder()
+    }
+
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, body: SnapshotFile) -> io::Result<()> {
+        let body = self.adopt(body).await?;
+        let (body, store) = blocking(move || {
+            let store = Store::load(body.reader()).map_err(io::Error::other)?;
+            Ok((body, store))
+        })
+        .await?;
+        self.store = store;
+        self.last_applied = meta.last_log_id;
+        self.membership = meta.last_membership.clone();
+        self.at = body.meta.at;
+        #[cfg(test)]
+        crate::sim::seams::installed(&self.snapshots.place(), meta.last_log_id, &self.store);
+        self.publish(Some(&Changes::everything()));
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Config, SnapshotFile>>> {
+        Ok(self.snapshots.newest().map(snapshot))
+    }
+}
+
+fn snapshot(body: SnapshotFile) -> SnapshotOf<Config, SnapshotFile> {
+    Snapshot { meta: body.openraft_meta(), snapshot: body }
+}
+
+/// Writes the state as it was when the builder was made, while further entries are applied.
+pub(crate) struct Builder {
+    store: Store,
+    meta: SnapshotMetadata,
+    snapshots: Arc<Snapshots>,
+}
+
+impl RaftSnapshotBuilder<Config> for Builder {
+    type SnapshotData = SnapshotFile;
+
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Config, SnapshotFile>> {
+        let (store, meta, snapshots) = (self.store.clone(), self.meta.clone(), Arc::clone(&self.snapshots));
+        let written = blocking(move || snapshots.write(&meta, |out| store.dump(out))).await;
+        let error = match written {
+            Ok(body) => return Ok(snapshot(body)),
+            Err(error) => error,
+        };
+        // An error would stop openraft. The log still has everything, so the old snapshot is returned instead.
+        tracing::warn!(
+            target: "agent.server.raft",
+            { path = %self.snapshots.place(), error = %error },
+            "failed to write a snapshot, the old one is kept: make room on that disk, will retry"
+        );
+        metrics::counter!("quorate.raft.snapshots_failed").increment(1);
+        Ok(snapshot(self.snapshots.newest().unwrap_or_else(SnapshotFile::empty)))
+    }
+}

@@ -1,0 +1,177 @@
+//! openraft's clients with a peer that answers over real sockets.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use agent_rpc::{Pool, Refusal, RefusalCode, Service, payload, serve};
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use agent_tls::Certificates;
+use openraft::errors::RPCError;
+use openraft::network::{RPCOption, RaftNetworkFactory as _, RaftNetworkV2 as _};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use tokio::sync::mpsc;
+
+use super::client::{CHUNK_BYTES, ClientFactory};
+use super::message::{FORMAT, Message, Request, Response, VoteResponseRecord};
+use super::snapshot_transfer_tests::{LIMITS, LONG, port};
+use crate::election::observations::Observations;
+use crate::election::vote_reason::{Objection, VoteReason};
+use crate::storage::file::MemoryDisk;
+use crate::storage::log::{LogStore, SEGMENT_BYTES_IN_MEMORY};
+use crate::types::{Config, LogId, Peer, ServerId, Vote};
+
+const PURGED: u64 = 9;
+
+type Answer = AppendEntriesResponse<Config>;
+
+/// Runs `test` with clients whose log begins after entry 9, and with a peer that answers with `respond`; none refuses a
+/// message as malformed.
+async fn with_peer<T, F: Future<Output = T>>(
+    respond: impl Fn(Message) -> Option<Response> + Send + Sync + 'static,
+    test: impl FnOnce(ClientFactory, Peer) -> F,
+) -> T {
+    let tasks = Tasks::new();
+    let (notices, _received) = mpsc::channel(16);
+    let (log, _) = LogStore::open(
+        Arc::new(MemoryDisk::default()),
+        SEGMENT_BYTES_IN_MEMORY,
+        false,
+        Box::new(|text| panic!("the log failed: {text}")),
+    )
+    .expect("a log");
+    log.purge_now(LogId::new_term_index(1, PURGED)).await.expect("purged");
+    let listener = port().await;
+    let peer = Peer { name: "two".to_owned(), address: listener.local_addr().expect("an address").to_string() };
+    let respond = Arc::new(respond);
+    let handler = Arc::new(move |call: agent_rpc::Call| {
+        let request: Request = payload::decode(FORMAT, &call.payload).expect("decoded");
+        let response = respond(request.message).map(|response| payload::encode(FORMAT, &response));
+        let reply = response.ok_or_else(|| Refusal::new(RefusalCode::Malformed, "unknown"));
+        Box::pin(async move { reply }) as _
+    });
+    serve(listener, vec![(Service::Raft, handler)], None, LIMITS, Certificates::default(), &tasks);
+    let own = Peer { name: "one".to_owned(), address: "127.0.0.1:1".to_owned() };
+    let clients = ClientFactory {
+        id: ServerId(1),
+        pool: Pool::new(None, &tasks),
+        observed: Observations::new(ServerId(1), own, notices),
+        log: log.clone(),
+        chunk_bytes: CHUNK_BYTES,
+    };
+    let result = test(clients, peer).await;
+    log.close().await;
+    assert!(tasks.end(Duration::from_secs(60)).await, "every task ends");
+    result
+}
+
+/// Sends a message without entries after `prev` to a peer that answers `answer`.
+async fn append(is_for_heartbeats: bool, prev: Option<u64>, answer: Answer) -> Result<Answer, RPCError<Config>> {
+    let respond = move |_| Some(Response::Append(answer.clone().into()));
+    with_peer(respond, async |mut clients, peer| {
+        let mut client = match is_for_heartbeats {
+            true => clients.new_heartbeat_client(ServerId(2), &peer).await,
+            false => clients.new_client(ServerId(2), &peer).await,
+        };
+        let request = AppendEntriesRequest {
+            vote: Vote::new_committed(1, ServerId(1)),
+            prev_log_id: prev.map(|index| LogId::new_term_index(1, index)),
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        client.append_entries(request, RPCOption::new(LONG)).await
+    })
+    .await
+}
+
+#[track_caller]
+fn check(found: Result<Answer, RPCError<Config>>, expected: Result<Answer, &str>) {
+    match (found, expected) {
+        (Ok(found), Ok(expected)) => assert_eq!(found, expected),
+        (Err(RPCError::Network(error)), Err(text)) => assert!(error.to_string().contains(text), "{error}"),
+        (found, expected) => panic!("{found:?}, expected {expected:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_stream_whose_next_entries_are_purged_ends_with_an_error() {
+    let purged = "entries up to 9 are purged: a snapshot is needed";
+    check(append(false, Some(10), Answer::Success).await, Ok(Answer::Success));
+    check(append(false, Some(9), Answer::Success).await, Ok(Answer::Success));
+    check(append(false, Some(8), Answer::Success).await, Err(purged));
+    check(append(false, None, Answer::Success).await, Err(purged));
+    check(append(true, Some(8), Answer::Success).await, Ok(Answer::Success));
+    check(append(true, None, Answer::Success).await, Ok(Answer::Success));
+}
+
+#[tokio::test]
+async fn a_peer_that_installs_a_snapshot_answers_heartbeats_and_takes_no_entries() {
+    let installing = Answer::PartialSuccess(None);
+    check(append(false, Some(9), installing.clone()).await, Err("it is still installing a snapshot"));
+    check(append(true, Some(9), installing.clone()).await, Ok(installing));
+}
+
+#[tokio::test]
+async fn a_peer_of_an_earlier_version_is_offered_stamps_once() {
+    let offers = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&offers);
+    let respond = move |message| match message {
+        Message::Append(_) => Some(Response::Append(Answer::Success.into())),
+        _ => {
+            counted.fetch_add(1, Ordering::Relaxed);
+            None
+        }
+    };
+    with_peer(respond, async |mut clients, peer| {
+        let mut client = clients.new_heartbeat_client(ServerId(2), &peer).await;
+        for _ in 0..3 {
+            let vote = Vote::new_committed(1, ServerId(1));
+            let request = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+            check(client.append_entries(request, RPCOption::new(LONG)).await, Ok(Answer::Success));
+        }
+    })
+    .await;
+    assert_eq!(offers.load(Ordering::Relaxed), 1);
+}
+
+/// Whether this server considers itself excluded after a voter's refusal.
+async fn is_excluded_by(respond: impl Fn(Message) -> Option<Response> + Send + Sync + 'static) -> bool {
+    with_peer(respond, async |mut clients, peer| {
+        let observed = clients.observed.clone();
+        let mut client = clients.new_client(ServerId(2), &peer).await;
+        let request = VoteRequest::new(Vote::new(3, ServerId(1)), None);
+        let response = client.pre_vote(request, RPCOption::new(LONG)).await.expect("answered");
+        assert!(!response.vote_granted);
+        observed.elections.is_excluded(clock::now())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn an_objection_is_understood_from_voters_of_this_version_and_of_earlier_ones() {
+    let refused = |text: &str| {
+        let response = VoteResponse::<Config>::new(Vote::new(3, ServerId(2)), None, false);
+        VoteResponseRecord::new(&response, text.to_owned())
+    };
+    let current = move |objection| {
+        move |message| match message {
+            Message::RequestVote { is_pre_vote: true, .. } => {
+                Some(Response::VoteWithObjection { response: refused("no"), objection })
+            }
+            other => panic!("{other:?}"),
+        }
+    };
+    assert!(is_excluded_by(current(Some(Objection::NotInConfiguration))).await);
+    assert!(!is_excluded_by(current(None)).await);
+    let earlier = move |text: String| {
+        move |message| match message {
+            Message::RequestVote { .. } => None,
+            Message::PreVote(_) => Some(Response::Vote(refused(&text))),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert!(is_excluded_by(earlier(VoteReason::duplicate_id().text)).await);
+    assert!(!is_excluded_by(earlier("its log is ahead".to_owned())).await);
+}

@@ -1,0 +1,418 @@
+//! The messages between Raft servers as they travel: our own structs, so that openraft may change its own. `client`
+//! and `request` send them, `server` answers. A changed struct is a new variant at the end of its enum; golden bytes in
+//! the tests hold the existing ones.
+
+use agent_store::command::Command;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use serde::{Deserialize, Serialize};
+use shared_time::WallTime;
+
+use crate::election::vote_reason::Objection;
+use crate::membership::operator::{Operation, OperationResult};
+use crate::storage::record::{DecodeError, IdBytes, LogIdRecord, MembershipRecord, VoteRecord};
+use crate::storage::snapshot::SnapshotFileId;
+use crate::types::{Config, Entry, LogId, Payload, Proposal, ServerId, Stamp, Vote};
+
+/// The format number of every payload of this service.
+pub(crate) const FORMAT: u8 = 1;
+
+/// A message and the ID of its receiver, because another server may have taken over the address.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Request {
+    pub(crate) to: IdBytes,
+    pub(crate) message: Message,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Message {
+    Append(AppendRequestRecord),
+    Vote(VoteRequestRecord),
+    PreVote(VoteRequestRecord),
+    Transfer(TransferRequestRecord),
+    Snapshot(SnapshotChunk),
+    Operate(Operation),
+    /// From the leader to a server without a log: it is a learner and may accept entries.
+    AdmitLearner(VoteRecord),
+    /// Asks whether there is disk space for more entries.
+    HasSpace,
+    /// Like `Vote` and `PreVote`, and answered with `VoteWithObjection`. Earlier versions refuse it as malformed.
+    RequestVote {
+        request: VoteRequestRecord,
+        is_pre_vote: bool,
+    },
+    /// Asks for the address that the server advertises. Earlier versions refuse it as malformed.
+    Address,
+    /// Like `Append`, with the stamps of earlier entries that the follower compares with its own. Earlier versions
+    /// refuse it as malformed.
+    StampedAppend(AppendRequestRecord, Vec<StampRecord>),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Response {
+    Append(AppendResponseRecord),
+    Vote(VoteResponseRecord),
+    Transfer(TransferResponseRecord),
+    Snapshot(SnapshotChunkResponse),
+    Operation(OperationResult),
+    /// The response to entries or a snapshot: this server has no log, and accepted nothing.
+    NoLog,
+    Admitted,
+    HasSpace(bool),
+    VoteWithObjection {
+        response: VoteResponseRecord,
+        objection: Option<Objection>,
+    },
+    Address(String),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AppendRequestRecord {
+    vote: VoteRecord,
+    prev: Option<LogIdRecord>,
+    commit: Option<LogIdRecord>,
+    entries: Vec<EntryRecord>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StampRecord {
+    id: LogIdRecord,
+    at_micros: i64,
+}
+
+impl From<Stamp> for StampRecord {
+    fn from(stamp: Stamp) -> Self {
+        Self { id: stamp.id.into(), at_micros: stamp.at.micros() }
+    }
+}
+
+impl From<&StampRecord> for Stamp {
+    fn from(record: &StampRecord) -> Self {
+        Self { id: record.id.into(), at: WallTime::from_micros(record.at_micros) }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct EntryRecord {
+    at: LogIdRecord,
+    payload: PayloadRecord,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum PayloadRecord {
+    Blank,
+    Command { at_micros: i64, command: Command },
+    Membership(MembershipRecord),
+}
+
+impl From<Entry> for EntryRecord {
+    fn from(entry: Entry) -> Self {
+        let payload = match entry.payload {
+            Payload::Blank => PayloadRecord::Blank,
+            Payload::Normal(Proposal { at, command }) => PayloadRecord::Command { at_micros: at.micros(), command },
+            Payload::Membership(membership) => PayloadRecord::Membership((&membership).into()),
+        };
+        Self { at: entry.log_id.into(), payload }
+    }
+}
+
+impl EntryRecord {
+    fn into_entry(self) -> Result<Entry, DecodeError> {
+        let payload = match self.payload {
+            PayloadRecord::Blank => Payload::Blank,
+            PayloadRecord::Command { at_micros, command } => {
+                Payload::Normal(Proposal { at: WallTime::from_micros(at_micros), command })
+            }
+            PayloadRecord::Membership(membership) => Payload::Membership(membership.try_into()?),
+        };
+        Ok(Entry { log_id: self.at.into(), payload })
+    }
+}
+
+impl From<AppendEntriesRequest<Config>> for AppendRequestRecord {
+    fn from(request: AppendEntriesRequest<Config>) -> Self {
+        Self {
+            vote: (&request.vote).into(),
+            prev: request.prev_log_id.map(Into::into),
+            commit: request.leader_commit.map(Into::into),
+            entries: request.entries.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl AppendRequestRecord {
+    pub(crate) fn into_request(self) -> Result<AppendEntriesRequest<Config>, DecodeError> {
+        let entries: Result<Vec<Entry>, DecodeError> = self.entries.into_iter().map(EntryRecord::into_entry).collect();
+        Ok(AppendEntriesRequest {
+            vote: self.vote.into(),
+            prev_log_id: self.prev.map(Into::into),
+            leader_commit: self.commit.map(Into::into),
+            entries: entries?,
+        })
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum AppendResponseRecord {
+    Success,
+    Partial(Option<LogIdRecord>),
+    Conflict,
+    HigherVote(VoteRecord),
+}
+
+impl From<AppendEntriesResponse<Config>> for AppendResponseRecord {
+    fn from(response: AppendEntriesResponse<Config>) -> Self {
+        match response {
+            AppendEntriesResponse::Success => Self::Success,
+            AppendEntriesResponse::PartialSuccess(upto) => Self::Partial(upto.map(Into::into)),
+            AppendEntriesResponse::Conflict => Self::Conflict,
+            AppendEntriesResponse::HigherVote(vote) => Self::HigherVote((&vote).into()),
+        }
+    }
+}
+
+impl From<AppendResponseRecord> for AppendEntriesResponse<Config> {
+    fn from(response: AppendResponseRecord) -> Self {
+        match response {
+            AppendResponseRecord::Success => Self::Success,
+            AppendResponseRecord::Partial(upto) => Self::PartialSuccess(upto.map(Into::into)),
+            AppendResponseRecord::Conflict => Self::Conflict,
+            AppendResponseRecord::HigherVote(vote) => Self::HigherVote(vote.into()),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct VoteRequestRecord {
+    vote: VoteRecord,
+    last: Option<LogIdRecord>,
+    /// The leader requested this election, to transfer the leadership.
+    transfer: bool,
+}
+
+impl From<&VoteRequest<Config>> for VoteRequestRecord {
+    fn from(request: &VoteRequest<Config>) -> Self {
+        Self {
+            vote: (&request.vote).into(),
+            last: request.last_log_id.map(Into::into),
+            transfer: request.leadership_transfer,
+        }
+    }
+}
+
+impl From<VoteRequestRecord> for VoteRequest<Config> {
+    fn from(asked: VoteRequestRecord) -> Self {
+        let mut request = Self::new(asked.vote.into(), asked.last.map(Into::into));
+        request.leadership_transfer = asked.transfer;
+        request
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct VoteResponseRecord {
+    vote: VoteRecord,
+    granted: bool,
+    last: Option<LogIdRecord>,
+    /// Why the vote was refused; empty when it was granted.
+    pub(crate) reason: String,
+}
+
+impl VoteResponseRecord {
+    pub(crate) fn new(response: &VoteResponse<Config>, reason: String) -> Self {
+        Self {
+            vote: (&response.vote).into(),
+            granted: response.vote_granted,
+            last: response.last_log_id.map(Into::into),
+            reason,
+        }
+    }
+}
+
+impl From<VoteResponseRecord> for VoteResponse<Config> {
+    fn from(response: VoteResponseRecord) -> Self {
+        Self::new(Vote::from(response.vote), response.last.map(LogId::from), response.granted)
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TransferRequestRecord {
+    pub(crate) from: VoteRecord,
+    pub(crate) to: IdBytes,
+    pub(crate) last: Option<LogIdRecord>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum TransferResponseRecord {
+    Accepted,
+    VoteChanged(VoteRecord),
+    NotFlushed(Option<LogIdRecord>),
+}
+
+/// A part of a snapshot's file. The first one is empty, and asks how much the other server has already.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SnapshotChunk {
+    pub(crate) vote: VoteRecord,
+    pub(crate) file: SnapshotFileId,
+    pub(crate) offset: u64,
+    #[serde(with = "serde_bytes_as_is")]
+    pub(crate) bytes: Vec<u8>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SnapshotChunkResponse {
+    /// Bytes received so far; the next chunk starts there.
+    Received(u64),
+    /// The snapshot is complete and installed; with this server's vote.
+    Installed(VoteRecord),
+    /// This server knows a later leader.
+    HigherVote(VoteRecord),
+    /// The snapshot was complete, its checksum was wrong, and it was deleted.
+    Damaged,
+}
+
+/// Writes a `Vec<u8>` as one run of bytes instead of a sequence of numbers.
+mod serde_bytes_as_is {
+    use serde::de::{Error, Visitor};
+    use serde::{Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(bytes)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+        struct Bytes;
+        impl Visitor<'_> for Bytes {
+            type Value = Vec<u8>;
+
+            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str("bytes")
+            }
+
+            fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
+                Ok(bytes.to_vec())
+            }
+
+            fn visit_byte_buf<E: Error>(self, bytes: Vec<u8>) -> Result<Vec<u8>, E> {
+                Ok(bytes)
+            }
+        }
+        deserializer.deserialize_byte_buf(Bytes)
+    }
+}
+
+/// A server ID as it is sent.
+pub(crate) fn id_bytes(id: ServerId) -> IdBytes {
+    id.0.to_be_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use agent_rpc::payload;
+    use agent_store::command::KvCommand;
+
+    use super::*;
+    use crate::types::{Membership, Peer};
+
+    fn at(term: u64, index: u64) -> LogId {
+        LogId::new_term_index(term, index)
+    }
+
+    #[track_caller]
+    fn check_golden(message: Message, golden: &str) {
+        let asked = Request { to: [9; 16], message };
+        let bytes = payload::encode(FORMAT, &asked);
+        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let head = format!("01{}", "09".repeat(16));
+        assert_eq!(hex.strip_prefix(&head), Some(golden));
+        let again: Request = payload::decode(FORMAT, &bytes).expect("decoded");
+        assert_eq!(format!("{again:?}"), format!("{asked:?}"));
+    }
+
+    #[test]
+    fn requests_have_these_bytes() {
+        let id = "00000000000000000000000000000003";
+        let vote = Vote::new(5, ServerId(3));
+        let request = VoteRequest::<Config>::new(vote, Some(at(4, 7)));
+        check_golden(Message::Vote((&request).into()), &format!("0105{id}0001040700"));
+        check_golden(Message::PreVote((&request).into()), &format!("0205{id}0001040700"));
+        let set = KvCommand::Set { key: "k".to_owned(), value: b"v"[..].into(), flags: 0 };
+        let command = Payload::Normal(Proposal { at: WallTime::from_micros(2), command: Command::Kv(set) });
+        let append = AppendEntriesRequest::<Config> {
+            vote: Vote::new_committed(5, ServerId(3)),
+            prev_log_id: Some(at(4, 7)),
+            leader_commit: None,
+            entries: vec![
+                Entry { log_id: at(5, 8), payload: Payload::Blank },
+                Entry { log_id: at(5, 9), payload: command },
+            ],
+        };
+        let golden = format!("0005{id}0101040700020508000509{}", GOLDEN_COMMAND);
+        check_golden(Message::Append(append.clone().into()), &golden);
+        let stamps = vec![Stamp { id: at(4, 6), at: WallTime::from_micros(1) }.into()];
+        check_golden(Message::StampedAppend(append.into(), stamps), &format!("0a{}01040602", &golden[2..]));
+        let file = SnapshotFileId { last: Some(at(4, 7).into()), size: 300, crc: 1 };
+        let chunk = SnapshotChunk { vote: (&vote).into(), file, offset: 2, bytes: b"xy".to_vec() };
+        check_golden(Message::Snapshot(chunk), &format!("0405{id}00010407ac020102027879"));
+        check_golden(Message::Operate(Operation::Transfer(Some(5))), "05010105");
+        check_golden(Message::AdmitLearner((&vote).into()), &format!("0605{id}00"));
+        check_golden(Message::HasSpace, "07");
+        check_golden(Message::Address, "09");
+        let typed = |is_pre_vote| Message::RequestVote { request: (&request).into(), is_pre_vote };
+        check_golden(typed(false), &format!("0805{id}000104070000"));
+        check_golden(typed(true), &format!("0805{id}000104070001"));
+        let transfer = TransferRequestRecord { from: (&vote).into(), to: [1; 16], last: None };
+        check_golden(Message::Transfer(transfer), &format!("0305{id}00{}00", "01".repeat(16)));
+    }
+
+    const GOLDEN_COMMAND: &str = "01040200016b017600";
+
+    #[test]
+    fn entries_survive_encoding() {
+        let peer = Peer { name: "one".to_owned(), address: "10.0.0.1:8300".to_owned() };
+        let membership = Membership::from(BTreeMap::from([(ServerId(3), peer)]));
+        let entry = Entry { log_id: at(1, 2), payload: Payload::Membership(membership) };
+        let request = AppendEntriesRequest::<Config> {
+            vote: Vote::new_committed(5, ServerId(3)),
+            prev_log_id: None,
+            leader_commit: Some(at(1, 1)),
+            entries: vec![entry.clone()],
+        };
+        let again = AppendRequestRecord::from(request).into_request().expect("whole");
+        assert_eq!(again.entries, [entry]);
+        assert_eq!((again.vote, again.leader_commit), (Vote::new_committed(5, ServerId(3)), Some(at(1, 1))));
+    }
+
+    #[test]
+    fn responses_have_these_bytes() {
+        assert_eq!(&payload::encode(FORMAT, &Response::NoLog)[..], b"\x01\x05");
+        assert_eq!(&payload::encode(FORMAT, &Response::Admitted)[..], b"\x01\x06");
+        assert_eq!(&payload::encode(FORMAT, &Response::HasSpace(true))[..], b"\x01\x07\x01");
+        let refused = VoteResponse::<Config>::new(Vote::new(7, ServerId(2)), None, false);
+        let id = [&[0; 15][..], &[2]].concat();
+        let plain = Response::Vote(VoteResponseRecord::new(&refused, "no".to_owned()));
+        assert_eq!(payload::encode(FORMAT, &plain)[..], [&b"\x01\x01\x07"[..], &id, b"\x00\x00\x00\x02no"].concat());
+        let typed = |objection| {
+            let response = VoteResponseRecord::new(&refused, "no".to_owned());
+            payload::encode(FORMAT, &Response::VoteWithObjection { response, objection })
+        };
+        let golden = |end: &[u8]| [&b"\x01\x08\x07"[..], &id, b"\x00\x00\x00\x02no", end].concat();
+        assert_eq!(typed(None)[..], golden(b"\x00"));
+        assert_eq!(typed(Some(Objection::NotInConfiguration))[..], golden(b"\x01\x00"));
+        assert_eq!(typed(Some(Objection::DuplicateId))[..], golden(b"\x01\x01"));
+    }
+
+    #[test]
+    fn responses_survive_encoding() {
+        let higher = AppendEntriesResponse::<Config>::HigherVote(Vote::new(7, ServerId(2)));
+        let partial = AppendEntriesResponse::<Config>::PartialSuccess(Some(at(1, 2)));
+        for response in [AppendEntriesResponse::Success, AppendEntriesResponse::Conflict, partial, higher] {
+            let bytes = payload::encode(FORMAT, &Response::Append(response.clone().into()));
+            let Response::Append(record) = payload::decode(FORMAT, &bytes).expect("decoded") else { panic!("another") };
+            assert_eq!(AppendEntriesResponse::<Config>::from(record), response);
+        }
+        let response = VoteResponse::<Config>::new(Vote::new(7, ServerId(2)), Some(at(1, 2)), false);
+        let record = VoteResponseRecord::new(&response, "no".to_owned());
+        assert_eq!(VoteResponse::<Config>::from(record), response);
+    }
+}

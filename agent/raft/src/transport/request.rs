@@ -1,0 +1,37 @@
+//! Sends one message to the Raft of another server, and decodes the response.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use agent_rpc::{Error, Pool, Priority, RefusalCode, Service, payload};
+
+use super::message::{FORMAT, Message, Request, Response, id_bytes};
+use crate::types::ServerId;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error(transparent)]
+    Rpc(#[from] Error),
+    /// The other server answered with something else than a response.
+    #[error(transparent)]
+    Decode(#[from] payload::DecodeError),
+}
+
+impl RequestError {
+    /// Whether the other server runs an earlier version that does not know the message.
+    pub(crate) fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Rpc(Error::Refused { refusal, .. }) if refusal.code == RefusalCode::Malformed)
+    }
+}
+
+pub(crate) async fn send(
+    pool: &Pool,
+    priority: Priority,
+    (id, address): (ServerId, SocketAddr),
+    message: Message,
+    timeout: Duration,
+) -> Result<Response, RequestError> {
+    let request = payload::encode(FORMAT, &Request { to: id_bytes(id), message });
+    let response = pool.call(address, priority, Service::Raft, request, timeout).await?;
+    Ok(payload::decode(FORMAT, &response)?)
+}

@@ -1,0 +1,372 @@
+//! Answers the messages of other Raft servers: checks them, passes them to openraft, and converts its answers. The root
+//! gives [`Server::handler`] to `rpc`.
+
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use agent_rpc::{Call, Handler, HandlerResult, Refusal, RefusalCode, payload};
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use bytes::Bytes;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse,
+};
+use openraft::{AnyError, Snapshot};
+use tokio::sync::Mutex;
+
+use super::incoming_snapshot::{IncomingSnapshot, TransferProgress};
+use super::message::{
+    FORMAT, Message, Request, Response, SnapshotChunk, SnapshotChunkResponse, StampRecord, TransferRequestRecord,
+    TransferResponseRecord, VoteResponseRecord, id_bytes,
+};
+use crate::bootstrap::agreement::Agreement;
+use crate::election::observations::Observations;
+use crate::election::vote_reason::VoteReason;
+use crate::membership::changes::Reconfiguration;
+use crate::membership::data_loss::Admission;
+use crate::membership::divergence::{self, Claims, History};
+use crate::storage::file::{blocking, is_no_space};
+use crate::storage::log::LogStore;
+use crate::storage::record::DecodeError;
+use crate::types::{Config, LogId, ServerId, Stamp, Vote, consul_index, consul_index_of};
+
+/// How long a leader's entries wait for space on a full disk. A refused leader sends them again at once.
+const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same while writes wait here for the news that they are committed, which comes with a later message.
+const SPACE_TIMEOUT_IN_FLIGHT: Duration = Duration::from_millis(250);
+
+pub(crate) struct Server {
+    pub(crate) id: ServerId,
+    pub(crate) log: LogStore,
+    pub(crate) reconfiguration: Reconfiguration,
+    pub(crate) observed: Observations,
+    pub(crate) agreement: Agreement,
+    pub(crate) incoming: Arc<Mutex<IncomingSnapshot>>,
+    pub(crate) admission: Admission,
+    /// A received snapshot is being installed.
+    pub(crate) is_installing: AtomicBool,
+    /// The log says once that this server lost entries.
+    pub(crate) is_loss_logged: AtomicBool,
+    /// Stops this server when its entries contradict its leader's.
+    pub(crate) tasks: Tasks,
+}
+
+/// Sets the flag until it is dropped, also when the sender disconnects while its snapshot is installed.
+struct Installing<'a>(&'a AtomicBool);
+
+impl<'a> Installing<'a> {
+    fn new(flag: &'a AtomicBool) -> Self {
+        flag.store(true, Ordering::Relaxed);
+        Self(flag)
+    }
+}
+
+impl Drop for Installing<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
+}
+
+impl From<DecodeError> for Refusal {
+    fn from(error: DecodeError) -> Self {
+        Self::new(RefusalCode::Malformed, error.to_string())
+    }
+}
+
+fn failed(error: impl std::fmt::Display) -> Refusal {
+    Refusal::new(RefusalCode::Failed, error.to_string())
+}
+
+impl Server {
+    pub(crate) fn handler(self) -> Handler {
+        let this = Arc::new(self);
+        Arc::new(move |call| {
+            let this = Arc::clone(&this);
+            Box::pin(async move { this.answer(call).await })
+        })
+    }
+
+    async fn answer(&self, call: Call) -> HandlerResult {
+        let request: Request = payload::decode(FORMAT, &call.payload)?;
+        if request.to != id_bytes(self.id) || self.observed.elections.is_copy() {
+            let copy = if self.observed.elections.is_copy() { "a copy of " } else { "" };
+            return Err(Refusal::new(RefusalCode::WrongServer, format!("this is {copy}server {}", self.id)));
+        }
+        let from = call.peer.ip();
+        let response = match request.message {
+            Message::Append(record) => self.append(record.into_request()?, &[], call.payload.len()).await?,
+            Message::StampedAppend(record, stamps) => {
+                self.append(record.into_request()?, &stamps, call.payload.len()).await?
+            }
+            // Earlier versions send these two messages, and recognise an objection by its text.
+            Message::Vote(request) => Response::Vote(self.vote(request.into(), from, false).await?.0),
+            Message::PreVote(request) => Response::Vote(self.vote(request.into(), from, true).await?.0),
+            Message::RequestVote { request, is_pre_vote } => {
+                let (response, reason) = self.vote(request.into(), from, is_pre_vote).await?;
+                Response::VoteWithObjection { response, objection: reason.objection }
+            }
+            Message::Transfer(record) => Response::Transfer(self.transfer(record).await?),
+            Message::Snapshot(chunk) if self.needs_admission(&Vote::from(chunk.vote)) => Response::NoLog,
+            Message::Snapshot(chunk) => Response::Snapshot(self.receive_snapshot(chunk).await?),
+            Message::Operate(operation) => Response::Operation(self.reconfiguration.execute(operation).await.into()),
+            Message::AdmitLearner(leader) => {
+                self.admission.grant(&leader.into());
+                Response::Admitted
+            }
+            Message::HasSpace => Response::HasSpace(self.log.no_space().borrow().is_none() && !self.log.is_slow()),
+            // A server without a log is nobody's original: the directory was moved away from it.
+            Message::Address if self.reconfiguration.core.metrics().borrow_watched().last_log_index.is_none() => {
+                Response::NoLog
+            }
+            Message::Address => Response::Address(self.observed.elections.own_address()),
+        };
+        Ok::<Bytes, Refusal>(payload::encode(FORMAT, &response))
+    }
+
+    /// `bytes` is the length of the message.
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<Config>,
+        stamps: &[StampRecord],
+        bytes: usize,
+    ) -> Result<Response, Refusal> {
+        if self.needs_admission(&request.vote) {
+            return Ok(Response::NoLog);
+        }
+        self.check_history(Claims {
+            vote: request.vote,
+            committed: request.leader_commit,
+            ids: request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)),
+            stamps: stamps.iter().map(Stamp::from).chain(request.entries.iter().map(Stamp::of)),
+        })?;
+        if !request.entries.is_empty()
+            && self.log.has_space(bytes as u64, Duration::ZERO).await.is_err()
+            && let Some(response) = self.wait_for_space(&request, bytes as u64).await?
+        {
+            return Ok(Response::Append(response.into()));
+        }
+        // Recorded before openraft's metrics show the leader. An earlier leader is answered with a later term.
+        let term = request.vote.leader_id.term;
+        if term >= self.reconfiguration.core.metrics().borrow_watched().current_term {
+            self.observed.contact.record(term, clock::now());
+        }
+        // A heartbeat continues what this server acknowledged. Entries may also be sent to find where the logs diverge.
+        let acknowledged = request.prev_log_id.filter(|_| request.entries.is_empty());
+        let committed = request.leader_commit;
+        let response = self.pass_to_openraft(request).await?;
+        if matches!(response, AppendEntriesResponse::Conflict) {
+            if let Some(entry) = committed {
+                self.observed.required_entry.raise_to(entry);
+            }
+            if let Some(entry) = acknowledged {
+                self.record_loss(entry);
+            }
+        }
+        Ok(Response::Append(response.into()))
+    }
+
+    /// Takes what the message says of earlier entries, and waits until there is space for its own. A leader that lost its
+    /// office because its disk is full learns in this way that its last writes are committed.
+    async fn wait_for_space(
+        &self,
+        request: &AppendEntriesRequest<Config>,
+        bytes: u64,
+    ) -> Result<Option<AppendEntriesResponse<Config>>, Refusal> {
+        let (vote, prev_log_id, leader_commit) = (request.vote, request.prev_log_id, request.leader_commit);
+        let response = self
+            .pass_to_openraft(AppendEntriesRequest { vote, prev_log_id, leader_commit, entries: Vec::new() })
+            .await?;
+        if matches!(response, AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_)) {
+            return Ok(Some(response));
+        }
+        let is_in_flight = {
+            let metrics = self.reconfiguration.core.metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.last_log_index > metrics.local_committed.map(|committed| committed.index)
+        };
+        let timeout = if is_in_flight { SPACE_TIMEOUT_IN_FLIGHT } else { SPACE_TIMEOUT };
+        let space = self.log.has_space(bytes, timeout).await;
+        space.map(|()| None).map_err(|full| Refusal::new(RefusalCode::Failed, &*full.reason))
+    }
+
+    /// openraft answers entries and heartbeats only once an earlier snapshot is installed, however long that takes. A
+    /// heartbeat that it has received is answered here meanwhile: nothing more than before is known to match.
+    async fn pass_to_openraft(
+        &self,
+        request: AppendEntriesRequest<Config>,
+    ) -> Result<AppendEntriesResponse<Config>, Refusal> {
+        let core = &self.reconfiguration.core;
+        let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
+        let mut response = pin!(core.append_entries(request));
+        if is_heartbeat && self.is_installing.load(Ordering::Relaxed) {
+            // This is behind the heartbeat in openraft's queue: by then the leader's lease is renewed.
+            let current_vote = core.with_raft_state(|state| *state.vote_ref());
+            tokio::select! {
+                biased;
+                response = &mut response => return response.map_err(failed),
+                current = current_vote => if current.map_err(failed)? == vote {
+                    return Ok(AppendEntriesResponse::PartialSuccess(None));
+                }
+            }
+        }
+        response.await.map_err(failed)
+    }
+
+    async fn vote(
+        &self,
+        request: VoteRequest<Config>,
+        from: IpAddr,
+        is_pre_vote: bool,
+    ) -> Result<(VoteResponseRecord, VoteReason), Refusal> {
+        let (core, peers) = (&self.reconfiguration.core, &self.observed.peers);
+        let (response, reason) = match self.check_candidate(&request, from) {
+            Err(reason) => {
+                let current = core.metrics().borrow_watched().vote;
+                (VoteResponse::new(current, None, false), reason)
+            }
+            Ok(()) => {
+                let asked = request.clone();
+                let response = if is_pre_vote { core.pre_vote(asked).await } else { core.vote(asked).await };
+                let response = response.map_err(failed)?;
+                let is_unknown = peers.is_unknown(request.vote.leader_id.voted_for);
+                let reason = VoteReason::of_response(&request, &response, is_unknown, |id| peers.name_of(id));
+                (response, reason)
+            }
+        };
+        self.observed.elections.cast_vote(&request, response.vote_granted, &reason.text, is_pre_vote);
+        Ok((VoteResponseRecord::new(&response, reason.text.clone()), reason))
+    }
+
+    /// Refuses candidates beyond the rules of Raft, which hold for servers that have kept all they acknowledged. A
+    /// server without a log does not know what it acknowledged before: it votes only for servers that it agreed to form
+    /// a cluster with.
+    fn check_candidate(&self, request: &VoteRequest<Config>, from: IpAddr) -> Result<(), VoteReason> {
+        if self.has_no_log_for(&request.vote) {
+            let text = "its log is empty: it must not vote until it was removed and added again; where nobody can be \
+                        elected without it, recover with raft/peers.json, which raft/peers.info explains";
+            return Err(text.to_owned().into());
+        }
+        if self.observed.peers.is_duplicate(request.vote.leader_id.voted_for, from) {
+            return Err(VoteReason::duplicate_id());
+        }
+        let Some(missing) = self.observed.required_entry.missing_from(request.last_log_id.as_ref()) else {
+            return Ok(());
+        };
+        let index = consul_index_of(Some(&missing));
+        let text =
+            format!("the candidate lacks entry {index}, which is committed, or which this server has acknowledged");
+        Err(text.into())
+    }
+
+    /// The leader counts on an entry that this server acknowledged and no longer has.
+    fn record_loss(&self, acknowledged: LogId) {
+        self.observed.required_entry.raise_to(acknowledged);
+        if !self.is_loss_logged.swap(true, Ordering::Relaxed) {
+            let last = self.reconfiguration.core.metrics().borrow_watched().last_log_index;
+            tracing::error!(
+                target: "agent.server.raft",
+                { acknowledged = consul_index_of(Some(&acknowledged)), last = last.map_or(0, consul_index) },
+                "this server has lost entries of its Raft log that it had acknowledged: its data directory is an older \
+                 copy, or its disk lost them; the leader sends them again"
+            );
+        }
+    }
+
+    /// Whether this server has no log, and did not agree to form a cluster with that leader or candidate.
+    fn has_no_log_for(&self, vote: &Vote) -> bool {
+        let is_empty = self.reconfiguration.core.metrics().borrow_watched().last_log_index.is_none();
+        is_empty && !self.agreement.includes(vote.leader_id.voted_for)
+    }
+
+    /// Whether this server has no log, and the leader has not admitted it as a learner yet.
+    fn needs_admission(&self, leader: &Vote) -> bool {
+        let needs_admission = self.has_no_log_for(leader) && !self.admission.is_granted_by(leader);
+        if needs_admission && self.admission.start_logging() {
+            let leader = leader.leader_id.voted_for;
+            tracing::info!(
+                target: "agent.server.raft",
+                { %leader },
+                "this server has no Raft log: it waits for the leader to add it, anew if it was a voter before"
+            );
+        }
+        needs_admission
+    }
+
+    /// Stops this server if its log contradicts the leader's. openraft would miss that, or take it for a bug of its own.
+    fn check_history(
+        &self,
+        claims: Claims<impl Iterator<Item = LogId>, impl Iterator<Item = Stamp>>,
+    ) -> Result<(), Refusal> {
+        let history = {
+            let metrics = self.reconfiguration.core.metrics();
+            let metrics = metrics.borrow_watched();
+            History { vote: metrics.vote, committed: metrics.local_committed, stamp_at: |index| self.log.stamp(index) }
+        };
+        let leader = claims.vote.leader_id.voted_for;
+        let Some(index) = history.contradiction(claims) else { return Ok(()) };
+        let name = |id| self.observed.peers.name_of(id);
+        let text = divergence::describe(&name(self.id), &name(leader), index);
+        self.tasks.fail(text.clone());
+        Err(Refusal::new(RefusalCode::Conflict, text))
+    }
+
+    async fn transfer(&self, record: TransferRequestRecord) -> Result<TransferResponseRecord, Refusal> {
+        let from = Vote::from(record.from);
+        let to = ServerId(u128::from_be_bytes(record.to));
+        if to == self.id {
+            let leader = self.observed.peers.name_of(from.leader_id.voted_for);
+            self.observed.elections.set_cause(&format!("{leader} handed its leadership over"));
+        }
+        let request = TransferLeaderRequest::new(from, to, record.last.map(Into::into));
+        let response = self.reconfiguration.core.handle_transfer_leader(request).await.map_err(failed)?;
+        Ok(match response {
+            Ok(()) => TransferResponseRecord::Accepted,
+            Err(TransferLeaderError::VoteChanged { actual, .. }) => {
+                TransferResponseRecord::VoteChanged((&actual).into())
+            }
+            Err(TransferLeaderError::LogNotFlushed { actual, .. }) => {
+                TransferResponseRecord::NotFlushed(actual.map(Into::into))
+            }
+        })
+    }
+
+    async fn receive_snapshot(&self, chunk: SnapshotChunk) -> Result<SnapshotChunkResponse, Refusal> {
+        let vote = Vote::from(chunk.vote);
+        let current = self.reconfiguration.core.metrics().borrow_watched().vote;
+        if current.leader_id.term > vote.leader_id.term {
+            return Ok(SnapshotChunkResponse::HigherVote((&current).into()));
+        }
+        let committed = chunk.file.last.map(LogId::from);
+        self.check_history(Claims { vote, committed, ids: std::iter::empty(), stamps: std::iter::empty() })?;
+        let mut incoming = Arc::clone(&self.incoming).lock_owned().await;
+        let added = blocking(move || incoming.add(&chunk).map(|progress| (progress, incoming))).await;
+        if let Err(error) = &added
+            && is_no_space(error)
+        {
+            tracing::warn!(target: "agent.server.raft", %error, "no space for the snapshot that the leader sends");
+            tokio::time::sleep(SPACE_TIMEOUT).await;
+        }
+        let (progress, mut incoming) = added.map_err(failed)?;
+        match progress {
+            TransferProgress::Received(bytes) => Ok(SnapshotChunkResponse::Received(bytes)),
+            TransferProgress::Damaged => Ok(SnapshotChunkResponse::Damaged),
+            TransferProgress::Complete(body) => {
+                let snapshot = Snapshot { meta: body.openraft_meta(), snapshot: body };
+                let installing = Installing::new(&self.is_installing);
+                let installed = self.reconfiguration.core.install_full_snapshot(vote, snapshot).await;
+                drop(installing);
+                let installed = installed.map_err(|fatal| failed(AnyError::new(&fatal)))?;
+                // openraft skips a snapshot of entries that it knows as committed, though they may not be on disk yet.
+                self.log.flush().await.map_err(failed)?;
+                if let Err(error) = blocking(move || incoming.discard()).await {
+                    tracing::warn!(target: "agent.server.raft", %error, "cannot remove the file of a received snapshot");
+                }
+                Ok(SnapshotChunkResponse::Installed((&installed.vote).into()))
+            }
+        }
+    }
+}

@@ -1,0 +1,402 @@
+//! The client end of one connection: connects, then multiplexes concurrent calls.
+//!
+//! A call that fails reports whether its request may have been sent, which decides whether a retry is safe.
+//! `pool` opens the connections.
+
+use std::collections::HashMap;
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use agent_runtime::tasks::Tasks;
+use agent_runtime::{clock, partition};
+use agent_tls::RpcClient;
+use agent_tls::handshake::explain;
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt;
+use parking_lot::{Mutex, MutexGuard};
+use shared_time::Moment;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_util::codec::{Encoder, FramedRead};
+use tokio_util::sync::CancellationToken;
+
+use super::stream::{ReadHalf, Stream, WriteHalf};
+use super::wire::{Codec, Frame, HELLO_BYTES, TLS_DEMANDED, WireError, hello, read_welcome};
+use super::{DialError, Error, FRAME_BYTES_MAX, Priority, Refusal, Service, Unsent};
+
+/// The most calls in flight on one connection. Further ones fail without being sent.
+pub(super) const IN_FLIGHT_MAX: usize = 4_096;
+/// Frames queued for the writer. A full queue delays the callers.
+const QUEUE_LENGTH: usize = 256;
+/// Bytes collected for one write.
+const WRITE_BYTES: usize = 256 << 10;
+/// The connection is closed when the peer reads nothing for this long.
+pub(super) const STALL_MAX: Duration = Duration::from_secs(10);
+/// TCP keepalive: the idle time before the first probe, and the interval of further ones.
+const KEEPALIVE: Duration = Duration::from_secs(5);
+
+/// Data that the peer does not acknowledge for this long ends the connection. The kernel's retransmissions back off
+/// exponentially, so after a partition of minutes a heartbeat would otherwise wait for minutes.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(4);
+
+/// A connection to another agent. Clones share it, and it closes with the last of them.
+#[derive(Clone)]
+pub struct Connection {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    address: SocketAddr,
+    is_encrypted: bool,
+    priority: Priority,
+    out: mpsc::Sender<Outgoing>,
+    shared: Arc<Shared>,
+    next: AtomicU64,
+}
+
+struct Shared {
+    pending: Mutex<PendingCalls>,
+    closed: CancellationToken,
+}
+
+#[derive(Default)]
+struct PendingCalls {
+    calls: HashMap<u64, PendingCall>,
+    /// Calls that were sent and then given up, and whose cancellation is still to be sent.
+    cancelled: Vec<u64>,
+    is_closed: bool,
+}
+
+struct PendingCall {
+    outcome: oneshot::Sender<CallOutcome>,
+    /// The request may have been sent.
+    sent: bool,
+}
+
+enum CallOutcome {
+    Reply(Bytes),
+    Refused(Refusal),
+    Closed { sent: bool },
+}
+
+enum Outgoing {
+    Request {
+        id: u64,
+        service: Service,
+        deadline: Moment,
+        payload: Bytes,
+    },
+    /// Wakes the writer for [`PendingCalls::cancelled`].
+    Cancel,
+}
+
+impl Connection {
+    /// Connects, from the address `source` if given and over TLS if given, and negotiates the protocol version.
+    pub(super) async fn dial(
+        address: SocketAddr,
+        priority: Priority,
+        (source, tls): (Option<IpAddr>, Option<RpcClient>),
+        within: Duration,
+        tasks: &Tasks,
+    ) -> Result<Self, DialError> {
+        let is_encrypted = tls.is_some();
+        let stream = timeout(within, connect(address, priority, source, tls)).await;
+        let stream = stream.map_err(|_| DialError::TimedOut(within))??;
+        let (out, frames) = mpsc::channel(QUEUE_LENGTH);
+        let shared = Arc::new(Shared { pending: Mutex::default(), closed: CancellationToken::new() });
+        let (read, write) = stream.into_split();
+        let (token, calls) = (tasks.token(), Arc::clone(&shared));
+        tasks.spawn("rpc client connection", async move {
+            tokio::select! {
+                () = read_frames(read, address, &calls) => {}
+                () = write_frames(write, address, frames, &calls) => {}
+                () = token.cancelled() => {}
+            }
+            calls.close();
+        });
+        Ok(Self { inner: Arc::new(Inner { address, is_encrypted, priority, out, shared, next: AtomicU64::new(1) }) })
+    }
+
+    /// A connection of a simulated network. It reports when it is `closed` and fails every call.
+    #[cfg(feature = "simulation")]
+    pub(super) fn simulated(address: SocketAddr, priority: Priority, closed: CancellationToken) -> Self {
+        let (out, _) = mpsc::channel(1);
+        let pending = Mutex::new(PendingCalls { is_closed: true, ..PendingCalls::default() });
+        let shared = Arc::new(Shared { pending, closed });
+        Self { inner: Arc::new(Inner { address, is_encrypted: false, priority, out, shared, next: AtomicU64::new(1) }) }
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.inner.address
+    }
+
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.inner.is_encrypted
+    }
+
+    pub fn priority(&self) -> Priority {
+        self.inner.priority
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.inner.shared.closed.is_cancelled()
+    }
+
+    /// Returns once the connection has ended at either end.
+    pub async fn closed(&self) {
+        self.inner.shared.closed.cancelled().await;
+    }
+
+    /// Sends a request and returns the response, unless the deadline passes before.
+    pub async fn call(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
+        let inner = &*self.inner;
+        let address = inner.address;
+        let never = |reason| Error::NeverSent { address, reason };
+        if payload.len() > FRAME_BYTES_MAX {
+            return Err(never(Unsent::TooLarge(payload.len())));
+        }
+        let id = inner.next.fetch_add(1, Ordering::Relaxed);
+        let outcome = inner.shared.register(id).map_err(never)?;
+        let guard = CallGuard { inner, id };
+        let response = async {
+            let request = Outgoing::Request { id, service, deadline, payload };
+            // When the writer has ended, every pending call has its outcome already.
+            let _ = inner.out.send(request).await;
+            outcome.await
+        };
+        match timeout(deadline.since(clock::now()), response).await {
+            Ok(Ok(CallOutcome::Reply(payload))) => Ok(payload),
+            Ok(Ok(CallOutcome::Refused(refusal))) => Err(Error::Refused { address, refusal }),
+            Ok(Ok(CallOutcome::Closed { sent: true })) => Err(Error::Closed(address)),
+            Ok(Ok(CallOutcome::Closed { sent: false }) | Err(_)) => Err(never(Unsent::Closed)),
+            Err(_) => match guard.was_sent() {
+                true => Err(Error::TimedOut(address)),
+                false => Err(never(Unsent::Deadline)),
+            },
+        }
+    }
+}
+
+/// Removes a pending call when dropped.
+struct CallGuard<'l> {
+    inner: &'l Inner,
+    id: u64,
+}
+
+impl CallGuard<'_> {
+    /// Removes the call, and returns whether its request may have been sent.
+    fn was_sent(&self) -> bool {
+        let mut pending = self.inner.shared.lock();
+        let sent = pending.calls.remove(&self.id).is_some_and(|call| call.sent);
+        if sent {
+            pending.cancelled.push(self.id);
+            drop(pending);
+            // With a full queue the writer is busy, and sends cancellations after its next write.
+            let _ = self.inner.out.try_send(Outgoing::Cancel);
+        }
+        sent
+    }
+}
+
+impl Drop for CallGuard<'_> {
+    fn drop(&mut self) {
+        self.was_sent();
+    }
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, PendingCalls> {
+        self.pending.lock()
+    }
+
+    fn register(&self, id: u64) -> Result<oneshot::Receiver<CallOutcome>, Unsent> {
+        let mut pending = self.lock();
+        if pending.is_closed {
+            return Err(Unsent::Closed);
+        }
+        if pending.calls.len() >= IN_FLIGHT_MAX {
+            metrics::counter!("quorate.rpc.over_limit").increment(1);
+            return Err(Unsent::TooMany(IN_FLIGHT_MAX));
+        }
+        let (sender, outcome) = oneshot::channel();
+        pending.calls.insert(id, PendingCall { outcome: sender, sent: false });
+        Ok(outcome)
+    }
+
+    fn complete(&self, id: u64, outcome: CallOutcome) {
+        // The caller may have given up.
+        if let Some(call) = self.lock().calls.remove(&id) {
+            let _ = call.outcome.send(outcome);
+        }
+    }
+
+    /// Marks a call as sent. False when the caller has given up, so that the request need not be sent.
+    fn mark_sent(&self, id: u64) -> bool {
+        self.lock().calls.get_mut(&id).map(|call| call.sent = true).is_some()
+    }
+
+    fn close(&self) {
+        let mut pending = self.lock();
+        pending.is_closed = true;
+        for (_, call) in pending.calls.drain() {
+            let _ = call.outcome.send(CallOutcome::Closed { sent: call.sent });
+        }
+        drop(pending);
+        self.closed.cancel();
+    }
+}
+
+pub(super) fn dial_error(error: std::io::Error) -> DialError {
+    match error.kind() {
+        ErrorKind::ConnectionRefused => DialError::Refused,
+        ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof => DialError::Closed,
+        _ if error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>()) => DialError::Tls(explain(&error)),
+        _ => DialError::Io(error.to_string()),
+    }
+}
+
+/// Opens a TCP connection, from `source` if given. With `tls`, first sends `before_tls`, then performs that handshake.
+pub(super) async fn open_stream(
+    address: SocketAddr,
+    source: Option<IpAddr>,
+    tls: Option<RpcClient>,
+    before_tls: &[u8],
+) -> Result<Stream, DialError> {
+    let failed = dial_error;
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.map_err(failed)?;
+    if let Some(source) = source.filter(|source| source.is_ipv4() == address.is_ipv4()) {
+        socket.bind(SocketAddr::new(source, 0)).map_err(failed)?;
+    }
+    partition::wait_until_unblocked(address.ip()).await;
+    let mut stream = socket.connect(address).await.map_err(failed)?;
+    set_socket_options(&stream).map_err(failed)?;
+    match tls {
+        None => Ok(Stream::Plain(stream)),
+        Some(RpcClient { config, name }) => {
+            stream.write_all(before_tls).await.map_err(failed)?;
+            let connected = TlsConnector::from(config).connect(name, stream).await;
+            Ok(Stream::Tls(Box::new(connected.map_err(failed)?.into())))
+        }
+    }
+}
+
+async fn connect(
+    address: SocketAddr,
+    priority: Priority,
+    source: Option<IpAddr>,
+    tls: Option<RpcClient>,
+) -> Result<Stream, DialError> {
+    let failed = dial_error;
+    let mut stream = open_stream(address, source, tls, &[]).await?;
+    let bytes = stream.bytes();
+    bytes.write_all(&hello(priority)).await.map_err(failed)?;
+    bytes.flush().await.map_err(failed)?;
+    let mut welcome = [0; HELLO_BYTES];
+    // With TLS 1.3, the server refuses this agent's certificate only now.
+    bytes.read_exact(&mut welcome).await.map_err(failed)?;
+    if welcome == TLS_DEMANDED {
+        return Err(DialError::Tls(
+            "the server demands it: set ca_file, cert_file, key_file and verify_outgoing".into(),
+        ));
+    }
+    read_welcome(welcome).map_err(DialError::Protocol)?;
+    Ok(stream)
+}
+
+/// Socket options of both ends: no delay, and detection of a vanished peer.
+pub(super) fn set_socket_options(stream: &TcpStream) -> std::io::Result<()> {
+    stream.set_nodelay(true)?;
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE).with_retries(3);
+    let socket = SockRef::from(stream);
+    socket.set_tcp_keepalive(&keepalive)?;
+    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))
+}
+
+/// Reads responses until the peer closes the connection or sends an invalid frame.
+async fn read_frames(read: ReadHalf, from: SocketAddr, shared: &Shared) {
+    let mut frames = FramedRead::new(read, Codec);
+    while let Some(frame) = frames.next().await {
+        partition::wait_until_unblocked(from.ip()).await;
+        match frame {
+            Ok(Frame::Reply { id, payload }) => shared.complete(id, CallOutcome::Reply(payload)),
+            Ok(Frame::Refusal { id, refusal }) => shared.complete(id, CallOutcome::Refused(refusal)),
+            // The peer's process ended without closing the TLS session, or the network failed.
+            Err(WireError::Io(_)) => return,
+            Ok(Frame::Request { .. } | Frame::Cancel { .. }) | Err(_) => {
+                metrics::counter!("quorate.rpc.garbage").increment(1);
+                return;
+            }
+        }
+    }
+}
+
+/// Writes requests until the last clone of the connection is dropped or the peer stops reading.
+async fn write_frames(mut write: WriteHalf, to: SocketAddr, mut frames: mpsc::Receiver<Outgoing>, shared: &Shared) {
+    let mut bytes = BytesMut::new();
+    while let Some(first) = frames.recv().await {
+        partition::wait_until_unblocked(to.ip()).await;
+        let mut next = Some(first);
+        while let Some(frame) = next {
+            if !encode(frame, shared, &mut bytes) {
+                return;
+            }
+            next = if bytes.len() < WRITE_BYTES { frames.try_recv().ok() } else { None };
+        }
+        // Cancellations whose wake-up found the queue full.
+        if !encode_cancelled(shared, &mut bytes) || !flush(&mut write, &mut bytes).await {
+            return;
+        }
+    }
+}
+
+fn encode_cancelled(shared: &Shared, bytes: &mut BytesMut) -> bool {
+    let cancelled = std::mem::take(&mut shared.lock().cancelled);
+    cancelled.into_iter().all(|id| Codec.encode(Frame::Cancel { id }, bytes).is_ok())
+}
+
+fn encode(frame: Outgoing, shared: &Shared, bytes: &mut BytesMut) -> bool {
+    let frame = match frame {
+        Outgoing::Request { id, service, deadline, payload } => {
+            let left = deadline.since(clock::now());
+            // The deadline has passed or the caller has given up: the request is never sent.
+            if left.is_zero() || !shared.mark_sent(id) {
+                return true;
+            }
+            let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
+            Frame::Request { id, service: service as u8, left_ms, payload }
+        }
+        Outgoing::Cancel => return encode_cancelled(shared, bytes),
+    };
+    Codec.encode(frame, bytes).is_ok()
+}
+
+/// Writes and flushes all of `bytes`. False when the connection has ended or the peer reads nothing for [`STALL_MAX`].
+pub async fn flush(write: &mut (impl AsyncWrite + Unpin), bytes: &mut BytesMut) -> bool {
+    while !bytes.is_empty() {
+        match timeout(STALL_MAX, write.write_buf(bytes)).await {
+            Ok(Ok(1..)) => {}
+            Ok(Ok(0) | Err(_)) => return false,
+            Err(_) => {
+                metrics::counter!("quorate.rpc.stalled").increment(1);
+                return false;
+            }
+        }
+    }
+    // TLS keeps what the socket did not take.
+    if !matches!(timeout(STALL_MAX, write.flush()).await, Ok(Ok(()))) {
+        metrics::counter!("quorate.rpc.stalled").increment(1);
+        return false;
+    }
+    // Releases the memory of a large frame.
+    if bytes.capacity() > 4 * WRITE_BYTES {
+        *bytes = BytesMut::new();
+    }
+    true
+}

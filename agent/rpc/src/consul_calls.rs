@@ -1,0 +1,276 @@
+//! Calls to HashiCorp's servers by Consul's RPC: each on a yamux stream of its own, over one connection to each server.
+//!
+//! `backend` translates its requests for this. As in `connection`, an error reports whether the call may have arrived.
+//! A call that its caller gives up goes on to its end. Consul's servers close the whole connection when a stream is reset
+//! before they have read from it, and log an error when that happens later.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use agent_runtime::clock;
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use shared_time::Moment;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_yamux::{Config, Control, Session};
+
+use super::connection::{dial_error, flush, open_stream};
+use super::document::{Scan, StructWriter, decode};
+use super::server::CONSUL_TLS;
+use super::stream::Stream;
+use super::{ByteStream, ConsulProtocol, DialError, Error, FRAME_BYTES_MAX, Pool, Unsent, YamuxStream};
+
+/// The time limit for connecting.
+const DIAL_MAX: Duration = Duration::from_secs(2);
+/// After a failed dial, calls fail at once for this long.
+const BACKOFF: Duration = Duration::from_millis(500);
+/// The size at which all entries are removed. Calls in progress keep their connections.
+const ADDRESSES_MAX: usize = 4_096;
+/// The most calls in progress, with those that were given up. Further ones fail without being sent.
+const CALLS_MAX: usize = 16_384;
+/// Room for the next bytes of an answer.
+const READ_BYTES: usize = 4 << 10;
+
+/// The answer to a call.
+#[derive(Clone, Debug, Default)]
+pub struct ConsulAnswer {
+    /// Consul's text. Empty: the call succeeded.
+    pub error: String,
+    /// The document that follows.
+    pub body: Bytes,
+}
+
+pub(super) struct ConsulConnections {
+    /// By address. Calls to one address wait for each other only while it is dialled.
+    slots: Mutex<HashMap<SocketAddr, Arc<tokio::sync::Mutex<Slot>>>>,
+    calls: Arc<Semaphore>,
+}
+
+impl Default for ConsulConnections {
+    fn default() -> Self {
+        Self { slots: Mutex::default(), calls: Arc::new(Semaphore::new(CALLS_MAX)) }
+    }
+}
+
+#[derive(Default)]
+struct Slot {
+    connection: Option<Connection>,
+    /// The last dial failed. Until this time, so do further calls.
+    failed: Option<(Moment, DialError)>,
+}
+
+/// Clones share a connection, which closes with the last of them.
+#[derive(Clone)]
+struct Connection {
+    control: Control,
+    closed: CancellationToken,
+    is_encrypted: bool,
+    opened_at: Moment,
+    /// A server that demands TLS accepts the connection and closes it later.
+    has_answered: Arc<AtomicBool>,
+    _in_use: Arc<DropGuard>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Header {
+    error: String,
+}
+
+impl Pool {
+    /// Calls a method of Consul's RPC at `address`, with a time limit of `within`. `arguments` are a document.
+    pub async fn call_consul(
+        &self,
+        address: SocketAddr,
+        method: &'static str,
+        arguments: Vec<u8>,
+        within: Duration,
+    ) -> Result<ConsulAnswer, Error> {
+        let never = |reason| Error::NeverSent { address, reason };
+        if arguments.len() > FRAME_BYTES_MAX {
+            return Err(never(Unsent::TooLarge(arguments.len())));
+        }
+        let permit = Arc::clone(&self.inner.consul.calls).try_acquire_owned().map_err(|_| {
+            metrics::counter!("quorate.rpc.over_limit").increment(1);
+            never(Unsent::TooMany(CALLS_MAX))
+        })?;
+        let (answered, answer) = oneshot::channel();
+        let (pool, stop) = (self.clone(), self.inner.tasks.token());
+        self.inner.tasks.spawn("consul call", async move {
+            let call = pool.complete_consul_call(address, method, arguments, within);
+            if let Some(answer) = stop.run_until_cancelled(call).await {
+                // The caller may have given up.
+                let _ = answered.send(answer);
+            }
+            drop(permit);
+        });
+        answer.await.unwrap_or(Err(Error::Closed(address)))
+    }
+
+    async fn complete_consul_call(
+        &self,
+        address: SocketAddr,
+        method: &str,
+        arguments: Vec<u8>,
+        within: Duration,
+    ) -> Result<ConsulAnswer, Error> {
+        let never = |reason| Error::NeverSent { address, reason };
+        let deadline = clock::now() + within;
+        let (mut stream, connection) = match timeout(within, self.open_consul_stream(address)).await {
+            Ok(opened) => opened.map_err(never)?,
+            Err(_) => return Err(never(Unsent::Deadline)),
+        };
+        let answer = timeout(deadline.since(clock::now()), exchange(&mut stream, method, arguments)).await;
+        let _ = stream.shutdown().await;
+        let answer = answer.map_err(|_| Error::TimedOut(address))?.ok_or(Error::Closed(address))?;
+        connection.has_answered.store(true, Ordering::Relaxed);
+        Ok(answer)
+    }
+
+    /// Opens a connection for the transfer of a snapshot, and sends the request, which is a document.
+    pub async fn open_consul_snapshot(
+        &self,
+        address: SocketAddr,
+        request: &[u8],
+    ) -> Result<Box<dyn ByteStream>, DialError> {
+        let dialled = timeout(DIAL_MAX, self.open_consul(address, ConsulProtocol::Snapshot)).await;
+        let mut stream = dialled.unwrap_or(Err(DialError::TimedOut(DIAL_MAX)))?.into_whole();
+        stream.write_all(request).await.map_err(dial_error)?;
+        stream.flush().await.map_err(dial_error)?;
+        Ok(stream)
+    }
+
+    /// Opens a connection to one of HashiCorp's servers if there is none.
+    pub async fn reach_consul(&self, address: SocketAddr) -> Result<(), DialError> {
+        self.consul_connection(address).await.map(drop)
+    }
+
+    async fn open_consul_stream(&self, address: SocketAddr) -> Result<(YamuxStream, Connection), Unsent> {
+        let mut is_retry = false;
+        loop {
+            let mut connection = self.consul_connection(address).await.map_err(Unsent::Dial)?;
+            match connection.control.open_stream().await {
+                Ok(stream) => return Ok((YamuxStream(stream), connection)),
+                // An idle connection had ended: retries once on a new one.
+                Err(_) if !is_retry => is_retry = true,
+                Err(_) => return Err(Unsent::Closed),
+            }
+            connection.closed.cancel();
+        }
+    }
+
+    async fn consul_connection(&self, address: SocketAddr) -> Result<Connection, DialError> {
+        let slot = {
+            let mut slots = self.inner.consul.slots.lock();
+            if slots.len() >= ADDRESSES_MAX {
+                slots.clear();
+            }
+            Arc::clone(slots.entry(address).or_default())
+        };
+        let mut slot = slot.lock().await;
+        let must_encrypt = self.inner.certificates.always_encrypts();
+        match (&slot.connection, &slot.failed) {
+            (Some(connection), _)
+                if !connection.closed.is_cancelled() && (connection.is_encrypted || !must_encrypt) =>
+            {
+                return Ok(connection.clone());
+            }
+            (Some(refused), _)
+                if !refused.has_answered.load(Ordering::Relaxed) && clock::now() < refused.opened_at + BACKOFF =>
+            {
+                return Err(DialError::Closed);
+            }
+            (_, Some((until, why))) if clock::now() < *until => return Err(why.clone()),
+            _ => {}
+        }
+        let dialled = timeout(DIAL_MAX, self.dial_consul(address)).await;
+        let dialled = dialled.unwrap_or(Err(DialError::TimedOut(DIAL_MAX)));
+        slot.connection = dialled.as_ref().ok().cloned();
+        slot.failed = dialled.as_ref().err().map(|why| {
+            metrics::counter!("quorate.rpc.dials_failed").increment(1);
+            (clock::now() + BACKOFF, why.clone())
+        });
+        dialled
+    }
+
+    async fn open_consul(&self, address: SocketAddr, protocol: ConsulProtocol) -> Result<Stream, DialError> {
+        let mut stream = open_stream(address, self.inner.source, self.tls(address), &[CONSUL_TLS]).await?;
+        stream.bytes().write_all(&[protocol as u8]).await.map_err(dial_error)?;
+        Ok(stream)
+    }
+
+    async fn dial_consul(&self, address: SocketAddr) -> Result<Connection, DialError> {
+        let tasks = &self.inner.tasks;
+        let stream = self.open_consul(address, ConsulProtocol::Multiplexed).await?;
+        let is_encrypted = matches!(stream, Stream::Tls(_));
+        // It answers pings, and closes a connection whose peer does not answer its own for 30 seconds.
+        let mut session = Session::new_client(stream.into_whole(), Config::default());
+        let (control, closed, unused) = (session.control(), CancellationToken::new(), CancellationToken::new());
+        let _in_use = Arc::new(unused.clone().drop_guard());
+        let (stop, ended) = (tasks.token(), closed.clone());
+        tasks.spawn("consul rpc connection", async move {
+            tokio::select! {
+                // Servers open no streams.
+                () = async { while let Some(Ok(_)) = session.next().await {} } => {}
+                () = unused.cancelled() => {}
+                () = stop.cancelled() => {}
+            }
+            ended.cancel();
+        });
+        let (opened_at, has_answered) = (clock::now(), Arc::default());
+        Ok(Connection { control, closed, is_encrypted, opened_at, has_answered, _in_use })
+    }
+}
+
+/// Sends a call and returns its answer. None: the connection ended, or what arrived is no answer.
+async fn exchange(stream: &mut YamuxStream, method: &str, arguments: Vec<u8>) -> Option<ConsulAnswer> {
+    let header = StructWriter::default().field("ServiceMethod", method).field("Seq", &1).finish();
+    let mut request = BytesMut::from(&*header);
+    request.extend_from_slice(&arguments);
+    drop(arguments);
+    if !flush(stream, &mut request).await {
+        return None;
+    }
+    drop(request);
+    let mut received = BytesMut::new();
+    let header = read_document(stream, &mut received).await?;
+    let body = read_document(stream, &mut received).await?;
+    match decode(&header) {
+        Ok(Header { error }) => Some(ConsulAnswer { error, body }),
+        Err(_) => {
+            metrics::counter!("quorate.rpc.garbage").increment(1);
+            None
+        }
+    }
+}
+
+/// Reads a document of up to [`FRAME_BYTES_MAX`]. None: the connection ended, or what arrived is none.
+pub async fn read_document(stream: &mut (impl AsyncRead + Unpin), received: &mut BytesMut) -> Option<Bytes> {
+    let mut scan = Scan::default();
+    loop {
+        match scan.end(received) {
+            Ok(Some(length)) => return Some(received.split_to(length).freeze()),
+            Ok(None) if received.len() <= FRAME_BYTES_MAX => {}
+            Ok(None) => {
+                metrics::counter!("quorate.rpc.over_limit").increment(1);
+                return None;
+            }
+            Err(_) => {
+                metrics::counter!("quorate.rpc.garbage").increment(1);
+                return None;
+            }
+        }
+        received.reserve(READ_BYTES);
+        if !matches!(stream.read_buf(received).await, Ok(1..)) {
+            return None;
+        }
+    }
+}

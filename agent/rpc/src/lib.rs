@@ -1,0 +1,234 @@
+//! Remote procedure calls between agents on port 8300: multiplexed over a few connections, each with a deadline.
+//!
+//! The first byte of a connection names its protocol. Consul uses 0 to 7, and the connections of its agents go to a
+//! [`ConsulHandler`]; this one is [`wire::PROTOCOL`]. The root starts [`serve`] with a handler for each [`Service`], and
+//! gives a [`Pool`] to the modules that call other agents. Payloads are opaque here. A connection that begins with a TLS
+//! handshake has the same protocol inside, so a server with a certificate serves plain and encrypted connections
+//! together.
+
+mod connection;
+mod consul_calls;
+#[cfg(test)]
+mod consul_calls_tests;
+pub mod document;
+pub mod payload;
+mod pool;
+mod server;
+mod stream;
+#[cfg(test)]
+mod tests;
+mod wire;
+mod yamux_stream;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use shared_time::Moment;
+
+pub use self::connection::{Connection, flush};
+pub use self::consul_calls::{ConsulAnswer, read_document};
+#[cfg(feature = "simulation")]
+pub use self::pool::SimulatedNetwork;
+pub use self::pool::{LONG_CALLS_MAX, Pool};
+pub use self::server::serve;
+pub use self::stream::Bytes as ByteStream;
+pub use self::wire::FRAME_BYTES_MAX;
+pub use self::yamux_stream::YamuxStream;
+
+/// The services that an agent offers to others. The numbers are part of the protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Service {
+    /// openraft's messages.
+    Raft = 1,
+    /// Forwarded reads and writes of the replicated state.
+    Backend = 2,
+    /// The event stream of another agent.
+    Events = 3,
+    /// Agreement on the servers that bootstrap the cluster.
+    Bootstrap = 4,
+}
+
+impl Service {
+    const ALL: [Self; 4] = [Self::Raft, Self::Backend, Self::Events, Self::Bootstrap];
+
+    fn of(byte: u8) -> Option<Self> {
+        Self::ALL.into_iter().find(|service| *service as u8 == byte)
+    }
+}
+
+/// Each priority has a connection of its own, so that small urgent messages never wait behind large ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Priority {
+    /// Votes and heartbeats.
+    Urgent = 0,
+    /// Everything else.
+    Bulk = 1,
+}
+
+impl Priority {
+    fn of(byte: u8) -> Option<Self> {
+        [Self::Urgent, Self::Bulk].into_iter().find(|priority| *priority as u8 == byte)
+    }
+}
+
+/// A request as its handler receives it.
+#[derive(Debug)]
+pub struct Call {
+    pub service: Service,
+    pub priority: Priority,
+    /// The remote address of the connection. Its port is ephemeral.
+    pub peer: SocketAddr,
+    /// The peer's certificate is that of a server, or the settings do not tell servers from clients.
+    pub may_be_server: bool,
+    /// At this time the caller gives up, and the handler is dropped.
+    pub deadline: Moment,
+    pub payload: Bytes,
+}
+
+/// A refusal, with the text of the agent that refused the request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{code}: {text}")]
+pub struct Refusal {
+    pub code: RefusalCode,
+    pub text: String,
+}
+
+impl Refusal {
+    pub fn new(code: RefusalCode, text: impl Into<String>) -> Self {
+        Self { code, text: text.into() }
+    }
+}
+
+/// The reason of a refusal. The request changed nothing, except that after [`RefusalCode::Failed`] and
+/// [`RefusalCode::Other`] this is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RefusalCode {
+    /// The agent does not offer the service, or not yet.
+    #[error("no such service")]
+    NoService,
+    /// Too many requests are in progress. A later retry may succeed.
+    #[error("too busy")]
+    Busy,
+    /// The payload does not decode.
+    #[error("malformed request")]
+    Malformed,
+    /// The response is larger than a frame may be.
+    #[error("answer too large")]
+    TooLarge,
+    /// The agent is shutting down.
+    #[error("stopping")]
+    Stopping,
+    /// The request is meant for another server than the one at this address.
+    #[error("wrong server")]
+    WrongServer,
+    /// The handler started and failed.
+    #[error("failed")]
+    Failed,
+    /// The request contradicts what the agent has committed. Earlier versions refuse it with [`RefusalCode::Failed`].
+    #[error("conflict")]
+    Conflict,
+    /// A code of a later version.
+    #[error("refused with code {0}")]
+    Other(u8),
+}
+
+pub type HandlerResult = Result<Bytes, Refusal>;
+
+/// Handles the requests of one service. Its future is dropped at the deadline, or when the caller gives up.
+pub type Handler = Arc<dyn Fn(Call) -> BoxFuture<'static, HandlerResult> + Send + Sync>;
+
+/// The handlers of the services that an agent offers.
+pub type Handlers = Vec<(Service, Handler)>;
+
+/// The protocols of HashiCorp's agents that a server answers, by the first byte of the connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConsulProtocol {
+    /// Calls, each on a stream of its own.
+    Multiplexed = 4,
+    Snapshot = 5,
+}
+
+impl ConsulProtocol {
+    fn of(byte: u8) -> Option<Self> {
+        [Self::Multiplexed, Self::Snapshot].into_iter().find(|protocol| *protocol as u8 == byte)
+    }
+}
+
+/// A connection of one of HashiCorp's agents, after its first byte.
+pub struct ConsulConnection {
+    pub protocol: ConsulProtocol,
+    pub stream: Box<dyn ByteStream>,
+    /// The remote address. Its port is ephemeral.
+    pub peer: SocketAddr,
+}
+
+/// Serves a connection until it ends.
+pub type ConsulHandler = Arc<dyn Fn(ConsulConnection) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// The reason why a call has no response.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Error {
+    /// No byte of the request was sent. Safe to retry, here or elsewhere.
+    #[error("not sent to {address}: {reason}")]
+    NeverSent { address: SocketAddr, reason: Unsent },
+    /// The request was sent, and the connection ended before its response. The outcome is unknown.
+    #[error("the connection to {0} was lost before the response")]
+    Closed(SocketAddr),
+    /// The request was sent, and the deadline passed before its response. The outcome is unknown.
+    #[error("no response from {0} in time")]
+    TimedOut(SocketAddr),
+    /// The agent refused the request.
+    #[error("{address} refused: {refusal}")]
+    Refused { address: SocketAddr, refusal: Refusal },
+}
+
+/// The reason why a request was never sent.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unsent {
+    #[error("{0}")]
+    Dial(DialError),
+    #[error("the deadline passed while the request was queued")]
+    Deadline,
+    #[error("the connection was lost while the request was queued")]
+    Closed,
+    #[error("{0} requests are already in flight on the connection")]
+    TooMany(usize),
+    #[error("a payload of {0} bytes exceeds the frame limit")]
+    TooLarge(usize),
+}
+
+/// The reason why a connection could not be opened.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DialError {
+    /// The host is up and the port is closed: the process has ended.
+    #[error("connection refused")]
+    Refused,
+    #[error("no connection within {0:?}")]
+    TimedOut(Duration),
+    /// Closed during the handshake: the agent has too many connections, or is shutting down.
+    #[error("the peer closed the connection during the handshake")]
+    Closed,
+    /// The TLS handshake failed at either end.
+    #[error("TLS: {0}")]
+    Tls(String),
+    /// The peer speaks another protocol, or no common version.
+    #[error("{0}")]
+    Protocol(String),
+    #[error("{0}")]
+    Io(String),
+    /// This agent is shutting down.
+    #[error("this agent is shutting down")]
+    Stopping,
+}
+
+/// Limits from the configuration.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Time for the handshake of a new connection (`limits.rpc_handshake_timeout`).
+    pub handshake: Duration,
+    /// Connections from one address (`limits.rpc_max_conns_per_client`). 0: no limit.
+    pub connections_per_address_max: usize,
+}

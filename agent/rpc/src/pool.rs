@@ -1,0 +1,312 @@
+//! The connection pool for calls to other agents.
+//!
+//! Holds one connection for each address and priority, and a few for long calls. They are opened on first use and
+//! again after they are lost.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use agent_tls::{Certificates, Outgoing, RpcClient};
+use bytes::Bytes;
+#[cfg(feature = "simulation")]
+use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
+use shared_events::MemberState;
+use shared_events::consul_server::ConsulServer;
+use shared_time::Moment;
+use tokio::sync::watch;
+use tokio::time::timeout;
+#[cfg(feature = "simulation")]
+use tokio_util::sync::CancellationToken;
+
+use super::connection::IN_FLIGHT_MAX;
+use super::consul_calls::ConsulConnections;
+use super::{Connection, DialError, Error, Priority, Service, Unsent};
+
+/// The time limit for connecting and negotiating a version.
+const DIAL_MAX: Duration = Duration::from_secs(2);
+/// After a failed dial, calls fail at once for this long. Doubles with each failure.
+const BACKOFF: Duration = Duration::from_millis(25);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// The size at which entries of failed addresses are removed.
+const ADDRESSES_MAX: usize = 4_096;
+/// Connections for long calls to each address.
+const LONG_CALL_CONNECTIONS: usize = 2;
+/// The number of long calls that always fit. The rest of the connections' capacity is for calls that were given up and
+/// whose cancellation is still on its way.
+pub const LONG_CALLS_MAX: usize = LONG_CALL_CONNECTIONS * IN_FLIGHT_MAX * 3 / 4;
+
+/// A connection's address, priority, and number among those of the same priority.
+type Key = (SocketAddr, Priority, usize);
+
+/// Clones share one pool.
+#[derive(Clone)]
+pub struct Pool {
+    pub(super) inner: Arc<Inner>,
+}
+
+pub(super) struct Inner {
+    /// The local address of the connections, by which the peer counts them.
+    pub(super) source: Option<IpAddr>,
+    pub(super) certificates: Certificates,
+    /// The members of the gossip pool, whose tags say which servers take TLS.
+    members: OnceLock<watch::Receiver<Arc<Vec<MemberState>>>>,
+    pub(super) tasks: Tasks,
+    slots: Mutex<HashMap<Key, Slot>>,
+    /// The connections to HashiCorp's servers.
+    pub(super) consul: ConsulConnections,
+    /// The number of long calls on each of their connections, over all addresses.
+    long_calls: Mutex<[usize; LONG_CALL_CONNECTIONS]>,
+    #[cfg(feature = "simulation")]
+    route: Option<Arc<dyn SimulatedNetwork>>,
+}
+
+/// A simulated network, which carries the calls instead of sockets.
+#[cfg(feature = "simulation")]
+pub trait SimulatedNetwork: Send + Sync {
+    fn call(
+        &self,
+        address: SocketAddr,
+        service: Service,
+        payload: Bytes,
+        within: Duration,
+    ) -> BoxFuture<'static, Result<Bytes, Error>>;
+    /// Opens a connection, and returns the token that is cancelled when it closes.
+    fn open(&self, address: SocketAddr) -> BoxFuture<'static, Result<CancellationToken, DialError>>;
+}
+
+type Dialled = Result<Connection, DialError>;
+
+enum Slot {
+    Up(Connection),
+    Dialing { dialled: watch::Receiver<Option<Dialled>>, failures: u32 },
+    Down { failures: u32, again_at: Moment, why: DialError },
+}
+
+/// Counts a long call, on the connection that has the fewest, until dropped.
+struct LongCall<'p> {
+    counts: &'p Mutex<[usize; LONG_CALL_CONNECTIONS]>,
+    connection: usize,
+}
+
+impl<'p> LongCall<'p> {
+    fn begin(counts: &'p Mutex<[usize; LONG_CALL_CONNECTIONS]>) -> Self {
+        let mut all = counts.lock();
+        let connection = (0..LONG_CALL_CONNECTIONS).min_by_key(|connection| all[*connection]).unwrap_or_default();
+        all[connection] += 1;
+        Self { counts, connection }
+    }
+}
+
+impl Drop for LongCall<'_> {
+    fn drop(&mut self) {
+        self.counts.lock()[self.connection] -= 1;
+    }
+}
+
+impl Pool {
+    /// A pool whose connections are not encrypted. `source`: the address that this agent is bound to, if it is bound to
+    /// a single one.
+    pub fn new(source: Option<IpAddr>, tasks: &Tasks) -> Self {
+        Self::with_certificates(source, Certificates::default(), tasks)
+    }
+
+    /// A pool whose connections use TLS as the certificates' configuration demands.
+    pub fn with_certificates(source: Option<IpAddr>, certificates: Certificates, tasks: &Tasks) -> Self {
+        let inner = Inner {
+            source,
+            certificates,
+            members: OnceLock::new(),
+            tasks: tasks.clone(),
+            slots: Mutex::default(),
+            consul: ConsulConnections::default(),
+            long_calls: Mutex::default(),
+            #[cfg(feature = "simulation")]
+            route: None,
+        };
+        Self { inner: Arc::new(inner) }
+    }
+
+    #[cfg(feature = "simulation")]
+    pub fn simulated(route: Arc<dyn SimulatedNetwork>, tasks: &Tasks) -> Self {
+        let inner = Inner {
+            source: None,
+            certificates: Certificates::default(),
+            members: OnceLock::new(),
+            tasks: tasks.clone(),
+            slots: Mutex::default(),
+            consul: ConsulConnections::default(),
+            long_calls: Mutex::default(),
+            route: Some(route),
+        };
+        Self { inner: Arc::new(inner) }
+    }
+
+    /// Connects from now on with TLS to the servers that announce it in their tags. Further calls have no effect.
+    pub fn follow(&self, members: watch::Receiver<Arc<Vec<MemberState>>>) {
+        let _ = self.inner.members.set(members);
+    }
+
+    /// How to encrypt a new connection to this address. None: not at all.
+    pub(super) fn tls(&self, address: SocketAddr) -> Option<RpcClient> {
+        let takes_tls = |member: &MemberState| {
+            ConsulServer::from_member(member)
+                .is_some_and(|server| server.tags.takes_tls && server.rpc_socket() == Some(address))
+        };
+        match self.inner.certificates.outgoing() {
+            Outgoing::Never => None,
+            Outgoing::Always(client) => Some(client),
+            Outgoing::IfAnnounced(client) => {
+                let members = self.inner.members.get()?;
+                members.borrow().iter().any(takes_tls).then_some(client)
+            }
+        }
+    }
+
+    /// Calls `service` at `address`, with a time limit of `within`.
+    pub async fn call(
+        &self,
+        address: SocketAddr,
+        priority: Priority,
+        service: Service,
+        payload: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, Error> {
+        self.call_over((address, priority, 0), service, payload, within).await
+    }
+
+    /// Like [`Pool::call`], for a response that may take minutes. Up to [`LONG_CALLS_MAX`] such calls have connections
+    /// of their own, so that they do not use up the capacity for others.
+    pub async fn call_long(
+        &self,
+        address: SocketAddr,
+        service: Service,
+        payload: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, Error> {
+        let long = LongCall::begin(&self.inner.long_calls);
+        self.call_over((address, Priority::Bulk, 1 + long.connection), service, payload, within).await
+    }
+
+    async fn call_over(&self, key: Key, service: Service, payload: Bytes, within: Duration) -> Result<Bytes, Error> {
+        let address = key.0;
+        #[cfg(feature = "simulation")]
+        if let Some(route) = &self.inner.route {
+            return route.call(address, service, payload, within).await;
+        }
+        let deadline = clock::now() + within;
+        let never = |reason| Error::NeverSent { address, reason };
+        let mut is_retry = false;
+        loop {
+            let left = deadline.since(clock::now());
+            let connection = match timeout(left, self.connection(key, false)).await {
+                Ok(connection) => connection.map_err(|why| never(Unsent::Dial(why)))?,
+                Err(_) => return Err(never(Unsent::Deadline)),
+            };
+            match connection.call(service, payload.clone(), deadline).await {
+                // An idle connection had ended: retries once on a new one.
+                Err(Error::NeverSent { reason: Unsent::Closed, .. }) if !is_retry => is_retry = true,
+                result => return result,
+            }
+        }
+    }
+
+    /// Returns a connection. Dials if there is none, even right after a failed dial.
+    pub async fn open(&self, address: SocketAddr, priority: Priority) -> Result<Connection, DialError> {
+        #[cfg(feature = "simulation")]
+        if let Some(route) = &self.inner.route {
+            return route.open(address).await.map(|closed| Connection::simulated(address, priority, closed));
+        }
+        self.connection((address, priority, 0), true).await
+    }
+
+    async fn connection(&self, key: Key, ignores_backoff: bool) -> Dialled {
+        let mut dialled = match self.look_up(key, ignores_backoff) {
+            Lookup::Done(connection) => return connection,
+            Lookup::Wait(dialled) => dialled,
+        };
+        // The sender is dropped only when the dialling task ends early.
+        match dialled.wait_for(Option::is_some).await {
+            Ok(connection) => connection.clone().unwrap_or(Err(DialError::Stopping)),
+            Err(_) => Err(DialError::Stopping),
+        }
+    }
+
+    fn look_up(&self, key: Key, ignores_backoff: bool) -> Lookup {
+        // A reload may have switched TLS on: calls in progress end on the old connection, others use a new one.
+        let must_encrypt = self.inner.certificates.always_encrypts();
+        let is_usable = |one: &Connection| !one.is_closed() && (one.is_encrypted() || !must_encrypt);
+        let mut slots = self.lock();
+        let failures = match slots.get(&key) {
+            Some(Slot::Up(connection)) if is_usable(connection) => return Lookup::Done(Ok(connection.clone())),
+            Some(Slot::Dialing { dialled, .. }) if dialled.has_changed().is_ok() => {
+                return Lookup::Wait(dialled.clone());
+            }
+            Some(Slot::Down { again_at, why, .. }) if !ignores_backoff && clock::now() < *again_at => {
+                return Lookup::Done(Err(why.clone()));
+            }
+            Some(Slot::Down { failures, .. } | Slot::Dialing { failures, .. }) => *failures,
+            Some(Slot::Up(_)) | None => 0,
+        };
+        if slots.len() >= ADDRESSES_MAX {
+            slots.retain(|_, slot| !matches!(slot, Slot::Down { .. }));
+        }
+        let (done, dialled) = watch::channel(None);
+        slots.insert(key, Slot::Dialing { dialled: dialled.clone(), failures });
+        drop(slots);
+        self.dial(key, failures, done);
+        Lookup::Wait(dialled)
+    }
+
+    /// Dials in a task of its own, so that the dial goes on for other callers when this one gives up.
+    fn dial(&self, key: Key, failures: u32, done: watch::Sender<Option<Dialled>>) {
+        let pool = self.clone();
+        self.inner.tasks.spawn("rpc dial", async move {
+            let inner = &pool.inner;
+            let (end, path) = (inner.tasks.token(), (inner.source, pool.tls(key.0)));
+            let dialled = tokio::select! {
+                dialled = Connection::dial(key.0, key.1, path, DIAL_MAX, &inner.tasks) => dialled,
+                () = end.cancelled() => Err(DialError::Stopping),
+            };
+            let slot = match &dialled {
+                Ok(connection) => Slot::Up(connection.clone()),
+                Err(why) => {
+                    metrics::counter!("quorate.rpc.dials_failed").increment(1);
+                    let again_at = clock::now() + backoff(failures);
+                    Slot::Down { failures: failures.saturating_add(1), again_at, why: why.clone() }
+                }
+            };
+            pool.lock().insert(key, slot);
+            done.send_replace(Some(dialled));
+        });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Slot>> {
+        self.inner.slots.lock()
+    }
+}
+
+enum Lookup {
+    Done(Dialled),
+    Wait(watch::Receiver<Option<Dialled>>),
+}
+
+/// The backoff after a failure that follows `failures` others.
+fn backoff(failures: u32) -> Duration {
+    BACKOFF.saturating_mul(2_u32.saturating_pow(failures)).min(BACKOFF_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backoff_doubles_up_to_its_maximum() {
+        let backoffs: Vec<_> = [0, 1, 2, 4, 5, 90].into_iter().map(|n| backoff(n).as_millis()).collect();
+        assert_eq!(backoffs, [25, 50, 100, 400, 500, 500]);
+    }
+}

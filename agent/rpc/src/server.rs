@@ -1,0 +1,402 @@
+//! The server end: accepts connections, runs the handler of each request and sends its response.
+//!
+//! Connections and requests are limited in total, per address and per connection. Those over a limit are refused and
+//! counted.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::connection_limit::{ConnectionLimit, ConnectionPermit};
+use agent_runtime::tasks::Tasks;
+use agent_runtime::{clock, partition, sockets};
+use agent_tls::{Certificates, Purpose, handshake};
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_util::codec::{Encoder, FramedRead};
+
+use super::connection::{IN_FLIGHT_MAX, flush, set_socket_options};
+use super::stream::{self, ReadHalf, Stream, WriteHalf};
+use super::wire::{self, Codec, Frame, PROTOCOL, WireError};
+use super::{
+    Call, ConsulConnection, ConsulHandler, ConsulProtocol, FRAME_BYTES_MAX, Handler, HandlerResult, Handlers, Limits,
+    Priority, Refusal, RefusalCode, Service,
+};
+
+/// Connections in the handshake.
+const HANDSHAKES_MAX: usize = 128;
+/// Connections of one address in the handshake.
+const HANDSHAKES_PER_ADDRESS_MAX: usize = 16;
+const CONNECTIONS_MAX: usize = 8_192;
+/// Requests in progress from one address, over all its connections.
+const REQUESTS_PER_ADDRESS_MAX: usize = 4 * IN_FLIGHT_MAX;
+/// The total size of the requests in progress on one connection. Beyond it the next request is not read.
+const REQUEST_KIB_MAX: usize = (FRAME_BYTES_MAX >> 10) + 1_024;
+/// Responses queued for the writer. A full queue delays the handlers.
+const QUEUE_LENGTH: usize = 256;
+const WRITE_BYTES: usize = 256 << 10;
+
+/// The first byte of HashiCorp's agents before a TLS handshake.
+pub(super) const CONSUL_TLS: u8 = 3;
+
+/// Starts accepting connections; ends with `tasks`. `consul`: serves HashiCorp's agents. Returns the limit of
+/// connections from one address, which may be changed.
+pub fn serve(
+    listener: TcpListener,
+    handlers: Handlers,
+    consul: Option<ConsulHandler>,
+    limits: Limits,
+    certificates: Certificates,
+    tasks: &Tasks,
+) -> ConnectionLimit {
+    let token = tasks.token();
+    let connections_per_address = ConnectionLimit::new(limits.connections_per_address_max);
+    let server = Arc::new(Server {
+        handlers: handlers.into_iter().collect(),
+        consul,
+        limits,
+        certificates,
+        handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+        connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+        handshakes_per_address: ConnectionLimit::new(HANDSHAKES_PER_ADDRESS_MAX),
+        connections_per_address: connections_per_address.clone(),
+        requests_per_address: ConnectionLimit::new(REQUESTS_PER_ADDRESS_MAX),
+        tasks: tasks.clone(),
+    });
+    tasks.spawn("rpc", async move {
+        token.run_until_cancelled(accept(listener, server)).await;
+    });
+    connections_per_address
+}
+
+struct Server {
+    handlers: Vec<(Service, Handler)>,
+    consul: Option<ConsulHandler>,
+    limits: Limits,
+    certificates: Certificates,
+    handshakes: Arc<Semaphore>,
+    connections: Arc<Semaphore>,
+    handshakes_per_address: ConnectionLimit,
+    connections_per_address: ConnectionLimit,
+    requests_per_address: ConnectionLimit,
+    tasks: Tasks,
+}
+
+async fn accept(listener: TcpListener, server: Arc<Server>) {
+    loop {
+        let (stream, peer) = sockets::accept(&listener).await;
+        metrics::counter!("consul.rpc.accept_conn").increment(1);
+        let permits = (
+            Arc::clone(&server.connections).try_acquire_owned(),
+            server.connections_per_address.try_acquire(peer.ip()),
+            Arc::clone(&server.handshakes).try_acquire_owned(),
+            server.handshakes_per_address.try_acquire(peer.ip()),
+        );
+        let (Ok(total), Some(of_address), Ok(handshake), Some(handshake_of_address)) = permits else {
+            metrics::counter!("quorate.rpc.over_limit").increment(1);
+            tracing::debug!(target: "agent.server.rpc", %peer, "connection closed: too many connections");
+            continue;
+        };
+        let (token, shared) = (server.tasks.token(), Arc::clone(&server));
+        server.tasks.spawn("rpc connection", async move {
+            let connection = async {
+                let opened = timeout(shared.limits.handshake, open(stream, peer, &shared)).await;
+                drop((handshake, handshake_of_address));
+                match (opened, &shared.consul) {
+                    (Ok(Some(Opened::Agent(opened))), _) => serve_connection(opened, peer, &shared).await,
+                    (Ok(Some(Opened::Consul(opened))), Some(serve)) => serve(opened).await,
+                    _ => {}
+                }
+            };
+            token.run_until_cancelled(connection).await;
+            drop((total, of_address));
+        });
+    }
+}
+
+/// A connection after its handshakes.
+enum Opened {
+    Agent(AgentConnection),
+    /// A connection of one of HashiCorp's agents.
+    Consul(ConsulConnection),
+}
+
+struct AgentConnection {
+    stream: Stream,
+    priority: Priority,
+    /// The peer may send the messages of servers.
+    is_server: bool,
+}
+
+/// Performs the handshakes of TLS, if the peer begins with it, and of this protocol. None when one fails.
+async fn open(mut stream: TcpStream, peer: SocketAddr, server: &Server) -> Option<Opened> {
+    partition::wait_until_unblocked(peer.ip()).await;
+    set_socket_options(&stream).ok()?;
+    let is_tls = match handshake::first_byte(&stream).await? {
+        CONSUL_TLS => stream.read_u8().await.is_ok(),
+        byte => byte == handshake::HANDSHAKE,
+    };
+    let certificates = server.certificates.fixed();
+    let mut stream = if is_tls {
+        let accepted = handshake::accept(&certificates, Purpose::Rpc, stream, peer).await?;
+        Stream::Tls(Box::new(accepted.into()))
+    } else {
+        Stream::Plain(stream)
+    };
+    let must_use_tls = certificates.demands_tls() && !is_tls;
+    let byte = stream.bytes().read_u8().await.ok()?;
+    if let Some(protocol) = ConsulProtocol::of(byte).filter(|_| server.consul.is_some()) {
+        if must_use_tls {
+            refuse_plain(peer);
+            return None;
+        }
+        return Some(Opened::Consul(ConsulConnection { protocol, stream: stream.into_whole(), peer }));
+    }
+    let priority = negotiate(byte, stream.bytes(), peer, must_use_tls).await?;
+    let is_server = certificates.may_be_server(stream.peer_certificates());
+    Some(Opened::Agent(AgentConnection { stream, priority, is_server }))
+}
+
+fn refuse_plain(peer: SocketAddr) {
+    metrics::counter!("quorate.rpc.plain_refused").increment(1);
+    // Consul: the text.
+    let conn = format!("from={peer}");
+    tracing::warn!(target: "agent.server.rpc", conn, "Non-TLS connection attempted with VerifyIncoming set");
+}
+
+/// Negotiates the protocol version after the first byte. None when the peer speaks another protocol or no common
+/// version, or must use TLS.
+async fn negotiate(byte: u8, stream: &mut dyn stream::Bytes, peer: SocketAddr, must_use_tls: bool) -> Option<Priority> {
+    if byte != PROTOCOL {
+        metrics::counter!("quorate.rpc.unknown_protocol").increment(1);
+        tracing::debug!(target: "agent.server.rpc", byte, %peer, "unrecognized RPC byte");
+        return None;
+    }
+    let mut hello = [0; wire::HELLO_BYTES - 1];
+    stream.read_exact(&mut hello).await.ok()?;
+    if must_use_tls {
+        refuse_plain(peer);
+        stream.write_all(&wire::TLS_DEMANDED).await.ok()?;
+        stream.shutdown().await.ok()?;
+        return None;
+    }
+    let common = wire::read_hello(hello);
+    let version = common.map_or(0, |(version, _)| version);
+    stream.write_all(&wire::welcome(version)).await.ok()?;
+    stream.flush().await.ok()?;
+    if common.is_none() {
+        metrics::counter!("quorate.rpc.unknown_version").increment(1);
+        tracing::warn!(
+            target: "agent.server.rpc",
+            { %peer, lowest = hello[0], highest = hello[1] },
+            "an agent requested a version of the RPC protocol that this one does not support"
+        );
+    }
+    let (_, priority) = common?;
+    if priority == Priority::Urgent {
+        // Consul counts the connections that it hands to Raft.
+        metrics::counter!("consul.rpc.raft_handoff").increment(1);
+    }
+    Some(priority)
+}
+
+/// One connection and its requests in progress.
+struct ServerConnection {
+    peer: SocketAddr,
+    priority: Priority,
+    is_encrypted: bool,
+    /// May send the messages of servers.
+    is_server: bool,
+    responses: mpsc::Sender<Frame>,
+    /// Permits for KiB of requests.
+    memory: Arc<Semaphore>,
+    /// By request ID. Dropping an entry cancels the request's handler.
+    requests: Mutex<HashMap<u64, oneshot::Sender<()>>>,
+    requests_total: metrics::Counter,
+    refused_total: metrics::Counter,
+}
+
+async fn serve_connection(opened: AgentConnection, peer: SocketAddr, server: &Server) {
+    let AgentConnection { stream, priority, is_server } = opened;
+    let (responses, queued) = mpsc::channel(QUEUE_LENGTH);
+    let connection = Arc::new(ServerConnection {
+        peer,
+        priority,
+        is_encrypted: matches!(stream, Stream::Tls(_)),
+        is_server,
+        responses,
+        memory: Arc::new(Semaphore::new(REQUEST_KIB_MAX)),
+        requests: Mutex::default(),
+        requests_total: metrics::counter!("consul.rpc.request"),
+        refused_total: metrics::counter!("consul.rpc.request_error"),
+    });
+    let _guard = ConnectionGuard::new(&connection);
+    let (read, write) = stream.into_split();
+    tokio::select! {
+        () = read_frames(read, server, &connection) => {}
+        () = write_frames(write, peer, queued) => {}
+    }
+}
+
+/// Cancels the requests in progress when the connection ends, also when a shutdown drops its task. Each request holds
+/// the connection, so without this they would keep each other alive until their deadlines.
+struct ConnectionGuard<'a> {
+    connection: &'a ServerConnection,
+    open_connections: metrics::Gauge,
+}
+
+impl<'a> ConnectionGuard<'a> {
+    fn new(connection: &'a ServerConnection) -> Self {
+        let open_connections = metrics::gauge!("quorate.rpc.connections");
+        open_connections.increment(1.0);
+        Self { connection, open_connections }
+    }
+}
+
+impl Drop for ConnectionGuard<'_> {
+    fn drop(&mut self) {
+        self.open_connections.decrement(1.0);
+        self.connection.lock().clear();
+    }
+}
+
+/// Reads requests until the peer closes the connection or sends an invalid frame.
+async fn read_frames(read: ReadHalf, server: &Server, connection: &Arc<ServerConnection>) {
+    let mut frames = FramedRead::new(read, Codec);
+    while let Some(frame) = frames.next().await {
+        partition::wait_until_unblocked(connection.peer.ip()).await;
+        match frame {
+            Ok(Frame::Request { id, service, left_ms, payload }) => {
+                let kib = u32::try_from(payload.len() >> 10).unwrap_or(u32::MAX).saturating_add(1);
+                // Backpressure: a peer that sends faster than its requests complete has to wait here.
+                let Ok(memory) = Arc::clone(&connection.memory).acquire_many_owned(kib).await else { return };
+                let time_left = Duration::from_millis(u64::from(left_ms));
+                let request = IncomingRequest { id, service, time_left, payload, memory };
+                if let Err(code) = start_request(server, connection, request) {
+                    connection.refused_total.increment(1);
+                    let refusal = Refusal::new(code, format!("service {service}"));
+                    if connection.responses.send(Frame::Refusal { id, refusal }).await.is_err() {
+                        return;
+                    }
+                }
+            }
+            Ok(Frame::Cancel { id }) => drop(connection.lock().remove(&id)),
+            // The peer's process ended without closing the TLS session, or the network failed.
+            Err(WireError::Io(_)) => return,
+            Ok(Frame::Reply { .. } | Frame::Refusal { .. }) | Err(_) => {
+                metrics::counter!("quorate.rpc.garbage").increment(1);
+                let peer = connection.peer;
+                tracing::debug!(target: "agent.server.rpc", %peer, "connection closed: invalid frame");
+                return;
+            }
+        }
+    }
+}
+
+struct IncomingRequest {
+    id: u64,
+    service: u8,
+    time_left: Duration,
+    payload: Bytes,
+    memory: OwnedSemaphorePermit,
+}
+
+/// Starts the handler of a request in a task, or returns the reason for a refusal.
+fn start_request(
+    server: &Server,
+    connection: &Arc<ServerConnection>,
+    request: IncomingRequest,
+) -> Result<(), RefusalCode> {
+    let IncomingRequest { id, service, time_left, payload, memory } = request;
+    let service = Service::of(service).ok_or(RefusalCode::NoService)?;
+    let handler = server.handlers.iter().find(|(known, _)| *known == service);
+    let handler = handler.map(|(_, handler)| Arc::clone(handler)).ok_or(RefusalCode::NoService)?;
+    let (peer, priority) = (connection.peer, connection.priority);
+    // A reload may have demanded TLS after the handshake.
+    if !connection.is_encrypted && server.certificates.demands_tls() {
+        metrics::counter!("quorate.rpc.plain_refused").increment(1);
+        return Err(RefusalCode::NoService);
+    }
+    // Otherwise the certificate of a client would suffice to write to the log of a server.
+    if !connection.is_server && matches!(service, Service::Raft | Service::Bootstrap) {
+        metrics::counter!("quorate.rpc.no_server").increment(1);
+        tracing::warn!(target: "agent.server.rpc", %peer, "request of a server refused: the peer's certificate is not one of a server");
+        return Err(RefusalCode::NoService);
+    }
+    let permit = server.requests_per_address.try_acquire(peer.ip()).filter(|_| connection.lock().len() < IN_FLIGHT_MAX);
+    let permit = permit.ok_or_else(|| {
+        metrics::counter!("quorate.rpc.over_limit").increment(1);
+        RefusalCode::Busy
+    })?;
+    let (cancel, cancelled) = oneshot::channel();
+    // An ID that is in use is refused: the client could not tell the two responses apart.
+    if connection.lock().insert(id, cancel).is_some() {
+        return Err(RefusalCode::Malformed);
+    }
+    connection.requests_total.increment(1);
+    let may_be_server = connection.is_server;
+    let call = Call { service, priority, peer, may_be_server, deadline: clock::now() + time_left, payload };
+    let request = run_request(Arc::clone(connection), id, handler(call), cancelled, time_left, (memory, permit));
+    server.tasks.spawn("rpc request", request);
+    Ok(())
+}
+
+async fn run_request(
+    connection: Arc<ServerConnection>,
+    id: u64,
+    response: impl Future<Output = HandlerResult> + Send,
+    cancelled: oneshot::Receiver<()>,
+    time_left: Duration,
+    _permits: (OwnedSemaphorePermit, ConnectionPermit),
+) {
+    let response = tokio::select! {
+        response = timeout(time_left, response) => response.ok(),
+        // The peer cancelled the request, or the connection ended.
+        _ = cancelled => None,
+    };
+    connection.lock().remove(&id);
+    let frame = match response {
+        None => return,
+        Some(Ok(payload)) if payload.len() <= FRAME_BYTES_MAX => Frame::Reply { id, payload },
+        Some(Ok(payload)) => {
+            let text = format!("{} bytes, a frame has at most {FRAME_BYTES_MAX}", payload.len());
+            Frame::Refusal { id, refusal: Refusal::new(RefusalCode::TooLarge, text) }
+        }
+        Some(Err(refusal)) => Frame::Refusal { id, refusal },
+    };
+    if matches!(frame, Frame::Refusal { .. }) {
+        connection.refused_total.increment(1);
+    }
+    // Fails only when the connection has ended.
+    let _ = connection.responses.send(frame).await;
+}
+
+impl ServerConnection {
+    fn lock(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<()>>> {
+        self.requests.lock()
+    }
+}
+
+/// Writes responses until the connection ends or the peer stops reading.
+async fn write_frames(mut write: WriteHalf, peer: SocketAddr, mut frames: mpsc::Receiver<Frame>) {
+    let mut bytes = BytesMut::new();
+    while let Some(first) = frames.recv().await {
+        partition::wait_until_unblocked(peer.ip()).await;
+        let mut next = Some(first);
+        while let Some(frame) = next {
+            if Codec.encode(frame, &mut bytes).is_err() {
+                return;
+            }
+            next = if bytes.len() < WRITE_BYTES { frames.try_recv().ok() } else { None };
+        }
+        if !flush(&mut write, &mut bytes).await {
+            return;
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! The agent's use of the operating system: tasks, clocks, sockets, files and child processes, each with its limits.
+//! Knows nothing of clusters.
+
+pub mod atomic_file;
+pub mod clock;
+pub mod connection_limit;
+pub mod output_tail;
+pub mod partition;
+pub mod sockets;
+pub mod subprocess;
+pub mod tasks;
+pub mod weighted_cache;

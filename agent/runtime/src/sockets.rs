@@ -1,0 +1,314 @@
+//! TCP listeners and UDP sockets that behave like Go's: `0.0.0.0` and `::` accept both IPv4 and IPv6.
+//!
+//! The kernel reports an IPv4 peer of such a socket as `::ffff:10.0.0.1`. Peers are converted back to IPv4 here, so
+//! that connection limits, access lists and logs see the usual address.
+
+use std::io::{self, IoSlice, IoSliceMut};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
+use std::time::Duration;
+
+use nix::libc::{in_pktinfo, in6_pktinfo};
+use nix::sys::socket::{
+    ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt, sockopt,
+};
+use parking_lot::Mutex;
+use rustix::io::Errno;
+use shared_time::Moment;
+use socket2::{Domain, Socket, TcpKeepalive, Type};
+use tokio::io::Interest;
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::time::sleep;
+
+use crate::clock;
+
+/// Connections that wait to be accepted. Equal to the default of `net.core.somaxconn`.
+const BACKLOG: i32 = 4_096;
+/// Idle time before the first TCP keepalive probe, and between probes. Same as in Consul.
+const KEEPALIVE: Duration = Duration::from_secs(30);
+/// Pause after a failed accept, for example when no file descriptor is left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Shortest time between two log lines about failed accepts, for all listeners together.
+const ACCEPT_LOG_PAUSE: Duration = Duration::from_secs(10);
+
+/// Removes addresses that the unspecified one already covers. All must have the same port.
+pub fn without_redundant(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
+    match addresses.iter().find(|address| address.ip().is_unspecified()) {
+        Some(any) => vec![*any],
+        None => addresses.to_vec(),
+    }
+}
+
+/// Binds a TCP listener. Use [`accept`] for its connections.
+pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let (socket, address) = open(address, Type::STREAM)?;
+    socket.set_reuse_address(true)?;
+    // Accepted sockets inherit this option.
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    TcpListener::from_std(socket.into())
+}
+
+/// Returns the next connection and its peer. Errors are logged and retried; connections wait in the backlog meanwhile.
+pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok((stream, peer)) => return (stream, unmapped(peer)),
+            Err(error) => {
+                let address = listener.local_addr().map(|address| address.to_string()).unwrap_or_default();
+                pause_after_failed_accept(&address, &error).await;
+            }
+        }
+    }
+}
+
+/// Counts and logs the failure, and waits before the next attempt.
+pub async fn pause_after_failed_accept(address: &str, error: &io::Error) {
+    metrics::counter!("quorate.sockets.accept_failed").increment(1);
+    log_accept_failure(address, error);
+    sleep(ACCEPT_PAUSE).await;
+}
+
+fn log_accept_failure(address: &str, error: &io::Error) {
+    static LAST: Mutex<Option<Moment>> = Mutex::new(None);
+    let now = clock::now();
+    let mut last = LAST.lock();
+    if last.is_some_and(|last| now.since(last) < ACCEPT_LOG_PAUSE) {
+        return;
+    }
+    *last = Some(now);
+    drop(last);
+    tracing::warn!(target: "agent", address, %error, "cannot accept connections, retrying");
+}
+
+/// A UDP socket.
+#[derive(Debug)]
+pub struct Datagrams {
+    socket: UdpSocket,
+    is_v6: bool,
+    /// The kernel reports the local address that each packet was sent to.
+    has_packet_info: bool,
+}
+
+/// The peer and the local address of a received packet.
+#[derive(Clone, Copy, Debug)]
+pub struct PacketAddresses {
+    pub peer: SocketAddr,
+    /// None if the socket is bound to a single address.
+    local: Option<LocalAddress>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum LocalAddress {
+    V4(in_pktinfo),
+    V6(in6_pktinfo),
+}
+
+impl Datagrams {
+    pub fn bind(address: SocketAddr) -> io::Result<Self> {
+        let (socket, address) = open(address, Type::DGRAM)?;
+        Self::new(socket, address, false)
+    }
+
+    /// Binds one of several sockets that share a port. Replies are sent from the address that the request was sent to:
+    /// clients drop replies from another one, and the kernel would choose it by its routes.
+    pub fn bind_shared(address: SocketAddr) -> io::Result<Self> {
+        let (socket, address) = open(address, Type::DGRAM)?;
+        socket.set_reuse_port(true)?;
+        let has_packet_info = address.ip().is_unspecified();
+        match address {
+            SocketAddr::V6(_) if has_packet_info => setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?,
+            SocketAddr::V4(_) if has_packet_info => setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?,
+            _ => {}
+        }
+        Self::new(socket, address, has_packet_info)
+    }
+
+    fn new(socket: Socket, address: SocketAddr, has_packet_info: bool) -> io::Result<Self> {
+        socket.bind(&address.into())?;
+        let socket = UdpSocket::from_std(socket.into())?;
+        Ok(Self { socket, is_v6: address.is_ipv6(), has_packet_info })
+    }
+
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+
+    pub async fn readable(&self) -> io::Result<()> {
+        self.socket.readable().await
+    }
+
+    pub fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        self.socket.try_recv_from(buffer).map(|(length, peer)| (length, unmapped(peer)))
+    }
+
+    pub async fn send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
+        self.socket.send_to(bytes, self.to_socket_family(to)).await
+    }
+
+    pub async fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, PacketAddresses)> {
+        if !self.has_packet_info {
+            let (length, peer) = self.socket.recv_from(buffer).await?;
+            return Ok((length, PacketAddresses { peer: unmapped(peer), local: None }));
+        }
+        let fd = self.socket.as_raw_fd();
+        self.socket.async_io(Interest::READABLE, || receive(fd, buffer)).await
+    }
+
+    /// Replies to a received packet, from the address that it was sent to.
+    pub async fn reply(&self, bytes: &[u8], addresses: &PacketAddresses) -> io::Result<usize> {
+        let Some(local) = &addresses.local else { return self.send_to(bytes, addresses.peer).await };
+        let (fd, to) = (self.socket.as_raw_fd(), SockaddrStorage::from(self.to_socket_family(addresses.peer)));
+        let control = match local {
+            LocalAddress::V4(info) => ControlMessage::Ipv4PacketInfo(info),
+            LocalAddress::V6(info) => ControlMessage::Ipv6PacketInfo(info),
+        };
+        let send = || Ok(sendmsg(fd, &[IoSlice::new(bytes)], &[control], MsgFlags::empty(), Some(&to))?);
+        self.socket.async_io(Interest::WRITABLE, send).await
+    }
+
+    /// Converts an IPv4 address to IPv6 if this is an IPv6 socket.
+    fn to_socket_family(&self, to: SocketAddr) -> SocketAddr {
+        match to {
+            SocketAddr::V4(v4) if self.is_v6 => SocketAddr::new(v4.ip().to_ipv6_mapped().into(), v4.port()),
+            to => to,
+        }
+    }
+}
+
+impl AsFd for Datagrams {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
+}
+
+fn receive(fd: RawFd, buffer: &mut [u8]) -> io::Result<(usize, PacketAddresses)> {
+    let mut control = nix::cmsg_space!(in6_pktinfo);
+    let mut parts = [IoSliceMut::new(buffer)];
+    let message = recvmsg::<SockaddrStorage>(fd, &mut parts, Some(&mut control), MsgFlags::empty())?;
+    let peer = message.address.as_ref().and_then(|address| {
+        let v4 = address.as_sockaddr_in().map(|v4| SocketAddr::V4((*v4).into()));
+        v4.or_else(|| address.as_sockaddr_in6().map(|v6| SocketAddr::V6((*v6).into())))
+    });
+    // Drop the interface: the routes, or the scope of a link-local peer, select it for the reply.
+    let local = message.cmsgs().find_map(|control| match control {
+        ControlMessageOwned::Ipv4PacketInfo(info) => Some(LocalAddress::V4(in_pktinfo { ipi_ifindex: 0, ..info })),
+        ControlMessageOwned::Ipv6PacketInfo(info) => Some(LocalAddress::V6(in6_pktinfo { ipi6_ifindex: 0, ..info })),
+        _ => None,
+    });
+    let peer = peer.ok_or(io::ErrorKind::InvalidData)?;
+    Ok((message.bytes, PacketAddresses { peer: unmapped(peer), local }))
+}
+
+/// Creates a socket for `address` and returns the address to bind. The unspecified address becomes `::` for both
+/// families, or `0.0.0.0` if the kernel has no IPv6.
+fn open(address: SocketAddr, kind: Type) -> io::Result<(Socket, SocketAddr)> {
+    let any = |ip: IpAddr| SocketAddr::new(ip, address.port());
+    let (socket, address) = if address.ip().is_unspecified() {
+        match Socket::new(Domain::IPV6, kind, None) {
+            Err(error) if error.raw_os_error() == Some(Errno::AFNOSUPPORT.raw_os_error()) => {
+                (Socket::new(Domain::IPV4, kind, None)?, any(Ipv4Addr::UNSPECIFIED.into()))
+            }
+            socket => {
+                let socket = socket?;
+                // `net.ipv6.bindv6only` can change the default.
+                socket.set_only_v6(false)?;
+                (socket, any(Ipv6Addr::UNSPECIFIED.into()))
+            }
+        }
+    } else {
+        (Socket::new(Domain::for_address(address), kind, None)?, address)
+    };
+    socket.set_nonblocking(true)?;
+    Ok((socket, address))
+}
+
+/// Converts an IPv4-mapped IPv6 address back to IPv4.
+fn unmapped(peer: SocketAddr) -> SocketAddr {
+    match peer {
+        SocketAddr::V6(v6) => match v6.ip().to_ipv4_mapped() {
+            Some(v4) => SocketAddr::new(v4.into(), v6.port()),
+            None => peer,
+        },
+        SocketAddr::V4(_) => peer,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOOPBACKS: [&str; 3] = ["127.0.0.1", "127.0.0.2", "::1"];
+
+    /// Whether the host has this address.
+    fn is_available(loopback: &str) -> bool {
+        std::net::UdpSocket::bind((loopback, 0)).is_ok()
+    }
+
+    #[test]
+    fn the_unspecified_address_replaces_all_others() {
+        let check = |given: &[&str], expected: &[&str]| {
+            let parsed = |texts: &[&str]| texts.iter().map(|text| text.parse().expect(text)).collect::<Vec<_>>();
+            assert_eq!(without_redundant(&parsed(given)), parsed(expected), "{given:?}");
+        };
+        check(&["127.0.0.1:1", "[::1]:1"], &["127.0.0.1:1", "[::1]:1"]);
+        check(&["[::1]:1", "0.0.0.0:1"], &["0.0.0.0:1"]);
+        check(&["[::]:1", "0.0.0.0:1"], &["[::]:1"]);
+        check(&[], &[]);
+    }
+
+    #[tokio::test]
+    async fn the_unspecified_address_accepts_both_families() {
+        for any in ["0.0.0.0:0", "[::]:0"] {
+            let listener = listen(any.parse().expect("an address")).expect("a port");
+            let port = listener.local_addr().expect("an address").port();
+            for loopback in LOOPBACKS.into_iter().filter(|loopback| is_available(loopback)) {
+                let (client, accepted) = tokio::join!(TcpStream::connect((loopback, port)), accept(&listener));
+                let (stream, peer) = accepted;
+                assert_eq!(peer, client.expect("connected").local_addr().expect("an address"), "{any}, {loopback}");
+                assert!(socket2::SockRef::from(&stream).keepalive().expect("an option"));
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn replies_come_from_the_address_that_was_asked() {
+        for any in ["0.0.0.0:0", "[::]:0", "127.0.0.1:0"] {
+            let server = Datagrams::bind_shared(any.parse().expect("an address")).expect("a port");
+            let address = server.local_addr().expect("an address");
+            let asked =
+                |loopback: &&str| is_available(loopback) && (address.ip().is_unspecified() || any.contains(*loopback));
+            for loopback in LOOPBACKS.into_iter().filter(asked) {
+                let client = UdpSocket::bind((loopback, 0)).await.expect("a port");
+                // A connected socket only receives from this address.
+                client.connect((loopback, address.port())).await.expect("an address");
+                client.send(b"question").await.expect("sent");
+                let mut buffer = [0; 16];
+                let (length, addresses) = server.receive(&mut buffer).await.expect("received");
+                assert_eq!(
+                    (&buffer[..length], addresses.peer),
+                    (&b"question"[..], client.local_addr().expect("an address"))
+                );
+                server.reply(b"answer", &addresses).await.expect("sent");
+                let length = client.recv(&mut buffer).await.expect("an answer");
+                assert_eq!(&buffer[..length], b"answer", "{any}, {loopback}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn one_socket_sends_to_both_families() {
+        let socket = Datagrams::bind("0.0.0.0:0".parse().expect("an address")).expect("a port");
+        for loopback in LOOPBACKS.into_iter().filter(|loopback| is_available(loopback)) {
+            let peer = UdpSocket::bind((loopback, 0)).await.expect("a port");
+            let address = peer.local_addr().expect("an address");
+            socket.send_to(b"there", address).await.expect("sent");
+            let mut buffer = [0; 16];
+            let (_, from) = peer.recv_from(&mut buffer).await.expect("received");
+            peer.send_to(b"back", from).await.expect("sent");
+            socket.readable().await.expect("readable");
+            assert_eq!(socket.try_recv_from(&mut buffer).expect("received"), (4, address));
+        }
+    }
+}

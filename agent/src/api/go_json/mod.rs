@@ -1,7 +1,0 @@
-//! JSON as Go's `encoding/json` reads and writes it, with Consul's errors. Knows no endpoint.
-
-pub(super) mod decode;
-mod fields;
-mod parser;
-
-pub(super) use shared::go_json as encode;

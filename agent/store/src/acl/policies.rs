@@ -1,0 +1,74 @@
+//! Changes of policies.
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::{Acl, Change, validate};
+use crate::command::{AclOutcome, MANAGEMENT_POLICY};
+use crate::log_position::LogPosition;
+use crate::name::fold;
+use crate::record::{AclPolicy, AclPolicyFields};
+
+impl Acl {
+    pub(super) fn create_policy(&mut self, at: LogPosition, fields: AclPolicyFields) -> Result<Change, String> {
+        validate::name("Policy", &fields.name)?;
+        if self.policy_names.contains_key(&*fold(&fields.name)) {
+            return Err(format!("Invalid Policy: A Policy with Name {:?} already exists", fields.name));
+        }
+        if self.policies.contains_key(&fields.id) {
+            return Err(format!("a policy with the ID {} exists already", fields.id));
+        }
+        Ok(self.store_policy(at, fields, at.index))
+    }
+
+    pub(super) fn update_policy(&mut self, at: LogPosition, fields: AclPolicyFields) -> Result<Change, String> {
+        validate::name("Policy", &fields.name)?;
+        let Some(old) = self.policies.get(&fields.id).cloned() else {
+            return Err(format!("cannot find policy {}", fields.id));
+        };
+        if self.policy_names.get(&*fold(&fields.name)).is_some_and(|holder| *holder != fields.id) {
+            return Err(format!("Invalid Policy: A policy with name {:?} already exists", fields.name));
+        }
+        if fields.id == MANAGEMENT_POLICY {
+            let changed = match () {
+                () if !fields.datacenters.is_empty() => Some("Datacenters of"),
+                () if fields.rules != old.fields.rules => Some("Rules for"),
+                () => None,
+            };
+            if let Some(changed) = changed {
+                return Err(format!("Changing the {changed} the builtin global-management policy is not permitted"));
+            }
+        }
+        Ok(self.store_policy(at, fields, old.create_index))
+    }
+
+    pub(super) fn delete_policy(&mut self, id: Uuid) -> Result<Change, String> {
+        if id == MANAGEMENT_POLICY {
+            return Err("Delete operation not permitted on the builtin global-management policy".to_owned());
+        }
+        Ok(self.remove_policy(&id).map_or(Change::None, |_| Change::Removed))
+    }
+
+    pub(super) fn store_policy(&mut self, at: LogPosition, fields: AclPolicyFields, create_index: u64) -> Change {
+        if let Some(same) = self.policies.get(&fields.id).filter(|old| old.fields == fields) {
+            return Change::Unchanged(AclOutcome::Policy(Arc::clone(same)));
+        }
+        let policy = Arc::new(AclPolicy { fields, create_index, modify_index: at.index });
+        self.insert_policy(Arc::clone(&policy));
+        Change::Stored(AclOutcome::Policy(policy))
+    }
+
+    pub(crate) fn insert_policy(&mut self, policy: Arc<AclPolicy>) {
+        let id = policy.fields.id;
+        self.remove_policy(&id);
+        self.policy_names.insert(fold(&policy.fields.name).into(), id);
+        self.policies.insert(id, policy);
+    }
+
+    fn remove_policy(&mut self, id: &Uuid) -> Option<Arc<AclPolicy>> {
+        let policy = self.policies.remove(id)?;
+        self.policy_names.remove(&*fold(&policy.fields.name));
+        Some(policy)
+    }
+}

@@ -1,0 +1,125 @@
+//! The commands of access control. They name policies and roles as requests do; the state finds their IDs.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::record::{
+    AclPolicy, AclPolicyFields, AclRole, AclRoleRow, AclToken, AclTokenRow, NodeIdentity, Secret, ServiceIdentity,
+};
+
+/// The policy that grants everything.
+pub const MANAGEMENT_POLICY: Uuid = Uuid::from_u128(1);
+/// The accessor of the token that counts for requests without one.
+pub const ANONYMOUS_TOKEN: Uuid = Uuid::from_u128(2);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AclCommand {
+    /// Refused if the accessor or the secret is in use.
+    CreateToken(AclTokenDraft),
+    /// Replaces the token with this accessor. Refused if there is none.
+    UpdateToken(AclTokenDraft),
+    DeleteToken {
+        accessor: Uuid,
+    },
+    /// Removes tokens whose time is over. Proposed by the leader.
+    ExpireTokens {
+        accessors: Vec<Uuid>,
+    },
+    /// Refused if another policy has the name. The sender has parsed the rules.
+    CreatePolicy(AclPolicyFields),
+    UpdatePolicy(AclPolicyFields),
+    DeletePolicy {
+        id: Uuid,
+    },
+    CreateRole(AclRoleDraft),
+    UpdateRole(AclRoleDraft),
+    DeleteRole {
+        id: Uuid,
+    },
+    /// Creates the first token, with all permissions. Works once, and again for the index that the last one had.
+    Bootstrap {
+        accessor: Uuid,
+        secret: Secret,
+        reset_index: u64,
+    },
+    /// Adds a missing entry that every cluster has. Proposed by a new leader.
+    AddBuiltin(AclBuiltin),
+    /// Proposed by a new leader, once.
+    Adopt(AdoptedAcl),
+}
+
+/// The access control of an archive, which an earlier version restored without using it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdoptedAcl {
+    /// The restore of the archive. Another one since then makes the command obsolete.
+    pub restore: Uuid,
+    /// The number of unused records at that time, and the positions of the adopted ones.
+    pub unused: u32,
+    pub records: Vec<u32>,
+    pub policies: Vec<AclPolicy>,
+    pub roles: Vec<AclRole>,
+    pub tokens: Vec<AclToken>,
+    pub bootstrap_index: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AclBuiltin {
+    ManagementPolicy,
+    AnonymousToken,
+    /// The master token of the configuration. It counts as the first token.
+    MasterToken {
+        accessor: Uuid,
+        secret: Secret,
+    },
+}
+
+/// A policy or role, as a request names it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AclReference {
+    Id(Uuid),
+    Name(String),
+}
+
+/// The fields that requests for tokens and roles share.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AclDraft {
+    pub description: String,
+    pub policies: Vec<AclReference>,
+    pub service_identities: Vec<ServiceIdentity>,
+    pub node_identities: Vec<NodeIdentity>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AclTokenDraft {
+    pub accessor: Uuid,
+    /// Empty in an update: unchanged.
+    pub secret: Secret,
+    pub grants: AclDraft,
+    pub roles: Vec<AclReference>,
+    pub is_local: bool,
+    /// Nanoseconds until the token expires; 0: not given.
+    pub ttl: i64,
+    /// In microseconds.
+    pub expires_at: Option<i64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AclRoleDraft {
+    pub id: Uuid,
+    pub name: String,
+    pub grants: AclDraft,
+}
+
+/// The entry that a command created or changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AclOutcome {
+    Token(AclTokenRow),
+    Policy(Arc<AclPolicy>),
+    Role(AclRoleRow),
+    /// The cluster has its first token already. The index permits another one.
+    Bootstrapped {
+        reset_index: u64,
+    },
+}

@@ -1,0 +1,93 @@
+//! Transactions: operations that take effect together or not at all. Each sees the effects of the earlier ones.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Deregistration, KvCommand};
+use crate::record::{Check, CheckFields, KvEntry, Node, NodeFields, Service, ServiceFields, with_session};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TxnOp {
+    Read(TxnRead),
+    /// Fails if the condition of a check-and-set, a lock or an unlock is not met.
+    Kv(KvCommand),
+    /// Registers the node. `index`: only if this is its modify index, or 0 and it does not exist.
+    Node {
+        node: Box<NodeFields>,
+        index: Option<u64>,
+    },
+    Service {
+        node: String,
+        service: Box<ServiceFields>,
+        index: Option<u64>,
+    },
+    Check {
+        node: String,
+        check: Box<CheckFields>,
+        index: Option<u64>,
+    },
+    Deregister {
+        what: Deregistration,
+        index: Option<u64>,
+    },
+}
+
+/// An operation that changes nothing. A transaction of these alone is a query.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum TxnRead {
+    /// Fails with this text: an operation that is invalid by itself, and whose error belongs among the others.
+    Invalid(String),
+    Get {
+        key: String,
+    },
+    GetTree {
+        prefix: String,
+    },
+    CheckIndex {
+        key: String,
+        index: u64,
+    },
+    /// Compares the session as text. Empty: the key must not be locked.
+    CheckSession {
+        key: String,
+        session: String,
+    },
+    CheckNotExists {
+        key: String,
+    },
+    /// By ID if that is not empty, otherwise by name.
+    Node {
+        id: String,
+        name: String,
+    },
+    Service {
+        node: String,
+        id: String,
+    },
+    Check {
+        node: String,
+        id: String,
+    },
+}
+
+/// The results of all operations, or the errors of those that failed.
+pub type TxnOutcome = Result<Vec<TxnResult>, Vec<TxnError>>;
+
+/// Deletions and [`TxnRead::CheckNotExists`] have no result, [`TxnRead::GetTree`] has one for each key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TxnResult {
+    /// Only the results of reads have the value.
+    Kv(#[serde(with = "with_session")] Arc<KvEntry>),
+    Node(Arc<Node>),
+    Service(Arc<Service>),
+    Check(Arc<Check>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TxnError {
+    /// The position of the operation in the transaction.
+    pub op: u32,
+    /// Consul's text.
+    pub what: String,
+}

@@ -1,0 +1,281 @@
+//! The replicated state: an in-memory database that applies the commands of the Raft log.
+//!
+//! Every server that applies the same log has the same state: time comes from the log entries, and nothing here reads
+//! a clock, a random generator or the configuration. The tables are persistent data structures, so a clone is cheap
+//! and is a view that never changes. `raft` applies commands and publishes views; `backend` queries them.
+
+mod acl;
+mod address_index;
+mod autopilot;
+mod catalog;
+mod catalog_query;
+mod changes;
+pub mod command;
+mod expansion;
+mod kv;
+pub mod list;
+mod list_query;
+mod lock_delays;
+mod locks;
+mod log_position;
+mod modify_index;
+mod name;
+mod nesting;
+pub mod notice;
+mod prepared_queries;
+pub mod query;
+mod record;
+mod registration;
+pub mod restore;
+mod sessions;
+mod snapshot;
+mod staged;
+mod status_changes;
+#[cfg(test)]
+mod tests;
+mod txn;
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use imbl::Vector;
+use shared_time::WallTime;
+
+pub use self::catalog::SERF_HEALTH;
+pub use self::changes::{Changes, Topic};
+use self::command::{Command, Outcome};
+pub use self::expansion::TooLarge;
+use self::log_position::LogPosition;
+pub use self::name::is_same as is_same_name;
+use self::query::{Answer, NodeHealth, Query};
+
+/// The newest format of the replicated state that this version reads. 1 has nodes, services, checks, keys and the
+/// autopilot configuration; 2 adds sessions, locks, transactions and prepared queries; 3 adds access control.
+pub const FORMAT: u32 = 3;
+
+/// The state after an entry of the log. A clone is a view that never changes.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Store {
+    /// The latest time of an entry, in microseconds. Time never goes back, even if a later entry has an earlier one.
+    time: i64,
+    catalog: catalog::Catalog,
+    kv: kv::Kv,
+    autopilot: autopilot::Autopilot,
+    sessions: sessions::Sessions,
+    prepared_queries: prepared_queries::PreparedQueries,
+    acl: acl::Acl,
+    restored: staged::Restored,
+    /// Records of a restored archive that this version does not use, such as access control: Consul's number for the
+    /// kind, and the bytes. They are part of the archives that this cluster writes.
+    unused: Vector<(u8, Bytes)>,
+    /// A restore that is not finished.
+    staged: Option<Box<staged::Staged>>,
+    /// The newest format of a command so far. Every server of the cluster reads it.
+    format: Format,
+}
+
+/// The number of a format of the replicated state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Format(u32);
+
+impl Default for Format {
+    fn default() -> Self {
+        Self(1)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error("read the state snapshot")]
+    Io(#[from] io::Error),
+    /// Written by a later version, which alone can read it.
+    #[error("the state snapshot has format {0}, which this version does not read")]
+    Format(u16),
+    #[error("the state snapshot is damaged: {0}")]
+    Damaged(String),
+}
+
+impl Store {
+    /// Applies the command of the log entry with this `index` (openraft's plus 1, as Consul counts) and time.
+    /// The changes name the topics that it touched, and are empty when it changed nothing.
+    pub fn apply(&mut self, index: u64, at: WallTime, command: Command) -> (Outcome, Changes) {
+        let mut changes = Changes::default();
+        self.time = self.time.max(at.micros());
+        self.format = self.format.max(Format(command.format()));
+        if let Some(staged) = &mut self.staged {
+            staged.store.format = self.format;
+        }
+        self.drop_idle_restore(&mut changes);
+        let index = index + self.restored.offset;
+        let at = LogPosition { index, time: self.time };
+        self.catalog.status_changes.now = self.time;
+        let outcome = match command {
+            Command::Register(registration) => match self.catalog.register(index, *registration, &mut changes) {
+                Ok(lost) => {
+                    self.end_sessions_of(at, lost, &mut changes);
+                    Outcome::Done
+                }
+                Err(reason) => Outcome::Refused(reason),
+            },
+            Command::Deregister(what) => {
+                let lost = self.catalog.deregister(index, &what, &mut changes);
+                self.end_sessions_of(at, lost, &mut changes);
+                Outcome::Done
+            }
+            Command::Kv(command) => self.kv.apply(at, command, &self.sessions, &mut changes),
+            Command::Autopilot(command) => self.autopilot.apply(index, *command, &mut changes),
+            Command::Session(command) => self.apply_session(at, command, &mut changes),
+            Command::Txn(ops) => Outcome::Txn(Box::new(self.apply_txn(at, ops, &mut changes))),
+            Command::PreparedQuery(command) => {
+                self.prepared_queries.apply(index, command, &self.sessions, &mut changes)
+            }
+            Command::Restore(command) => self.restore(at, command, &mut changes),
+            Command::Acl(command) => self.apply_acl(at, *command, &mut changes),
+        };
+        (outcome, changes)
+    }
+
+    /// The index of the answer to `query` (at least 1). Runs the query only for the key-value table.
+    pub fn index(&self, query: &Query) -> u64 {
+        self.catalog_index(query).unwrap_or_else(|| self.query(query).0)
+    }
+
+    /// Like [`Self::index`], for queries of the catalog alone, which stores indexes by topic. Never runs the query.
+    pub fn catalog_index(&self, query: &Query) -> Option<u64> {
+        match Topic::from(query) {
+            Topic::KvKey(_)
+            | Topic::KvPrefix(_)
+            | Topic::Autopilot
+            | Topic::Sessions
+            | Topic::Session(_)
+            | Topic::PreparedQueries
+            | Topic::Acl => None,
+            topic => Some(self.catalog.index_of(&topic).max(self.index_min())),
+        }
+    }
+
+    /// Runs a query. The index, at least 1, grows whenever the answer changes.
+    pub fn query(&self, query: &Query) -> (u64, Answer) {
+        let (index, answer) = match query {
+            Query::KvGet { key } => {
+                let (index, entry) = self.kv.get(key);
+                (index, Answer::KvPair(entry))
+            }
+            Query::KvList { prefix } => {
+                let (index, entries) = self.kv.list(prefix);
+                (index, Answer::KvPairs(entries))
+            }
+            Query::KvKeys { prefix, separator } => {
+                let (index, keys) = self.kv.keys(prefix, separator);
+                (index, Answer::KvKeys(keys))
+            }
+            Query::Autopilot => {
+                let (index, entry) = self.autopilot.get();
+                (index, Answer::Autopilot(entry))
+            }
+            Query::Sessions => (self.sessions.index(), Answer::Sessions(self.sessions.all().cloned().collect())),
+            Query::Session { id } => {
+                let found = self.sessions.get(id).cloned();
+                (self.sessions.index_of(id), Answer::Sessions(found.into_iter().collect()))
+            }
+            Query::NodeSessions { node } => (self.sessions.index(), Answer::Sessions(self.sessions.on_node(node))),
+            Query::Txn(reads) => (1, Answer::Txn(self.read_txn(reads))),
+            Query::PreparedQueries | Query::PreparedQuery { .. } | Query::ResolvePreparedQuery { .. } => {
+                let queries = match query {
+                    Query::PreparedQuery { id } => self.prepared_queries.get(id).cloned().into_iter().collect(),
+                    Query::ResolvePreparedQuery { id_or_name } => {
+                        self.prepared_queries.resolve(id_or_name).cloned().into_iter().collect()
+                    }
+                    _ => self.prepared_queries.all().cloned().collect(),
+                };
+                (self.prepared_queries.index(), Answer::PreparedQueries(queries))
+            }
+            Query::AclIdentity { secret, datacenter } => {
+                (self.acl.index(), Answer::AclIdentity(self.acl.identity(secret, datacenter).map(Arc::new)))
+            }
+            Query::Acl(query) => (self.acl.index(), self.acl.query(query)),
+            Query::List(list) => {
+                let index = match list.of {
+                    list::ListOf::Keys { .. } => self.kv.index(),
+                    list::ListOf::Sessions | list::ListOf::Locks => self.kv.index().max(self.sessions.index()),
+                    _ => self.catalog.index_of(&query.into()),
+                };
+                (index, Answer::List(Box::new(list_query::list(self, list))))
+            }
+            _ => (self.catalog.index_of(&query.into()), self.catalog.query(query)),
+        };
+        (index.max(self.index_min()), answer)
+    }
+
+    /// A node as it is stored. [`Query::NodeHealth`] shows it as its agent shall see it.
+    pub fn node_health(&self, name: &str) -> Option<NodeHealth> {
+        self.catalog.node_health(name)
+    }
+
+    /// The name of a node as it was registered.
+    pub fn node_name(&self, name: &str) -> Option<&str> {
+        Some(&self.catalog.nodes.get(&*name::fold(name))?.node.fields.name)
+    }
+
+    pub fn node_name_by_id(&self, id: &str) -> Option<&str> {
+        self.node_name(self.catalog.node_ids.get(&*name::fold(id))?)
+    }
+
+    /// The name of the service that a check belongs to; empty for a check of the node.
+    pub fn service_of_check(&self, node: &str, id: &str) -> Option<&str> {
+        Some(&self.catalog.nodes.get(&*name::fold(node))?.checks.get(&*name::fold(id))?.service_name)
+    }
+
+    /// The records of a restored archive that this version does not use.
+    pub fn unused_records(&self) -> impl Iterator<Item = &(u8, Bytes)> {
+        self.unused.iter()
+    }
+
+    /// The least index of an answer. A restore changes all answers, whatever the indexes of the restored entries.
+    fn index_min(&self) -> u64 {
+        self.restored.index.max(1)
+    }
+
+    /// The index that the state has for an entry of the log, by its index there. They differ once an archive with
+    /// higher indexes was restored.
+    pub fn index_of_entry(&self, in_log: u64) -> u64 {
+        in_log + self.restored.offset
+    }
+
+    /// The newest format that a command so far had. Every server of the cluster reads it.
+    pub fn format(&self) -> u32 {
+        self.format.0
+    }
+
+    /// The time of the last entry.
+    pub fn time(&self) -> WallTime {
+        WallTime::from_micros(self.time)
+    }
+
+    /// The log time by which all lock delays have ended, and an abandoned restore is dropped.
+    pub fn last_deadline(&self) -> WallTime {
+        WallTime::from_micros(self.kv.delays.last_end().max(self.restore_deadline()).unwrap_or(0))
+    }
+
+    /// Whether no entry was applied yet.
+    pub fn is_new(&self) -> bool {
+        self.time == 0
+    }
+
+    /// The index of the last change of access control.
+    pub fn acl_index(&self) -> u64 {
+        self.acl.index().max(self.index_min())
+    }
+
+    /// Writes a snapshot of the whole state.
+    pub fn dump(&self, out: impl Write) -> io::Result<()> {
+        snapshot::dump(self, out)
+    }
+
+    /// Reads a snapshot written by [`Store::dump`]. When its view is published, watches must be notified with
+    /// [`Changes::everything`].
+    pub fn load(input: impl Read) -> Result<Self, LoadError> {
+        snapshot::load(input)
+    }
+}

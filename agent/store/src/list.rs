@@ -1,0 +1,191 @@
+//! Questions for pages of lists, and their answers. `list_query` answers them.
+//!
+//! Filters have the language of [`shared_text::row_filter`]. An order is the name of a column, with a `-` in front to reverse
+//! it. Both are sent between agents, encoded by position: new enum variants go to the end.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use shared_events::MemberStatus;
+
+use super::record::{Check, CheckStatus, InstanceHealth, Node, NodeHealth, Session};
+
+/// Asks for a page of a list.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ListQuery {
+    pub of: ListOf,
+    pub filter: String,
+    pub order: String,
+    /// Rows before the page.
+    pub skip: u32,
+    pub rows_max: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum ListOf {
+    Services,
+    Instances {
+        service: String,
+    },
+    /// The nodes of the catalog, with these additions of gossip.
+    Nodes {
+        members: Vec<ListedMember>,
+        /// The program and version of all members that are not listed here.
+        build: String,
+    },
+    /// One node with its services and checks.
+    Node {
+        node: String,
+    },
+    /// The checks that do not pass, worst first.
+    Problems,
+    /// The folders and keys directly under a prefix.
+    Keys {
+        prefix: String,
+    },
+    Sessions,
+    /// The locked keys.
+    Locks,
+}
+
+/// A member of the gossip pool that is not alive, or that runs another program or version than most.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ListedMember {
+    pub name: String,
+    pub address: String,
+    pub status: MemberStatus,
+    pub is_server: bool,
+    /// `Consul 1.8.7`
+    pub build: String,
+}
+
+/// A page of a list.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ListPage {
+    /// Rows without the filter.
+    pub total: u32,
+    /// Rows that the filter admits, on all pages.
+    pub matched: u32,
+    /// By status, of all rows that the filter admits. Of services: their instances.
+    pub counts: HealthCounts,
+    pub rows: ListRows,
+    /// Status changes of the checks in the rows, as far as this server saw them.
+    pub histories: Vec<CheckHistory>,
+}
+
+/// The status changes of a check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckHistory {
+    pub node: String,
+    pub check: String,
+    /// The time of the last change in microseconds.
+    pub changed_at: i64,
+    /// Changes in the last ten minutes.
+    pub recent: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum ListRows {
+    Services(Vec<ListedService>),
+    Instances(Vec<InstanceHealth>),
+    Nodes(Vec<ListedNode>),
+    /// None if the node does not exist.
+    Node(Option<NodeHealth>),
+    Problems(Vec<Arc<Check>>),
+    Keys(Vec<ListedKey>),
+    Sessions(Vec<ListedSession>),
+    Locks(Vec<ListedLock>),
+}
+
+impl Default for ListRows {
+    fn default() -> Self {
+        Self::Services(Vec::new())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthCounts {
+    pub passing: u32,
+    pub warning: u32,
+    pub critical: u32,
+}
+
+impl HealthCounts {
+    pub fn total(self) -> u32 {
+        self.passing + self.warning + self.critical
+    }
+
+    pub fn worst(self) -> Option<CheckStatus> {
+        match self {
+            Self { critical: 1.., .. } => Some(CheckStatus::Critical),
+            Self { warning: 1.., .. } => Some(CheckStatus::Warning),
+            Self { passing: 1.., .. } => Some(CheckStatus::Passing),
+            Self { .. } => None,
+        }
+    }
+
+    pub(super) fn add(&mut self, status: CheckStatus) {
+        match status {
+            CheckStatus::Passing => self.passing += 1,
+            CheckStatus::Warning => self.warning += 1,
+            CheckStatus::Critical => self.critical += 1,
+        }
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        self.passing += other.passing;
+        self.warning += other.warning;
+        self.critical += other.critical;
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ListedService {
+    pub name: String,
+    pub tags: Vec<String>,
+    /// Instances by status, only those that the filter's node terms select.
+    pub counts: HealthCounts,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ListedNode {
+    pub name: String,
+    pub address: String,
+    /// None for a member that is not in the catalog.
+    pub node: Option<Arc<Node>>,
+    /// None for a node without an agent.
+    pub status: Option<MemberStatus>,
+    pub is_server: bool,
+    pub build: String,
+    pub services: u32,
+    pub checks: HealthCounts,
+}
+
+/// A key, or a folder: then the key ends in `/` and has no entry of its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedKey {
+    pub key: String,
+    /// None for a folder.
+    pub entry: Option<ListedEntry>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedEntry {
+    pub bytes: u64,
+    pub flags: u64,
+    pub modify_index: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedSession {
+    pub session: Arc<Session>,
+    /// Number of keys that it holds.
+    pub locks: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedLock {
+    pub key: String,
+    /// The holder.
+    pub session: Arc<Session>,
+}

@@ -1,0 +1,63 @@
+//! Sessions, which hold the locks of keys.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The keys of a session that ended cannot be locked for this long at most, whatever its lock delay.
+pub const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionFields {
+    /// Made by the server or agent that proposes the session.
+    pub id: Uuid,
+    pub name: String,
+    pub node: String,
+    /// As given. [`LOCK_DELAY_MAX`] limits its effect.
+    pub lock_delay: Duration,
+    pub behavior: SessionBehavior,
+    /// As given, such as `3600s`. Empty: the session does not expire.
+    pub ttl: String,
+    /// The checks by ID with which the session ends. `None` and an empty list have the same effect and are shown as
+    /// `null` and `[]`. This holds for the next two fields, too.
+    pub node_checks: Option<Vec<String>>,
+    pub service_checks: Option<Vec<ServiceCheck>>,
+    /// Consul: the old name of `node_checks`. Both count.
+    pub checks: Option<Vec<String>>,
+}
+
+impl SessionFields {
+    /// The IDs of all its checks.
+    pub fn check_ids(&self) -> impl Iterator<Item = &str> {
+        let of_node = self.checks.iter().chain(&self.node_checks).flatten().map(String::as_str);
+        of_node.chain(self.service_checks.iter().flatten().map(|check| &*check.id))
+    }
+
+    /// `None` when the session does not expire.
+    pub fn ttl(&self) -> Option<Duration> {
+        shared_go::duration::parse(&self.ttl).ok().filter(|ttl| !ttl.is_zero())
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceCheck {
+    pub id: String,
+    /// Stored for clients.
+    pub namespace: String,
+}
+
+/// The effect of a session's end on its keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SessionBehavior {
+    #[default]
+    Release,
+    Delete,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Session {
+    pub fields: SessionFields,
+    pub create_index: u64,
+    pub modify_index: u64,
+}

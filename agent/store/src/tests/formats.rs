@@ -1,0 +1,306 @@
+//! Golden bytes: every command and snapshot that an earlier version wrote can still be read.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::super::LoadError;
+use super::super::command::{
+    AutopilotCommand, AutopilotFields, Deregistration, LockFields, PreparedQueryCommand, PreparedQueryFields,
+    QueriedService, QueryTemplate, RestoreCommand, ServiceCheck, SessionBehavior, SessionCommand, SessionFields, TxnOp,
+    TxnRead,
+};
+use super::*;
+
+pub(super) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|b| format!("{b:02x}")).collect()
+}
+
+fn unhex(text: &str) -> Vec<u8> {
+    let digits: Vec<char> = text.chars().filter(|c| !c.is_whitespace()).collect();
+    let byte = |pair: &[char]| u8::from_str_radix(&pair.iter().collect::<String>(), 16).expect("hexadecimal");
+    digits.chunks(2).map(byte).collect()
+}
+
+#[track_caller]
+pub(super) fn check_golden(command: Command, golden: &str) {
+    assert_eq!(hex(&postcard::to_allocvec(&command).expect("encodes")), golden, "{command:?}");
+    assert_eq!(postcard::from_bytes::<Command>(&unhex(golden)).expect("decodes"), command);
+}
+
+fn full_registration() -> Registration {
+    let text = |s: &str| s.to_owned();
+    let mut service = service("w", "web", &["t"]);
+    service.address = text("a");
+    service.tagged_addresses = [(text("lan"), (text("b"), 80))].into();
+    service.meta = [(text("k"), text("v"))].into();
+    service.port = 8080;
+    service.weights = (10, 1);
+    service.enable_tag_override = true;
+    let mut check = check("c", "w", CheckStatus::Warning);
+    (check.notes, check.output, check.kind) = (text("n"), text("o"), text("ttl"));
+    let mut registration = node("n", "1");
+    registration.node.id = text("id");
+    registration.node.datacenter = text("dc1");
+    registration.node.tagged_addresses = [(text("lan"), text("1"))].into();
+    registration.node.meta = [(text("m"), text("x"))].into();
+    Registration { skip_node_update: true, service: Some(service), checks: vec![check], ..registration }
+}
+
+#[test]
+fn the_definition_of_a_check_is_serialized_behind_its_kind() {
+    let fields =
+        CheckFields { kind: "tcp".to_owned(), definition: "{}".to_owned(), ..check("c", "", CheckStatus::Critical) };
+    let bytes = postcard::to_allocvec(&fields).expect("encodes");
+    assert_eq!(hex(&bytes), "01630163020000000674637000 7b7d".replace(' ', ""));
+    assert_eq!(postcard::from_bytes::<CheckFields>(&bytes), Ok(fields));
+}
+
+#[test]
+fn commands_of_the_first_format_decode() {
+    let kv = Command::Kv;
+    let key = || "k".to_owned();
+    check_golden(
+        full_registration().into(),
+        "00016e02696401310364633101036c616e013101016d017801010177037765620101740161\
+         01036c616e01625001016b0176903f0a0101010163016301016e016f01770374746c",
+    );
+    check_golden(Command::Deregister(Deregistration::Node { node: key() }), "0100016b");
+    check_golden(
+        Command::Deregister(Deregistration::Service { node: key(), service_id: "s".to_owned() }),
+        "0101016b0173",
+    );
+    check_golden(Command::Deregister(Deregistration::Check { node: key(), check_id: "c".to_owned() }), "0102016b0163");
+    check_golden(kv(KvCommand::Set { key: key(), value: vec![1, 2].into(), flags: 300 }), "0200016b020102ac02");
+    check_golden(kv(KvCommand::Cas { key: key(), value: vec![1].into(), flags: 0, index: 7 }), "0201016b01010007");
+    check_golden(kv(KvCommand::Delete { key: key() }), "0202016b");
+    check_golden(kv(KvCommand::DeleteCas { key: key(), index: 7 }), "0203016b07");
+    check_golden(kv(KvCommand::DeleteTree { prefix: key() }), "0204016b");
+}
+
+fn autopilot_fields() -> AutopilotFields {
+    AutopilotFields {
+        cleanup_dead_servers: true,
+        last_contact_threshold: Duration::from_millis(200),
+        max_trailing_logs: 250,
+        min_quorum: 3,
+        server_stabilization_time: Duration::from_secs(10),
+        redundancy_zone_tag: "z".to_owned(),
+        disable_upgrade_migration: false,
+        upgrade_version_tag: "v".to_owned(),
+    }
+}
+
+#[test]
+fn later_commands_and_records_decode() {
+    check_golden(AutopilotCommand::Set { fields: autopilot_fields() }.into(), "030001008084af5ffa01030a00017a000176");
+    check_golden(
+        AutopilotCommand::Cas { fields: autopilot_fields(), index: 7 }.into(),
+        "030101008084af5ffa01030a00017a00017607",
+    );
+    let mut replica = Replica::at(2);
+    replica.apply(AutopilotCommand::Set { fields: autopilot_fields() }.into());
+    let mut bytes = Vec::new();
+    replica.store.dump(&mut bytes).expect("memory takes all");
+    let golden = "515254535441544501000300000000a01f0a000000010000000000000000000300000006000013000000\
+                  0a01008084af5ffa01030a00017a0001760202020000000904";
+    assert_eq!(hex(&bytes), golden);
+    assert_eq!(Store::load(&*unhex(golden)).expect("loads"), replica.store);
+}
+
+const ID: &str = "1000000000000000000000000000000007";
+
+fn session() -> SessionFields {
+    SessionFields {
+        id: Uuid::from_u128(7),
+        name: "s".to_owned(),
+        node: "n".to_owned(),
+        lock_delay: Duration::from_secs(15),
+        behavior: SessionBehavior::Delete,
+        ttl: "10s".to_owned(),
+        node_checks: Some(vec!["c".to_owned()]),
+        service_checks: Some(vec![ServiceCheck { id: "d".to_owned(), namespace: "e".to_owned() }]),
+        checks: None,
+    }
+}
+
+fn prepared_query() -> PreparedQueryFields {
+    let text = |s: &str| s.to_owned();
+    PreparedQueryFields {
+        id: Uuid::from_u128(7),
+        name: text("q"),
+        session: Some(Uuid::from_u128(7)),
+        token: text("t"),
+        template: QueryTemplate { kind: text("k"), regexp: text("r"), remove_empty_tags: true },
+        service: QueriedService {
+            service: text("s"),
+            nearest_n: 3,
+            datacenters: Some(vec![text("d")]),
+            only_passing: true,
+            ignore_check_ids: Some(vec![text("c")]),
+            near: text("n"),
+            tags: Some(vec![text("a")]),
+            node_meta: Some([(text("m"), text("v"))].into()),
+            service_meta: None,
+            connect: true,
+        },
+        dns_ttl: text("10s"),
+    }
+}
+
+#[test]
+fn commands_of_the_second_format_decode() {
+    let id = Uuid::from_u128(7);
+    let lock = || Box::new(LockFields { key: "k".to_owned(), value: vec![1].into(), flags: 2, session: id });
+    check_golden(Command::Kv(KvCommand::Lock(lock())), &format!("0205016b010102{ID}"));
+    check_golden(Command::Kv(KvCommand::Unlock(lock())), &format!("0206016b010102{ID}"));
+    check_golden(
+        Command::Session(SessionCommand::Create(Box::new(session()))),
+        &format!("0400{ID}0173016e0f00010331307301010163010101640165 00").replace(' ', ""),
+    );
+    check_golden(Command::Session(SessionCommand::Destroy { id }), &format!("0401{ID}"));
+    check_golden(Command::Session(SessionCommand::Expire { ids: vec![id] }), &format!("040201{ID}"));
+    let text = || "k".to_owned();
+    let ops = vec![
+        TxnOp::Read(TxnRead::Invalid(text())),
+        TxnOp::Read(TxnRead::Get { key: text() }),
+        TxnOp::Read(TxnRead::GetTree { prefix: text() }),
+        TxnOp::Read(TxnRead::CheckIndex { key: text(), index: 1 }),
+        TxnOp::Read(TxnRead::CheckSession { key: text(), session: text() }),
+        TxnOp::Read(TxnRead::CheckNotExists { key: text() }),
+        TxnOp::Read(TxnRead::Node { id: text(), name: text() }),
+        TxnOp::Read(TxnRead::Service { node: text(), id: text() }),
+        TxnOp::Read(TxnRead::Check { node: text(), id: text() }),
+        TxnOp::Kv(KvCommand::Delete { key: text() }),
+        TxnOp::Node { node: Box::default(), index: Some(1) },
+        TxnOp::Service { node: text(), service: Box::default(), index: None },
+        TxnOp::Check { node: text(), check: Box::default(), index: None },
+        TxnOp::Deregister { what: Deregistration::Node { node: text() }, index: None },
+    ];
+    check_golden(
+        Command::Txn(ops),
+        "050e0000016b0001016b0002016b0003016b010004016b016b0005016b0006016b016b0007016b016b0008016b016b0102016b0200\
+         0000000000010103016b000000000000000000000004016b00000200000000000500016b00",
+    );
+    let query = prepared_query();
+    check_golden(
+        Command::PreparedQuery(PreparedQueryCommand::Create(Box::new(query.clone()))),
+        &format!(
+            "0600{ID}01710110000000000000000000000000000000070174016b017201017306010101640101010163016e010101610101016d\
+             0176000103313073"
+        ),
+    );
+    check_golden(Command::PreparedQuery(PreparedQueryCommand::Delete { id }), &format!("0602{ID}"));
+    let restore = |command: RestoreCommand, golden: &str| check_golden(Command::Restore(command), golden);
+    restore(RestoreCommand::Begin { id }, &format!("0700{ID}"));
+    restore(RestoreCommand::Piece { id, number: 300, records: vec![1].into() }, &format!("0701{ID}ac020101"));
+    restore(RestoreCommand::Commit { id, pieces: 1, checksum: 2, last_index: 300 }, &format!("0702{ID}0102ac02"));
+    restore(RestoreCommand::Abort { id }, &format!("0703{ID}"));
+}
+
+#[track_caller]
+fn check_service(edit: impl FnOnce(&mut ServiceFields), golden: &str) {
+    let mut fields = service("i", "s", &[]);
+    edit(&mut fields);
+    let bytes = postcard::to_allocvec(&fields).expect("encodes");
+    assert_eq!(hex(&bytes), golden, "{fields:?}");
+    assert_eq!(postcard::from_bytes::<ServiceFields>(&bytes).as_ref(), Ok(&fields));
+    let json = serde_json::to_string(&fields).expect("encodes");
+    assert_eq!(serde_json::from_str::<ServiceFields>(&json).expect("decodes"), fields, "{json}");
+}
+
+#[test]
+fn later_fields_of_a_service_are_serialized_as_a_tagged_address() {
+    let at = || ("a".to_owned(), 1);
+    check_service(|_| {}, "016901730000000000010100");
+    check_service(|s| s.has_empty_tags = true, "016901730000010100020000010000010100");
+    check_service(
+        |s| {
+            (s.kind, s.proxy, s.connect) = ("k\0".to_owned(), "{}".to_owned(), "[]".to_owned());
+            s.has_empty_meta = true;
+            s.tagged_addresses = [("lan".to_owned(), at())].into();
+        },
+        "016901730000020100087b7d005b5d006b0002036c616e0161010000010100",
+    );
+    // Names that look like the one with the later fields stay as they are.
+    check_service(
+        |s| s.tagged_addresses = ["", "\0", "\0\0", "\0a"].map(|n| (n.to_owned(), at())).into(),
+        "0169017300000400016101020000016101030000000161010200610161010000010100",
+    );
+}
+
+/// A store with one record of each kind of the second format.
+fn second() -> Store {
+    let mut replica = Replica::at(2);
+    let checks = vec![check("c", "", CheckStatus::Passing), check("d", "", CheckStatus::Passing)];
+    replica.register(Registration { checks, ..node("n", "1") });
+    let other = SessionFields { id: Uuid::from_u128(8), behavior: SessionBehavior::Release, ..session() };
+    replica.apply(Command::Session(SessionCommand::Create(Box::new(session()))));
+    replica.apply(Command::Session(SessionCommand::Create(Box::new(other))));
+    for (key, session) in [("a", 7), ("b", 8)] {
+        let session = Uuid::from_u128(session);
+        let fields = LockFields { key: key.to_owned(), session, ..LockFields::default() };
+        assert_eq!(replica.apply(Command::Kv(KvCommand::Lock(Box::new(fields)))).0, Outcome::Cas(true));
+    }
+    replica.apply(Command::PreparedQuery(PreparedQueryCommand::Create(Box::new(prepared_query()))));
+    replica.apply(Command::Session(SessionCommand::Destroy { id: Uuid::from_u128(8) }));
+    replica.store
+}
+
+const SECOND_SNAPSHOT: &str = "\
+    515254535441544502000300000000807d0a000000010200020202000000000e00000002016e000131000000020202020210 \
+    00000005016e016301630000000000000002021000000005016e016401640000000000000002020300000006080008000000 \
+    0701610000010505080000000701620000010608020000000b082a0000000c10000000000000000000000000000000070173 \
+    016e0f00010331307301010163010101640165000303140000000d0161100000000000000000000000000000000707000000 \
+    0e01628084a80e020000000f074d000000101000000000000000000000000000000007017101100000000000000000000000 \
+    00000000070174016b017201017306010101640101010163016e010101610101016d0176000103313073070702000000090e";
+
+#[test]
+fn a_snapshot_of_the_second_format_loads() {
+    let mut bytes = Vec::new();
+    second().dump(&mut bytes).expect("memory takes all");
+    assert_eq!(hex(&bytes), SECOND_SNAPSHOT.replace(char::is_whitespace, ""));
+    let loaded = Store::load(&*unhex(SECOND_SNAPSHOT)).expect("loads");
+    assert_eq!((loaded.format(), &loaded), (2, &second()));
+}
+
+/// A store with one record of each kind of the first format.
+fn small() -> Store {
+    let mut replica = Replica::at(2);
+    replica.apply(full_registration().into());
+    replica.apply(set("a", "1"));
+    replica.apply(set("b", "2"));
+    replica.apply(delete("a"));
+    replica.store
+}
+
+const SNAPSHOT: &str = "\
+    515254535441544501000300000000904e0a000000010202020200020000001d00000002016e02696401310364633101036c \
+    616e013101016d017802020202022200000003016e017703776562010174016101036c616e01625001016b0176903f0a0101 \
+    02021b00000005016e0163016301016e016f01770374746c0377656201017402020800000004037765620202020300000006 \
+    0500090000000701620132000004040600000008016105904e020000000909";
+
+#[test]
+fn a_snapshot_of_the_first_format_loads() {
+    let mut bytes = Vec::new();
+    small().dump(&mut bytes).expect("memory takes all");
+    assert_eq!(hex(&bytes), SNAPSHOT.replace(char::is_whitespace, ""));
+    assert_eq!(Store::load(&*unhex(SNAPSHOT)).expect("loads"), small());
+}
+
+#[track_caller]
+fn check_refused(edit: impl FnOnce(&mut Vec<u8>), expected: &str) {
+    let mut bytes = Vec::new();
+    small().dump(&mut bytes).expect("memory takes all");
+    edit(&mut bytes);
+    let error: LoadError = Store::load(&*bytes).expect_err("refused");
+    assert_eq!(error.to_string(), expected);
+}
+
+#[test]
+fn an_invalid_snapshot_is_refused_with_the_reason() {
+    check_refused(|b| b[0] = b'x', "the state snapshot is damaged: unknown file header");
+    check_refused(|b| b[8] = 9, "the state snapshot has format 9, which this version does not read");
+    check_refused(|b| b.truncate(40), "read the state snapshot");
+    check_refused(|b| b[13] = 0xff, "the state snapshot is damaged: record 0 has a length of 4278190083 bytes");
+}

@@ -1,0 +1,342 @@
+//! Decides which nodes may be members: Consul's rules for merging pools, and the rule that the living servers of a
+//! datacenter are of one kind, HashiCorp's or ours.
+//!
+//! The state machine applies the policy before it adds or updates a member, `gossip::preflight` before the agent joins.
+//! A rejected member is reported once a minute and counted each time.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use shared_events::consul_server::{ServerTags, is_client};
+use shared_events::{MemberEvent, MemberReport, Pool, Provenance};
+use shared_go::network::Network;
+use shared_time::Moment;
+
+use super::codec::{Alive, State};
+use super::member::{Member, to_tags};
+use super::{LogEvent, Notice, Output, Swim};
+
+/// Limit on remembered reports.
+const REPORTED_MAX: usize = 64;
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The local agent's properties that the rules compare with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AdmissionPolicy {
+    pub pool: Pool,
+    pub name: String,
+    pub node_id: String,
+    pub datacenter: String,
+    pub server: bool,
+    /// Networks whose nodes may be members. Empty: all.
+    pub allowed: Vec<Network>,
+}
+
+/// Why a node may not be a member.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    #[error(
+        "Member '{name}' has conflicting node ID '{id}' with this agent's ID; where the data directory of one is a copy \
+         of the other's, stop the copy, delete everything in its data directory and start it again"
+    )]
+    OwnNodeId { name: String, id: String },
+    #[error("Member '{name}' part of wrong datacenter '{datacenter}'")]
+    WrongDatacenter { name: String, datacenter: String },
+    #[error("Member '{name}' part of wrong segment '{segment}' (expected '')")]
+    WrongSegment { name: String, segment: String },
+    #[error("Member '{name}' is not a server")]
+    NotAServer { name: String },
+    /// The address is in none of the permitted networks.
+    #[error("{address} is not allowed")]
+    ForbiddenAddress { name: String, address: IpAddr },
+    /// A HashiCorp server in the datacenter of a Quorate server.
+    #[error(
+        "Member '{name}' is a HashiCorp Consul server of datacenter '{datacenter}', which can have one kind of server: \
+         servers of Quorate need a datacenter of their own (-datacenter), or start this one as a client"
+    )]
+    ForeignServer { name: String, datacenter: String },
+}
+
+impl AdmissionPolicy {
+    fn allows(&self, address: IpAddr) -> bool {
+        self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(address.to_canonical()))
+    }
+
+    /// Consul: the checks and texts of its LAN and WAN merge delegates. The rule about [`Rejection::ForeignServer`] is
+    /// ours.
+    pub fn check(&self, name: &str, tags: &BTreeMap<String, String>) -> Result<(), Rejection> {
+        let tag = |key: &str| tags.get(key).map_or("", String::as_str);
+        let name = name.to_owned();
+        let datacenter = tag("dc").to_owned();
+        let server = ServerTags::parse(tags);
+        if self.server && server.is_some_and(|server| !server.is_quorate) && datacenter == self.datacenter {
+            return Err(Rejection::ForeignServer { name, datacenter });
+        }
+        if self.pool == Pool::Wan {
+            return if server.is_some() { Ok(()) } else { Err(Rejection::NotAServer { name }) };
+        }
+        if !self.node_id.is_empty() && tag("id") == self.node_id && name != self.name {
+            return Err(Rejection::OwnNodeId { name, id: self.node_id.clone() });
+        }
+        if (is_client(tags) || server.is_some()) && datacenter != self.datacenter {
+            return Err(Rejection::WrongDatacenter { name, datacenter });
+        }
+        match tag("segment") {
+            "" => Ok(()),
+            segment => Err(Rejection::WrongSegment { segment: segment.to_owned(), name }),
+        }
+    }
+
+    /// Checks the whole state of a push/pull. One inadmissible member rejects all of it. Two other members with one
+    /// node ID do not, unlike in Consul: the pool has admitted both, and nobody could join it any more.
+    fn check_all(&self, members: &[(Alive<'_>, State)]) -> Result<(), Rejection> {
+        for (alive, state) in members.iter().filter(|(_, state)| *state != State::Left) {
+            match self.check(alive.node, &to_tags(alive.meta)) {
+                // The member is a server that ours may replace, this agent's earlier name, or a stopped copy. It is
+                // not added to the members, and refused if it returns.
+                Err(Rejection::ForeignServer { .. } | Rejection::OwnNodeId { .. }) if *state == State::Dead => {}
+                outcome => outcome?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The policy and recent reports. Without a policy every node is admitted.
+#[derive(Debug, Default)]
+pub(super) struct AdmissionControl {
+    policy: Option<AdmissionPolicy>,
+    reported: BTreeMap<String, Moment>,
+}
+
+impl Swim {
+    /// Applies to members that are added or change from now on.
+    pub fn set_admission_policy(&mut self, policy: AdmissionPolicy) {
+        self.admission.policy = Some(policy);
+    }
+
+    /// Whether to process an alive message. A listed member with unchanged tags has passed before.
+    pub(super) fn admits(&mut self, now: Moment, alive: &Alive<'_>, out: &mut Output) -> bool {
+        let Some(policy) = &self.admission.policy else { return true };
+        if alive.node == &*self.me {
+            return true;
+        }
+        let address = alive.address.ip();
+        if !policy.allows(address) {
+            self.reject(now, alive, &Rejection::ForbiddenAddress { name: alive.node.to_owned(), address }, out);
+            return false;
+        }
+        if self.members.get(alive.node).is_some_and(|member| *member.meta == *alive.meta) {
+            return true;
+        }
+        match policy.check(alive.node, &to_tags(alive.meta)) {
+            Ok(()) => true,
+            Err(rejection) => {
+                self.reject(now, alive, &rejection, out);
+                false
+            }
+        }
+    }
+
+    /// Whether alive messages from this sender are processed. Consul: other messages are, from any network.
+    pub(super) fn admits_from(&mut self, from: SocketAddr, out: &mut Output) -> bool {
+        let is_allowed = self.admission.policy.as_ref().is_none_or(|policy| policy.allows(from.ip()));
+        if !is_allowed {
+            self.counters.members_rejected += 1;
+            out.notices.push(Notice::Log(LogEvent::SenderRejected { from }));
+        }
+        is_allowed
+    }
+
+    /// Whether to merge the state of a join, in either direction.
+    pub(super) fn check_merge(
+        &mut self,
+        now: Moment,
+        members: &[(Alive<'_>, State)],
+        out: &mut Output,
+    ) -> Result<(), Rejection> {
+        let Some(policy) = &self.admission.policy else { return Ok(()) };
+        let outcome = policy.check_all(members);
+        if let Err(rejection) = &outcome {
+            let name = rejection.name();
+            if let Some((alive, _)) = members.iter().find(|(alive, _)| alive.node == name) {
+                self.reject(now, alive, rejection, out);
+            }
+        }
+        outcome
+    }
+
+    fn reject(&mut self, now: Moment, alive: &Alive<'_>, rejection: &Rejection, out: &mut Output) {
+        self.counters.members_rejected += 1;
+        let reported = &mut self.admission.reported;
+        if reported.get(alive.node).is_some_and(|at| now.since(*at) < REPORT_INTERVAL) {
+            return;
+        }
+        if reported.len() >= REPORTED_MAX {
+            reported.retain(|_, at| now.since(*at) < REPORT_INTERVAL);
+        }
+        if reported.len() >= REPORTED_MAX {
+            return;
+        }
+        reported.insert(alive.node.to_owned(), now);
+        let reason = rejection.to_string();
+        let (name, reason_text) = (alive.node.into(), reason.clone());
+        out.notices.push(Notice::Log(match rejection {
+            Rejection::ForbiddenAddress { address, .. } => LogEvent::AddressRejected { name, address: *address },
+            _ => LogEvent::Rejected { name, reason: reason_text },
+        }));
+        let state = Member::new(alive, now).to_state(self.config.pool);
+        let provenance = Provenance { reason: Some(reason), ..self.provenance(None) };
+        out.notices.push(Notice::Member(MemberEvent::Rejected(MemberReport { state, provenance })));
+    }
+}
+
+impl Rejection {
+    pub fn name(&self) -> &str {
+        match self {
+            Self::OwnNodeId { name, .. }
+            | Self::WrongDatacenter { name, .. }
+            | Self::WrongSegment { name, .. }
+            | Self::NotAServer { name }
+            | Self::ForbiddenAddress { name, .. }
+            | Self::ForeignServer { name, .. } => name,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::packet::pack;
+    use super::super::{Config, Input, VERSIONS};
+    use super::*;
+    use crate::codec::Message;
+
+    fn tags(pairs: &str) -> BTreeMap<String, String> {
+        let pair = |text: &str| text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()));
+        pairs.split_whitespace().filter_map(pair).collect()
+    }
+
+    #[track_caller]
+    fn check(pool: Pool, server: bool, other: &str, expected: &str) {
+        let (name, node_id) = ("me".to_owned(), "id-1".to_owned());
+        let policy = AdmissionPolicy { pool, name, node_id, datacenter: "dc1".to_owned(), server, allowed: Vec::new() };
+        let message = policy.check("x", &tags(other)).err().map(|rejection| rejection.to_string()).unwrap_or_default();
+        let fits = if expected.is_empty() { message.is_empty() } else { message.contains(expected) };
+        assert!(fits, "{other}: {message:?}");
+    }
+
+    #[test]
+    fn servers_of_one_datacenter_are_of_one_kind() {
+        let theirs = "role=consul dc=dc1 port=8300 vsn=2 build=1.8.7:";
+        for pool in [Pool::Lan, Pool::Wan] {
+            check(pool, true, theirs, "is a HashiCorp Consul server of datacenter 'dc1'");
+            check(pool, true, &format!("{theirs} impl=quorate-1"), "");
+            check(pool, false, theirs, "");
+        }
+        check(Pool::Lan, true, "role=node dc=dc1", "");
+        check(Pool::Wan, true, "role=consul dc=dc2 port=8300 vsn=2 build=1.8.7:", "");
+    }
+
+    #[test]
+    fn only_living_servers_of_the_other_kind_prevent_a_join() {
+        let meta = super::super::member::to_meta(&tags("role=consul dc=dc1 port=8300 vsn=2 build=1.8.7:"));
+        let theirs =
+            Alive { incarnation: 1, node: "x", address: ([10, 0, 0, 2], 8301).into(), meta: &meta, versions: VERSIONS };
+        for (state, is_refused) in
+            [(State::Alive, true), (State::Suspect, true), (State::Dead, false), (State::Left, false)]
+        {
+            let (mut swim, mut out) = (swim(&[]), Output::default());
+            assert_eq!(swim.check_merge(START, &[(theirs, state)], &mut out).is_err(), is_refused, "{state:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_living_member_with_the_own_node_id_prevents_a_join() {
+        let meta = super::super::member::to_meta(&tags("role=node dc=dc1 id=id-1"));
+        let address = ([10, 0, 0, 2], 8301).into();
+        let named = |node| Alive { incarnation: 1, node, address, meta: &meta, versions: VERSIONS };
+        let joins = |id: &str, state| {
+            let (name, node_id, datacenter) = ("me".to_owned(), id.to_owned(), "dc1".to_owned());
+            let policy = AdmissionPolicy { pool: Pool::Lan, name, node_id, datacenter, server: false, allowed: vec![] };
+            policy.check_all(&[(named("a"), state), (named("b"), state)]).is_ok()
+        };
+        assert!(joins("id-2", State::Alive) && joins("id-1", State::Dead) && !joins("id-1", State::Alive));
+    }
+
+    #[test]
+    fn consuls_merge_rules_apply() {
+        check(Pool::Lan, true, "role=node dc=dc2", "Member 'x' part of wrong datacenter 'dc2'");
+        let server = "role=consul dc=dc2 port=8300 vsn=2 build=1.8.7:";
+        check(Pool::Lan, false, server, "Member 'x' part of wrong datacenter 'dc2'");
+        check(Pool::Lan, true, "role=node dc=dc1 id=id-1", "conflicting node ID 'id-1' with this agent's ID");
+        check(Pool::Lan, true, "role=node dc=dc1 segment=a", "part of wrong segment 'a' (expected '')");
+        check(Pool::Lan, true, "role=web", "");
+        check(Pool::Wan, true, "role=node dc=dc2", "Member 'x' is not a server");
+    }
+
+    const START: Moment = Moment::from_micros(1_000_000);
+
+    /// A server that admits nodes of these networks.
+    fn swim(allowed: &[&str]) -> Swim {
+        let config = Config {
+            pool: Pool::Lan,
+            name: "me".to_owned(),
+            address: ([10, 0, 0, 1], 8301).into(),
+            tags: BTreeMap::new(),
+            timing: super::super::timing::Timing::lan(),
+            seal_bytes: 0,
+            coordinates: false,
+        };
+        let mut swim = Swim::new(config, START, 7, &mut Output::default());
+        let (name, node_id, datacenter) = ("me".to_owned(), String::new(), "dc1".to_owned());
+        let allowed = allowed.iter().filter_map(|text| Network::parse(text)).collect();
+        let policy = AdmissionPolicy { pool: Pool::Lan, name, node_id, datacenter, server: true, allowed };
+        swim.set_admission_policy(policy);
+        swim
+    }
+
+    #[test]
+    fn nodes_of_other_networks_are_neither_admitted_nor_heard() {
+        let check = |from: [u8; 4], address: [u8; 4], expected: &str| {
+            let (mut swim, mut out) = (swim(&["10.1.0.0/16", "10.3.0.0/16"]), Output::default());
+            let alive =
+                Alive { incarnation: 1, node: "x", address: (address, 8301).into(), meta: &[], versions: VERSIONS };
+            let bytes = pack(&[Message::Alive(alive).to_bytes()], false);
+            swim.handle(START, Input::Packet { from: (from, 8301).into(), bytes: &bytes }, &mut out);
+            let told = out.notices.iter().find_map(|notice| match notice {
+                Notice::Log(LogEvent::AddressRejected { address, .. }) => Some(format!("address {address}")),
+                Notice::Log(LogEvent::SenderRejected { from }) => Some(format!("sender {from}")),
+                _ => None,
+            });
+            assert_eq!(told.as_deref().unwrap_or_default(), expected, "{address:?} from {from:?}");
+            let is_admitted = expected.is_empty();
+            assert_eq!(
+                (swim.members().count(), swim.stats().counters.members_rejected == 0),
+                (1 + usize::from(is_admitted), is_admitted)
+            );
+        };
+        check([10, 1, 0, 2], [10, 3, 0, 2], "");
+        check([10, 1, 0, 2], [10, 2, 0, 2], "address 10.2.0.2");
+        check([10, 2, 0, 2], [10, 1, 0, 2], "sender 10.2.0.2:8301");
+    }
+
+    #[test]
+    fn rejected_member_is_counted_each_time_and_reported_once_a_minute() {
+        let (mut now, mut swim) = (START, swim(&[]));
+        let meta = super::super::member::to_meta(&tags("role=consul dc=dc1 port=8300 vsn=2 build=1.8.7:"));
+        let address = ([10, 0, 0, 2], 8301).into();
+        let stranger = Alive { incarnation: 1, node: "x", address, meta: &meta, versions: VERSIONS };
+        let bytes = pack(&[Message::Alive(stranger).to_bytes()], false);
+        let mut receive = |now| {
+            let mut out = Output::default();
+            swim.handle(now, Input::Packet { from: address, bytes: &bytes }, &mut out);
+            let is_told = |notice: &&Notice| matches!(notice, Notice::Member(MemberEvent::Rejected(_)));
+            (out.notices.iter().filter(is_told).count(), swim.stats().counters.members_rejected, swim.members().count())
+        };
+        assert_eq!(receive(now), (1, 1, 1));
+        assert_eq!(receive(now), (0, 2, 1));
+        now = now + REPORT_INTERVAL;
+        assert_eq!(receive(now), (1, 3, 1));
+    }
+}

@@ -1,0 +1,259 @@
+//! Push/pull: two members exchange their whole state over a stream, and both merge it.
+//!
+//! A join does so with a given address, anti-entropy with a random member at intervals. A member that is dead in the
+//! peer's state becomes suspect in ours, so that it can refute.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use shared_events::MemberStatus;
+use shared_time::Moment;
+
+use super::admission::Rejection;
+use super::codec::{Accusation, Message, State};
+use super::deadlines::Timer;
+use super::name::Name;
+use super::serf_codec::{Intent, SerfState};
+use super::stream::{self, PushPull, StreamMessage};
+use super::{Dial, DialId, LogEvent, Notice, OperationId, Output, Reply, StreamId, Swim, protocol_versions};
+
+/// Limit on streams that we have open.
+const DIALS_MAX: usize = 256;
+
+/// The reason for an open stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DialPurpose {
+    Join {
+        id: OperationId,
+    },
+    PushPull {
+        with: SocketAddr,
+    },
+    Reconnect,
+    /// TCP fallback of a probe.
+    Ping {
+        seq: u32,
+    },
+}
+
+impl Swim {
+    pub(super) fn start_join(&mut self, id: OperationId, to: SocketAddr, out: &mut Output) {
+        if !self.dial_push_pull(to, true, DialPurpose::Join { id }, out) {
+            let outcome = Err("too many streams are open".to_owned());
+            out.notices.push(Notice::JoinEnded { id, outcome });
+        }
+    }
+
+    pub(super) fn start_push_pull(&mut self, now: Moment, out: &mut Output) {
+        self.deadlines.arm(Timer::PushPull, now + self.config.timing.push_pull_interval_for(self.live_count()));
+        let Some(name) = self.random_members(1, |member| member.state == State::Alive).pop() else { return };
+        let Some(member) = self.members.get(&name) else { return };
+        let with = member.address;
+        out.notices.push(Notice::Log(LogEvent::PushPullStarted { with }));
+        self.dial_push_pull(with, false, DialPurpose::PushPull { with }, out);
+    }
+
+    /// False when too many streams are open.
+    pub(super) fn dial_push_pull(
+        &mut self,
+        to: SocketAddr,
+        join: bool,
+        purpose: DialPurpose,
+        out: &mut Output,
+    ) -> bool {
+        let bytes = self.local_state(join);
+        self.dial(to, bytes, self.config.timing.tcp_timeout, purpose, out)
+    }
+
+    pub(super) fn dial(
+        &mut self,
+        to: SocketAddr,
+        bytes: Vec<u8>,
+        limit: Duration,
+        purpose: DialPurpose,
+        out: &mut Output,
+    ) -> bool {
+        if self.dials.len() >= DIALS_MAX {
+            self.counters.refused += 1;
+            return false;
+        }
+        self.last_dial += 1;
+        self.dials.insert(self.last_dial, purpose);
+        out.dials.push(Dial { id: self.last_dial, to, bytes, limit });
+        true
+    }
+
+    fn local_state(&self, join: bool) -> Vec<u8> {
+        let known: Vec<_> = self
+            .members
+            .values()
+            .filter(|member| !member.is_tombstone)
+            .map(|member| (member.to_alive(), member.state))
+            .collect();
+        stream::push_pull(join, known.into_iter(), &self.serf_state().to_bytes())
+    }
+
+    fn serf_state(&self) -> SerfState {
+        SerfState {
+            ltime: self.member_clock.now(),
+            status_ltimes: self.members.values().map(|m| (Name::clone(&m.name), m.status_ltime)).collect(),
+            left: self
+                .members
+                .values()
+                .filter(|m| m.status == MemberStatus::Left)
+                .map(|m| Name::clone(&m.name))
+                .collect(),
+            event_ltime: self.event_clock.now(),
+            query_ltime: self.query_clock.now(),
+            events: self.recent_events(),
+        }
+    }
+
+    /// Answers a message on a stream that a peer opened.
+    pub(super) fn on_stream_request(
+        &mut self,
+        now: Moment,
+        stream: StreamId,
+        from: SocketAddr,
+        bytes: &[u8],
+        out: &mut Output,
+    ) {
+        let reply = match StreamMessage::read(bytes) {
+            Ok(StreamMessage::PushPull(theirs)) => self.answer_push_pull(now, from, &theirs, out),
+            Ok(StreamMessage::Bare(Message::Ping(ping))) => {
+                if ping.node.is_empty() || ping.node == &*self.me {
+                    Message::Ack { seq: ping.seq, payload: &[] }.to_bytes()
+                } else {
+                    Vec::new()
+                }
+            }
+            Ok(StreamMessage::User(body)) => {
+                self.on_serf_message(now, body, out);
+                Vec::new()
+            }
+            Ok(_) | Err(_) => {
+                self.counters.malformed += 1;
+                Vec::new()
+            }
+        };
+        out.replies.push(Reply { stream, bytes: reply });
+    }
+
+    /// Merges the peer's state and returns ours.
+    fn answer_push_pull(&mut self, now: Moment, from: SocketAddr, theirs: &PushPull<'_>, out: &mut Output) -> Vec<u8> {
+        // Consul: the merge delegate checks joins. Other push/pulls are checked member by member.
+        let outcome = if theirs.join { self.check_merge(now, &theirs.members, out) } else { Ok(()) };
+        if let Err(foreign @ Rejection::ForeignServer { .. }) = &outcome {
+            // Do not send our state: the peer would treat our servers as HashiCorp's.
+            return stream::error(&foreign.to_string());
+        }
+        // Consul: a rejected peer gets our state nevertheless, and finds the reason by its own checks.
+        let ours = self.local_state(false);
+        let merged =
+            outcome.map_err(|rejection| rejection.to_string()).and_then(|()| self.merge(now, theirs, false, out));
+        if let Err(reason) = merged {
+            out.notices.push(Notice::Log(LogEvent::MergeRejected { from, reason }));
+        }
+        ours
+    }
+
+    /// Handles the response on a stream that we opened.
+    pub(super) fn on_dial_response(&mut self, now: Moment, dial: DialId, bytes: &[u8], out: &mut Output) {
+        let Some(purpose) = self.dials.remove(&dial) else { return };
+        if let DialPurpose::Ping { seq } = purpose {
+            if let Ok(StreamMessage::Bare(Message::Ack { seq: acked, .. })) = StreamMessage::read(bytes)
+                && acked == seq
+            {
+                self.on_stream_ack(seq);
+            }
+            return;
+        }
+        let outcome = match StreamMessage::read(bytes) {
+            Ok(StreamMessage::PushPull(theirs)) => {
+                let is_join = matches!(purpose, DialPurpose::Join { .. });
+                let outcome = if is_join { self.check_merge(now, &theirs.members, out) } else { Ok(()) };
+                outcome.map_err(|rejection| rejection.to_string()).and_then(|()| self.merge(now, &theirs, is_join, out))
+            }
+            Ok(StreamMessage::Error(text)) => Err(format!("remote error: {text}")),
+            Ok(_) | Err(_) => {
+                self.counters.malformed += 1;
+                Err("the response is not a push/pull state".to_owned())
+            }
+        };
+        self.finish_dial(purpose, outcome, out);
+    }
+
+    pub(super) fn on_dial_failure(
+        &mut self,
+        now: Moment,
+        dial: DialId,
+        reason: String,
+        refused: bool,
+        out: &mut Output,
+    ) {
+        match self.dials.remove(&dial) {
+            Some(DialPurpose::Ping { seq }) if refused => self.on_stream_refused(now, seq),
+            Some(purpose) => self.finish_dial(purpose, Err(reason), out),
+            None => {}
+        }
+    }
+
+    fn finish_dial(&mut self, purpose: DialPurpose, outcome: Result<(), String>, out: &mut Output) {
+        match (purpose, outcome) {
+            (DialPurpose::Join { id }, outcome) => {
+                if outcome.is_ok() {
+                    self.announce_join();
+                }
+                out.notices.push(Notice::JoinEnded { id, outcome });
+            }
+            (DialPurpose::PushPull { with }, Err(reason)) => {
+                out.notices.push(Notice::Log(LogEvent::PushPullFailed { with, reason }));
+            }
+            (DialPurpose::PushPull { .. } | DialPurpose::Reconnect | DialPurpose::Ping { .. }, _) => {}
+        }
+    }
+
+    /// Merges a peer's state, or returns why it was rejected. `is_join`: the response to our own join.
+    fn merge(&mut self, now: Moment, theirs: &PushPull<'_>, is_join: bool, out: &mut Output) -> Result<(), String> {
+        if let Err(reason) = protocol_versions::check(&theirs.members, || self.members.values()) {
+            self.counters.merges_rejected += 1;
+            return Err(reason);
+        }
+        let me = Name::clone(&self.me);
+        for (member, state) in &theirs.members {
+            let (incarnation, node) = (member.incarnation, member.node);
+            match state {
+                State::Alive => self.on_alive(now, member, out),
+                State::Left => self.on_dead(now, &Accusation { incarnation, node, from: node }, out),
+                // The peer may be wrong, so give the member time to refute.
+                State::Dead | State::Suspect => self.on_suspect(now, &Accusation { incarnation, node, from: &me }, out),
+            }
+        }
+        match SerfState::read(theirs.user) {
+            Ok(state) => {
+                self.merge_serf(now, &state, out);
+                self.merge_events(is_join, state.event_ltime, &state.events, out);
+            }
+            Err(_) => self.counters.malformed += 1,
+        }
+        Ok(())
+    }
+
+    fn merge_serf(&mut self, now: Moment, state: &SerfState, out: &mut Output) {
+        // The peer sends the next time that it will use, and has seen the one before.
+        self.member_clock.witness(state.ltime.saturating_sub(1));
+        self.event_clock.witness(state.event_ltime.saturating_sub(1));
+        self.query_clock.witness(state.query_ltime.saturating_sub(1));
+        let left: BTreeSet<&Name> = state.left.iter().collect();
+        for &name in &left {
+            let ltime = state.status_ltimes.get(name).copied().unwrap_or(0);
+            self.on_leave_intent(now, &Intent { is_leave: true, ltime, node: name, prune: false }, out);
+        }
+        for (name, ltime) in &state.status_ltimes {
+            if !left.contains(name) {
+                self.on_join_intent(now, &Intent { is_leave: false, ltime: *ltime, node: name, prune: false }, out);
+            }
+        }
+    }
+}

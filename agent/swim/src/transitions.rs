@@ -1,0 +1,331 @@
+//! SWIM's state transitions: the effects of alive, suspect and dead messages.
+//!
+//! A message counts when its incarnation is higher than the known one, or when it is equal and the state is worse.
+//! Accusations against ourselves are refuted with a higher incarnation, unless we are leaving. Only this file changes a
+//! member's SWIM state.
+
+use shared_events::{Cause, MemberEvent, MemberStatus};
+use shared_time::Moment;
+
+use super::broadcast::BroadcastClass;
+use super::codec::{Accusation, Alive, Message, State};
+use super::deadlines::Timer;
+use super::intent::LEAVE_INTENT_TIMEOUT;
+use super::member::{Member, to_tags};
+use super::name::Name;
+use super::provenance::{self, PreviousState};
+use super::suspicion::{self, Suspicion};
+use super::{LogEvent, Notice, Output, Swim, protocol_versions};
+
+/// Limit on listed members.
+const MEMBERS_MAX: usize = 1 << 17;
+
+/// How to handle an alive message about a listed member.
+enum AliveOutcome {
+    Stale,
+    Conflict,
+    Accept,
+}
+
+/// Whether both have the same node ID: the node has moved, or was copied.
+pub(super) fn is_same_node(member: &Member, alive: &Alive<'_>) -> bool {
+    let id = to_tags(&member.meta).remove("id").filter(|id| !id.is_empty());
+    id.is_some() && id == to_tags(alive.meta).remove("id")
+}
+
+impl Swim {
+    /// Number of alive and suspect members, ourselves included.
+    pub(super) fn live_count(&self) -> usize {
+        self.probe_order.len() - self.dead_or_left
+    }
+
+    pub(super) fn on_alive(&mut self, now: Moment, alive: &Alive<'_>, out: &mut Output) {
+        if !self.admits(now, alive, out) {
+            return;
+        }
+        if alive.node == &*self.me {
+            self.on_alive_about_us(now, alive, out);
+            return;
+        }
+        if !protocol_versions::is_compatible(alive.versions) {
+            self.counters.incompatible += 1;
+            return;
+        }
+        let Some(member) = self.members.get(alive.node) else {
+            if self.members.len() >= MEMBERS_MAX {
+                self.counters.refused += 1;
+                return;
+            }
+            self.broadcast(alive.node, &Message::Alive(*alive));
+            self.add_member(now, alive, out);
+            return;
+        };
+        let name = Name::clone(&member.name);
+        match self.classify_alive(now, member, alive) {
+            AliveOutcome::Stale => {}
+            AliveOutcome::Conflict => {
+                self.on_name_conflict(now, &name, alive, out);
+            }
+            AliveOutcome::Accept => {
+                self.broadcast(alive.node, &Message::Alive(*alive));
+                self.update_member(now, &name, alive, out);
+            }
+        }
+    }
+
+    fn classify_alive(&self, now: Moment, member: &Member, alive: &Alive<'_>) -> AliveOutcome {
+        if member.is_tombstone {
+            return AliveOutcome::Accept;
+        }
+        if alive.address != member.address {
+            let long_dead = member.state == State::Dead
+                && now.since(member.state_changed) >= self.config.timing.dead_node_reclaim_time;
+            return match member.state {
+                State::Left => AliveOutcome::Accept,
+                State::Dead if long_dead => AliveOutcome::Accept,
+                // The node has refuted its death at the old address: a late message from there cannot have this
+                // incarnation.
+                State::Dead if alive.incarnation > member.incarnation && is_same_node(member, alive) => {
+                    AliveOutcome::Accept
+                }
+                _ => AliveOutcome::Conflict,
+            };
+        }
+        if alive.incarnation > member.incarnation { AliveOutcome::Accept } else { AliveOutcome::Stale }
+    }
+
+    fn on_alive_about_us(&mut self, now: Moment, alive: &Alive<'_>, out: &mut Output) {
+        let Some(us) = self.members.get(&self.me) else { return };
+        if self.leave_phase.is_leaving() || alive.incarnation < us.incarnation {
+            return;
+        }
+        let name = Name::clone(&self.me);
+        if alive.address != us.address {
+            self.on_name_conflict(now, &name, alive, out);
+            return;
+        }
+        let same = alive.meta == &*us.meta && alive.versions == us.versions;
+        if same && alive.incarnation == us.incarnation {
+            return;
+        }
+        out.notices.push(Notice::Log(LogEvent::AliveRefuted { name }));
+        self.refute(alive.incarnation, None, out);
+    }
+
+    /// Adds a member that is not listed.
+    pub(super) fn add_member(&mut self, now: Moment, alive: &Alive<'_>, out: &mut Output) {
+        let mut member = Member::new(alive, now);
+        self.pending_intents.apply(&mut member);
+        let name = Name::clone(&member.name);
+        if member.status == MemberStatus::Leaving {
+            self.deadlines.arm(Timer::LeaveIntent(Name::clone(&name)), now + LEAVE_INTENT_TIMEOUT);
+        }
+        self.members.insert(Name::clone(&name), member);
+        self.add_to_probe_order(Name::clone(&name));
+        out.members_changed = true;
+        self.notify_member(&name, self.provenance(Some(&name)), MemberEvent::Joined, out);
+    }
+
+    /// Inserts at a random position, so that members do not probe in the same order.
+    fn add_to_probe_order(&mut self, name: Name) {
+        self.probe_order.push_back(name);
+        let last = self.probe_order.len() - 1;
+        let other = self.random_below(self.probe_order.len());
+        self.probe_order.swap(other, last);
+    }
+
+    /// Applies an accepted alive message to a listed member.
+    fn update_member(&mut self, now: Moment, name: &Name, alive: &Alive<'_>, out: &mut Output) {
+        let mut provenance = self.provenance(Some(name));
+        self.deadlines.disarm(&Timer::Suspicion(Name::clone(name)));
+        let Some(member) = self.members.get_mut(name) else { return };
+        let (was_tombstone, was_dead_or_left) = (member.is_tombstone, member.is_dead_or_left());
+        let was_failed = member.status == MemberStatus::Failed;
+        let differs = member.address != alive.address || *member.meta != *alive.meta;
+        let was_suspect = member.state == State::Suspect;
+        let before = PreviousState::of(member);
+        if let Some(suspicion) = &member.suspicion {
+            provenance::record_suspicion(now, suspicion, &mut provenance);
+        }
+        member.address = alive.address;
+        if differs {
+            member.meta = alive.meta.into();
+        }
+        let versions_changed = std::mem::replace(&mut member.versions, alive.versions) != alive.versions;
+        member.incarnation = alive.incarnation;
+        member.suspicion = None;
+        member.is_tombstone = false;
+        if member.state != State::Alive {
+            member.state = State::Alive;
+            member.state_changed = now;
+        }
+        if was_dead_or_left {
+            member.status = MemberStatus::Alive;
+        }
+        before.record_changes(member, &mut provenance);
+        if was_tombstone {
+            self.add_to_probe_order(Name::clone(name));
+        } else if was_dead_or_left {
+            self.dead_or_left -= 1;
+        }
+        if was_failed {
+            self.failed -= 1;
+        }
+        out.members_changed |= was_dead_or_left || was_suspect || differs || versions_changed;
+        if was_dead_or_left {
+            self.notify_member(name, provenance, MemberEvent::Rejoined, out);
+            return;
+        }
+        if was_suspect {
+            self.notify_member(name, provenance.clone(), MemberEvent::Refuted, out);
+        }
+        if differs {
+            self.notify_member(name, provenance, MemberEvent::Updated, out);
+        }
+    }
+
+    pub(super) fn on_suspect(&mut self, now: Moment, accusation: &Accusation<'_>, out: &mut Output) {
+        let live_count = self.live_count();
+        let mut provenance = self.provenance(Some(accusation.from));
+        self.clear_refuted_suspicion(now, accusation, out);
+        let timing = &self.config.timing;
+        let Some(member) = self.members.get_mut(accusation.node) else { return };
+        if member.is_tombstone || accusation.incarnation < member.incarnation {
+            return;
+        }
+        if let Some(suspicion) = &mut member.suspicion {
+            if suspicion.confirm(accusation.from) {
+                let at = suspicion.deadline();
+                provenance::record_suspicion(now, suspicion, &mut provenance);
+                provenance.fails_in_ms = Some(provenance::millis(at.since(now)));
+                self.deadlines.arm(Timer::Suspicion(Name::clone(&member.name)), at.max(now));
+                self.broadcast(accusation.node, &Message::Suspect(*accusation));
+                self.notify_member(accusation.node, provenance, MemberEvent::Confirmed, out);
+            }
+            return;
+        }
+        if member.state != State::Alive {
+            return;
+        }
+        if member.name == self.me {
+            if self.leave_phase.is_leaving() {
+                return;
+            }
+            out.notices.push(Notice::Log(LogEvent::SuspectRefuted { from: accusation.from.to_owned() }));
+            self.refute(accusation.incarnation, Some(accusation.from), out);
+            return;
+        }
+        // The suspect and the first accuser cannot confirm. If too few others are left, expect no confirmations.
+        let wanted = timing.suspicion_multiplier.saturating_sub(2);
+        let expected = if live_count.saturating_sub(2) < wanted as usize { 0 } else { wanted };
+        let min = suspicion::min_timeout(timing.suspicion_multiplier, live_count, timing.probe_interval);
+        let max = min * timing.suspicion_multiplier_max;
+        let suspicion = Suspicion::new(now, Name::from(accusation.from), min, max, expected);
+        self.deadlines.arm(Timer::Suspicion(Name::clone(&member.name)), suspicion.deadline());
+        provenance::record_suspicion(now, &suspicion, &mut provenance);
+        provenance.fails_in_ms = Some(provenance::millis(suspicion.deadline().since(now)));
+        let before = PreviousState::of(member);
+        member.suspicion = Some(Box::new(suspicion));
+        member.incarnation = accusation.incarnation;
+        member.state = State::Suspect;
+        member.state_changed = now;
+        before.record_changes(member, &mut provenance);
+        out.members_changed = true;
+        self.broadcast(accusation.node, &Message::Suspect(*accusation));
+        self.notify_member(accusation.node, provenance, MemberEvent::Suspected, out);
+    }
+
+    /// A suspicion with a newer incarnation implies that the member refuted ours, although the refutation has not
+    /// arrived here. Drop our accusers and our timer.
+    fn clear_refuted_suspicion(&mut self, now: Moment, newer: &Accusation<'_>, out: &mut Output) {
+        let mut provenance = self.provenance(Some(newer.node));
+        let Some(member) = self.members.get_mut(newer.node) else { return };
+        if newer.incarnation <= member.incarnation {
+            return;
+        }
+        let before = PreviousState::of(member);
+        let Some(suspicion) = member.suspicion.take() else { return };
+        provenance::record_suspicion(now, &suspicion, &mut provenance);
+        member.incarnation = newer.incarnation;
+        member.state = State::Alive;
+        member.state_changed = now;
+        before.record_changes(member, &mut provenance);
+        self.deadlines.disarm(&Timer::Suspicion(Name::clone(&member.name)));
+        self.notify_member(newer.node, provenance, MemberEvent::Refuted, out);
+    }
+
+    pub(super) fn suspicion_timed_out(&mut self, now: Moment, name: &Name, out: &mut Output) {
+        let Some(member) = self.members.get(name) else { return };
+        let (State::Suspect, Some(suspicion)) = (member.state, &member.suspicion) else { return };
+        let confirmations = suspicion.confirmations();
+        let incarnation = member.incarnation;
+        out.notices.push(Notice::Log(LogEvent::SuspicionTimedOut { name: Name::clone(name), confirmations }));
+        let me = Name::clone(&self.me);
+        self.mark_dead(now, &Accusation { incarnation, node: name, from: &me }, Cause::SuspicionTimedOut, out);
+    }
+
+    pub(super) fn on_dead(&mut self, now: Moment, accusation: &Accusation<'_>, out: &mut Output) {
+        let cause = if accusation.node == accusation.from { Cause::Announced } else { Cause::DeclaredByOther };
+        self.mark_dead(now, accusation, cause, out);
+    }
+
+    pub(super) fn mark_dead(&mut self, now: Moment, accusation: &Accusation<'_>, cause: Cause, out: &mut Output) {
+        let mut provenance = self.provenance(Some(accusation.from));
+        provenance.cause = Some(cause);
+        let Some(member) = self.members.get_mut(accusation.node) else { return };
+        if member.is_tombstone || accusation.incarnation < member.incarnation || member.is_dead_or_left() {
+            return;
+        }
+        if member.name == self.me && !self.leave_phase.is_leaving() {
+            out.notices.push(Notice::Log(LogEvent::DeadRefuted { from: accusation.from.to_owned() }));
+            self.refute(accusation.incarnation, Some(accusation.from), out);
+            return;
+        }
+        let is_leave = accusation.node == accusation.from;
+        let name = Name::clone(&member.name);
+        let before = PreviousState::of(member);
+        if let Some(suspicion) = member.suspicion.take() {
+            provenance::record_suspicion(now, &suspicion, &mut provenance);
+        }
+        member.incarnation = accusation.incarnation;
+        member.state = if is_leave { State::Left } else { State::Dead };
+        member.state_changed = now;
+        // A member that reports its own death has left, even if its leave intent was lost.
+        let is_intended = is_leave || member.status == MemberStatus::Leaving;
+        member.status = if is_intended { MemberStatus::Left } else { MemberStatus::Failed };
+        before.record_changes(member, &mut provenance);
+        if is_intended {
+            self.vivaldi.forget(&mut member.coordinate);
+        }
+        self.dead_or_left += 1;
+        self.last_death = Some(now);
+        self.deadlines.disarm(&Timer::Suspicion(Name::clone(&name)));
+        self.deadlines.disarm(&Timer::LeaveIntent(name));
+        out.members_changed = true;
+        if is_intended {
+            self.notify_member(accusation.node, provenance, MemberEvent::Left, out);
+        } else {
+            self.failed += 1;
+            self.notify_member(accusation.node, provenance, MemberEvent::Failed, out);
+        }
+        self.broadcast(accusation.node, &Message::Dead(*accusation));
+        self.schedule_reap(now + self.config.timing.gossip_to_the_dead_time);
+    }
+
+    /// Broadcasts an alive message with a higher incarnation than the accusation.
+    fn refute(&mut self, accused: u32, accuser: Option<&str>, out: &mut Output) {
+        self.incarnation = self.incarnation.max(accused).saturating_add(1);
+        self.awareness.change(1);
+        let me = Name::clone(&self.me);
+        let Some(us) = self.members.get_mut(&me) else { return };
+        us.incarnation = self.incarnation;
+        let bytes = Message::Alive(us.to_alive()).to_bytes();
+        self.broadcasts.push(BroadcastClass::Membership, Some(Name::clone(&me)), bytes);
+        out.members_changed = true;
+        self.notify_member(&me, self.provenance(accuser), MemberEvent::Refuted, out);
+    }
+
+    fn broadcast(&mut self, about: &str, message: &Message<'_>) {
+        self.broadcasts.push(BroadcastClass::Membership, Some(Name::from(about)), message.to_bytes());
+    }
+}

@@ -1,0 +1,168 @@
+//! A log file with Consul's names, `consul-TIME.log`: a new one is started by size and age, the oldest are removed.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use agent_runtime::clock;
+use shared_time::Moment;
+
+const NAME: &str = "consul.log";
+const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+#[derive(Clone, Debug)]
+pub struct FileSettings {
+    /// A folder if it ends with a slash. The names of the files get their time.
+    pub path: PathBuf,
+    /// Size from which a new file is started; 0 for none.
+    pub bytes_max: u64,
+    /// Zero for [`AGE_MAX`].
+    pub age_max: Duration,
+    /// Older files to keep: 0 for all, less for none.
+    pub archives_max: i64,
+}
+
+pub(super) struct LogFile {
+    settings: FileSettings,
+    directory: PathBuf,
+    /// The parts of the name before and after the time.
+    name: (String, String),
+    file: File,
+    bytes: u64,
+    opened_at: Moment,
+}
+
+impl LogFile {
+    pub(super) fn open(settings: FileSettings) -> io::Result<Self> {
+        let (directory, name) = split(&settings.path);
+        let file = create(&directory, &name)?;
+        let log = Self { settings, directory, name, file, bytes: 0, opened_at: clock::now() };
+        // An agent that restarts more often than it rotates would never remove any.
+        log.remove_oldest();
+        Ok(log)
+    }
+
+    pub(super) fn write(&mut self, line: &str) -> io::Result<()> {
+        // Without a new file the log goes on in the old one.
+        if self.is_full()
+            && let Ok(file) = create(&self.directory, &self.name)
+        {
+            (self.file, self.bytes, self.opened_at) = (file, 0, clock::now());
+            self.remove_oldest();
+        }
+        let line = format!("{line}\n");
+        let written = self.file.write_all(line.as_bytes());
+        match written {
+            Ok(()) => self.bytes += line.len() as u64,
+            // No part of a line stays in front of the next one.
+            Err(_) => self.file.set_len(self.bytes)?,
+        }
+        written
+    }
+
+    fn is_full(&self) -> bool {
+        let age_max = if self.settings.age_max.is_zero() { AGE_MAX } else { self.settings.age_max };
+        let is_large = self.settings.bytes_max > 0 && self.bytes >= self.settings.bytes_max;
+        is_large || clock::now().since(self.opened_at) >= age_max
+    }
+
+    fn remove_oldest(&self) {
+        if self.settings.archives_max == 0 {
+            return;
+        }
+        let time = |name: &str| name.strip_prefix(&self.name.0)?.strip_suffix(&self.name.1)?.parse::<u64>().ok();
+        let files = fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let mut files: Vec<(u64, PathBuf)> =
+            files.filter_map(|file| Some((time(file.file_name().to_str()?)?, file.path()))).collect();
+        files.sort_unstable();
+        let kept = usize::try_from(self.settings.archives_max).unwrap_or(0) + 1;
+        for (_, path) in files.iter().rev().skip(kept) {
+            // It is tried again with the next file.
+            let _ = fs::remove_file(path);
+        }
+    }
+}
+
+/// The folder of the log files, and the parts of their names before and after the time.
+fn split(path: &Path) -> (PathBuf, (String, String)) {
+    let is_folder = path.as_os_str().as_encoded_bytes().ends_with(b"/");
+    let (directory, name) = match path.file_name().and_then(|name| name.to_str()) {
+        Some(name) if !is_folder => (path.parent().unwrap_or(Path::new("")), name),
+        _ => (path, NAME),
+    };
+    let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
+    let (stem, extension) = name.rsplit_once('.').unwrap_or((name, "log"));
+    (directory.to_owned(), (format!("{stem}-"), format!(".{extension}")))
+}
+
+fn create(directory: &Path, (before, after): &(String, String)) -> io::Result<File> {
+    let path = directory.join(format!("{before}{}{after}", clock::wall().micros() * 1_000));
+    let file = OpenOptions::new().create(true).append(true).mode(0o640).open(&path);
+    file.map_err(|error| {
+        // Go's text.
+        let text = error.to_string().to_lowercase();
+        let text = text.split(" (os error").next().unwrap_or_default();
+        io::Error::new(error.kind(), format!("open {}: {text}", path.display()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(directory: &Path) -> Vec<String> {
+        let files = fs::read_dir(directory).expect("a folder").flatten();
+        let mut names: Vec<_> = files.map(|file| file.file_name().into_string().expect("UTF-8")).collect();
+        names.sort();
+        names
+    }
+
+    #[test]
+    fn names_are_those_of_consul() {
+        let check = |path: &str, directory: &str, before: &str, after: &str| {
+            assert_eq!(split(Path::new(path)), (directory.into(), (before.to_owned(), after.to_owned())), "{path}");
+        };
+        check("/var/log/", "/var/log/", "consul-", ".log");
+        check("/var/log/agent", "/var/log", "agent-", ".log");
+        check("my.txt", ".", "my-", ".txt");
+    }
+
+    #[test]
+    fn a_full_file_is_followed_by_a_new_one_and_the_oldest_are_removed() {
+        for (archives_max, expected) in [(0, 5), (2, 3), (-1, 1)] {
+            let folder = tempfile::tempdir().expect("a folder");
+            fs::write(folder.path().join("x-notes.log"), "").expect("another file");
+            let path = folder.path().join("x.log");
+            let settings = FileSettings { path, bytes_max: 10, age_max: Duration::ZERO, archives_max };
+            let mut log = LogFile::open(settings).expect("a log file");
+            for n in 0..10 {
+                log.write(&format!("line {n}")).expect("written");
+                std::thread::sleep(Duration::from_micros(5));
+            }
+            let names = names(folder.path());
+            assert_eq!((names.len(), names.last().map(String::as_str)), (expected + 1, Some("x-notes.log")));
+            let newest = fs::read_to_string(folder.path().join(&names[expected - 1])).expect("text");
+            assert_eq!(newest, "line 8\nline 9\n", "{archives_max}");
+        }
+    }
+
+    #[test]
+    fn the_oldest_files_are_removed_at_the_start() {
+        let folder = tempfile::tempdir().expect("a folder");
+        (1..=3).for_each(|time| fs::write(folder.path().join(format!("x-{time}.log")), "").expect("an old file"));
+        let path = folder.path().join("x.log");
+        LogFile::open(FileSettings { path, bytes_max: 0, age_max: Duration::ZERO, archives_max: 1 }).expect("opened");
+        let names = names(folder.path());
+        assert!(names.len() == 2 && names.contains(&"x-3.log".to_owned()), "{names:?}");
+    }
+
+    #[test]
+    fn a_missing_folder_is_named() {
+        let path = PathBuf::from("/nonexistent/x.log");
+        let settings = FileSettings { path, bytes_max: 0, age_max: Duration::ZERO, archives_max: 0 };
+        let error = LogFile::open(settings).err().expect("no folder").to_string();
+        assert!(error.starts_with("open /nonexistent/x-") && error.ends_with(": no such file or directory"), "{error}");
+    }
+}

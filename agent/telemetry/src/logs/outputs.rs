@@ -1,0 +1,107 @@
+//! Writes the log to a file and to syslog, on a thread of its own: a slow or full disk costs lines, never the agent.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::time::Duration;
+use std::{io, thread};
+
+use super::LogLine;
+use super::file::LogFile;
+use super::syslog::Syslog;
+
+/// Lines that wait for the disk. Further ones are lost and counted.
+const QUEUE: usize = 8_192;
+/// How often the end is tried while the queue is full.
+const END_TRIES: usize = 100;
+const END_PAUSE: Duration = Duration::from_millis(10);
+const END_MAX: Duration = Duration::from_secs(1);
+
+enum Message {
+    Line(Arc<LogLine>),
+    /// Answered when all lines before it are written.
+    End(SyncSender<()>),
+}
+
+pub(super) struct Outputs(SyncSender<Message>);
+
+impl Outputs {
+    pub(super) fn start(file: Option<LogFile>, syslog: Option<Syslog>, as_json: bool) -> io::Result<Self> {
+        let (queue, lines) = sync_channel(QUEUE);
+        thread::Builder::new().name("log".to_owned()).spawn(move || run(&lines, file, syslog, as_json))?;
+        Ok(Self(queue))
+    }
+
+    pub(super) fn send(&self, line: &Arc<LogLine>) {
+        if let Err(TrySendError::Full(_)) = self.0.try_send(Message::Line(Arc::clone(line))) {
+            count_lost();
+        }
+    }
+
+    /// Waits until the lines are written, but not for a disk that hangs.
+    pub(super) fn finish(&self) {
+        let (done, written) = sync_channel(1);
+        for _ in 0..END_TRIES {
+            match self.0.try_send(Message::End(done.clone())) {
+                Err(TrySendError::Full(_)) => thread::sleep(END_PAUSE),
+                _ => break,
+            }
+        }
+        let _ = written.recv_timeout(END_MAX);
+    }
+}
+
+fn count_lost() {
+    metrics::counter!("quorate.log.lost").increment(1);
+}
+
+fn run(lines: &Receiver<Message>, mut file: Option<LogFile>, mut syslog: Option<Syslog>, as_json: bool) {
+    let (mut file_state, mut syslog_state) = (Health::new("log_file"), Health::new("syslog"));
+    for message in lines {
+        let line = match message {
+            Message::Line(line) => line,
+            Message::End(done) => {
+                let _ = done.try_send(());
+                continue;
+            }
+        };
+        if let Some(file) = &mut file {
+            let text = if as_json { line.to_json() } else { line.to_string() };
+            file_state.observe(file.write(&text));
+        }
+        if let Some(syslog) = &mut syslog {
+            // It has time and level of its own.
+            let text = if as_json { line.to_json() } else { format!("{}: {}", line.logger, line.message) };
+            syslog_state.observe(syslog.write(&line, &text));
+        }
+    }
+}
+
+/// Reports the first failure of an output and its end, not each lost line.
+struct Health {
+    output: &'static str,
+    lost: u64,
+}
+
+impl Health {
+    fn new(output: &'static str) -> Self {
+        Self { output, lost: 0 }
+    }
+
+    fn observe(&mut self, written: io::Result<()>) {
+        let output = self.output;
+        match written {
+            Ok(()) if self.lost == 0 => {}
+            Ok(()) => {
+                let lost = std::mem::take(&mut self.lost);
+                tracing::warn!(target: "agent", output, lost, "the log is written again, lines are missing");
+            }
+            Err(error) => {
+                count_lost();
+                self.lost += 1;
+                if self.lost == 1 {
+                    tracing::error!(target: "agent", output, %error, "cannot write the log, lines are lost until it works");
+                }
+            }
+        }
+    }
+}

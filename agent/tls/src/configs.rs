@@ -1,0 +1,190 @@
+//! Makes rustls configurations from loaded certificates: one for each [`Purpose`], and one for calls to other agents.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::clock;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
+use rustls::sign::SingleCertAndKey;
+use rustls::version::{TLS12, TLS13};
+use rustls::{CertificateError, ClientConfig, Error, ServerConfig, SupportedProtocolVersion};
+use shared_client::explain_certificate;
+use shared_client::verifier::{Verifier, crypto_provider};
+use shared_client::x509::valid_until;
+
+use super::identity::Identity;
+use super::settings::TlsInterface;
+use super::{Expiry, Flaw, LoadError, Purpose, authorities};
+
+/// The files of one interface, with its rules.
+pub(super) struct Interface {
+    pub(super) identity: Option<Identity>,
+    authorities: Vec<CertificateDer<'static>>,
+    provider: Arc<CryptoProvider>,
+    rules: TlsInterface,
+}
+
+impl Interface {
+    /// Reads the files, and checks that there are those which the rules need.
+    pub(super) fn load(rules: &TlsInterface) -> Result<Self, LoadError> {
+        let provider = Arc::new(provider(&rules.cipher_suites));
+        let identity = Identity::load(rules)?;
+        let authorities = authorities::load(rules)?;
+        // Consul: the texts.
+        let missing = match (authorities.is_empty(), identity.is_none()) {
+            (true, _) if rules.verify_outgoing => "VerifyOutgoing set, and no CA certificate provided!",
+            (true, _) if rules.verify_incoming => "VerifyIncoming set but no CA certificates were provided",
+            (_, true) if rules.verify_incoming => {
+                "VerifyIncoming requires either a Cert and Key pair in the configuration file, or \
+                 auto_encrypt/auto_config be enabled"
+            }
+            _ => return Ok(Self { identity, authorities, provider, rules: rules.clone() }),
+        };
+        Err(LoadError(missing.to_owned()))
+    }
+
+    /// The ends of the certificate and of the authorities. Of several authorities the last one counts: the others are
+    /// being replaced.
+    pub(super) fn expiries(&self) -> impl Iterator<Item = Expiry> {
+        let file = self.rules.ca_file.as_ref().or(self.rules.ca_path.as_ref()).map(|path| path.display().to_string());
+        let until = self.authorities.iter().filter_map(|certificate| valid_until(certificate)).max();
+        let authority = file.zip(until).map(|(file, until)| Expiry { file, until, is_ca: true });
+        self.identity.iter().filter_map(Identity::expiry).chain(authority)
+    }
+
+    /// Verifies the certificate as another agent with these rules would.
+    pub(super) fn flaw(&self, server_name: &ServerName<'_>, is_server: bool) -> Option<Flaw> {
+        let identity = self.identity.as_ref().filter(|_| self.rules.verify_incoming || self.rules.verify_outgoing)?;
+        let (certificate, intermediates) = identity.key.cert.split_first()?;
+        let verifier = Verifier::with_roots(self.authorities.iter().cloned());
+        let verifier = if is_server && self.rules.verify_server_hostname { verifier } else { verifier.for_any_name() };
+        let now = UnixTime::since_unix_epoch(Duration::from_micros(clock::wall().micros().unsigned_abs()));
+        let Err(Error::InvalidCertificate(error)) =
+            verifier.verify_server_cert(certificate, intermediates, server_name, &[], now)
+        else {
+            return None;
+        };
+        match error {
+            CertificateError::Expired | CertificateError::ExpiredContext { .. } => None,
+            // A client's certificate need not be one for servers.
+            CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } if !is_server => None,
+            error => Some(Flaw { file: identity.file.clone(), cause: explain_certificate(&error) }),
+        }
+    }
+
+    fn versions(&self) -> Vec<&'static SupportedProtocolVersion> {
+        if self.rules.only_tls13 { vec![&TLS13] } else { vec![&TLS13, &TLS12] }
+    }
+
+    /// None without a certificate.
+    fn server(&self, protocols: &[&str], verifies: bool) -> Result<Option<Arc<ServerConfig>>, LoadError> {
+        let Some(identity) = &self.identity else { return Ok(None) };
+        let refused = |error: &dyn std::fmt::Display| LoadError(format!("TLS settings: {error}"));
+        let clients: Arc<dyn ClientCertVerifier> = if verifies {
+            Arc::new(Verifier::with_roots(self.authorities.iter().cloned()))
+        } else {
+            Arc::new(NoClientAuth)
+        };
+        let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
+            .with_protocol_versions(&self.versions())
+            .map_err(|error| refused(&error))?
+            .with_client_cert_verifier(clients)
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))));
+        if verifies {
+            // A resumed session shows no certificate, and so would outlast the end of the first one.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+        }
+        config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+        Ok(Some(Arc::new(config)))
+    }
+}
+
+/// The provider with all suites of TLS 1.3 and the permitted ones of TLS 1.2. An empty list permits all.
+fn provider(permitted: &[&str]) -> CryptoProvider {
+    let mut provider = crypto_provider();
+    let is_permitted = |name: Option<&str>| permitted.is_empty() || name.is_some_and(|name| permitted.contains(&name));
+    provider.cipher_suites.retain(|suite| suite.tls13().is_some() || is_permitted(suite.suite().as_str()));
+    provider
+}
+
+/// One configuration for each [`Purpose`]. None without a certificate.
+#[derive(Default)]
+pub(super) struct Servers {
+    https: Option<Arc<ServerConfig>>,
+    rpc: Option<Arc<ServerConfig>>,
+    dns_tls: Option<Arc<ServerConfig>>,
+    dns_https: Option<Arc<ServerConfig>>,
+}
+
+impl Servers {
+    pub(super) fn new(rpc: &Interface, https: &Interface) -> Result<Self, LoadError> {
+        Ok(Self {
+            https: https.server(&["h2", "http/1.1"], https.rules.verify_incoming)?,
+            rpc: rpc.server(&[], rpc.rules.verify_incoming)?,
+            dns_tls: https.server(&["dot"], false)?,
+            dns_https: https.server(&["h2"], false)?,
+        })
+    }
+
+    pub(super) fn of(&self, purpose: Purpose) -> Option<Arc<ServerConfig>> {
+        match purpose {
+            Purpose::Https => self.https.clone(),
+            Purpose::Rpc => self.rpc.clone(),
+            Purpose::DnsTls => self.dns_tls.clone(),
+            Purpose::DnsHttps => self.dns_https.clone(),
+        }
+    }
+}
+
+/// Whether connections to other agents use TLS.
+#[derive(Clone, Default)]
+pub enum Outgoing {
+    /// No authority is configured.
+    #[default]
+    Never,
+    /// With the servers that announce it. Their certificates are not checked.
+    // Consul: so do agents that have an authority and no `verify_outgoing`.
+    IfAnnounced(RpcClient),
+    Always(RpcClient),
+}
+
+/// The client end of a TLS connection between agents.
+#[derive(Clone)]
+pub struct RpcClient {
+    pub config: Arc<ClientConfig>,
+    /// The name that every server's certificate has: `server.dc1.consul`.
+    pub name: ServerName<'static>,
+}
+
+impl Outgoing {
+    pub(super) fn new(rpc: &Interface, server_name: &str) -> Result<Self, LoadError> {
+        let refused = |error: &dyn std::fmt::Display| LoadError(format!("TLS settings: {error}"));
+        if !rpc.rules.has_authority() {
+            return Ok(Self::Never);
+        }
+        let verifier = match (rpc.rules.verify_outgoing, rpc.rules.verify_server_hostname) {
+            (false, _) => Verifier::insecure(),
+            (true, true) => Verifier::with_roots(rpc.authorities.iter().cloned()),
+            (true, false) => Verifier::with_roots(rpc.authorities.iter().cloned()).for_any_name(),
+        };
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&rpc.provider))
+            .with_protocol_versions(&rpc.versions())
+            .map_err(|error| refused(&error))?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let config = match &rpc.identity {
+            Some(identity) => {
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))))
+            }
+            None => builder.with_no_client_auth(),
+        };
+        let name = ServerName::try_from(server_name.to_owned()).map_err(|error| refused(&error))?;
+        let client = RpcClient { config: Arc::new(config), name };
+        Ok(if rpc.rules.verify_outgoing { Self::Always(client) } else { Self::IfAnnounced(client) })
+    }
+}

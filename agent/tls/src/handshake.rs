@@ -1,0 +1,100 @@
+//! The server end of a TLS handshake: tells TLS from plain connections, and explains why a handshake failed.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use agent_runtime::clock;
+use parking_lot::Mutex;
+use rustls::{Error, InvalidMessage, PeerIncompatible};
+use shared_client::{explain_alert, explain_certificate};
+use shared_time::Moment;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::{Certificates, Purpose};
+
+/// The first byte of a TLS connection: a handshake record.
+pub const HANDSHAKE: u8 = 0x16;
+/// A fatal alert `unrecognized_name`, which Go's servers send when they have no certificate.
+const NO_CERTIFICATE: [u8; 7] = [0x15, 3, 1, 0, 2, 2, 112];
+/// Bytes of a client's greeting that are read before a refusal.
+const GREETING_BYTES_MAX: usize = 16 << 10;
+/// Shortest time between two log lines about failed handshakes, for all ports together.
+const LOG_PAUSE: Duration = Duration::from_secs(1);
+
+/// Whether the client begins with TLS. Consumes nothing. None if it closed the connection.
+pub async fn begins_with_tls(stream: &TcpStream) -> Option<bool> {
+    Some(first_byte(stream).await? == HANDSHAKE)
+}
+
+/// The first byte that the client sends. Consumes nothing. None if it closed the connection.
+pub async fn first_byte(stream: &TcpStream) -> Option<u8> {
+    let mut first = [0];
+    match stream.peek(&mut first).await {
+        Ok(1) => Some(first[0]),
+        _ => None,
+    }
+}
+
+/// Performs the handshake with the current certificate. Counts and logs a failure. The caller sets the time limit.
+pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+    certificates: &Certificates,
+    purpose: Purpose,
+    mut stream: S,
+    peer: SocketAddr,
+) -> Option<TlsStream<S>> {
+    let Some(config) = certificates.server(purpose) else {
+        // The client's error then names the reason. An unread greeting could destroy the alert.
+        let _ = stream.read(&mut vec![0; GREETING_BYTES_MAX]).await;
+        let _ = stream.write_all(&NO_CERTIFICATE).await;
+        let _ = stream.shutdown().await;
+        log_failure(purpose, peer, "this agent has no certificate: set cert_file and key_file");
+        return None;
+    };
+    match TlsAcceptor::from(config).accept(stream).await {
+        Ok(stream) => Some(stream),
+        Err(error) => {
+            log_failure(purpose, peer, &explain(&error));
+            None
+        }
+    }
+}
+
+/// Counts a refused connection and logs the reason, at most once a second.
+pub fn log_failure(purpose: Purpose, peer: SocketAddr, error: &str) {
+    static LAST: Mutex<Option<Moment>> = Mutex::new(None);
+    let (port, now) = (purpose.name(), clock::now());
+    metrics::counter!("quorate.tls.handshakes_failed", "port" => port).increment(1);
+    let mut last = LAST.lock();
+    if last.is_some_and(|last| now.since(last) < LOG_PAUSE) {
+        return;
+    }
+    *last = Some(now);
+    drop(last);
+    tracing::warn!(target: "agent.tls", port, from = %peer, error, "TLS handshake failed");
+}
+
+/// Says why a handshake or the first message after it failed, at either end.
+pub fn explain(error: &io::Error) -> String {
+    let Some(tls) = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) else {
+        return match error.kind() {
+            io::ErrorKind::UnexpectedEof => "the peer closed the connection during the handshake".to_owned(),
+            _ => shared_client::system_text(error),
+        };
+    };
+    match tls {
+        Error::InvalidMessage(InvalidMessage::InvalidContentType) => "the peer does not speak TLS".to_owned(),
+        Error::NoCertificatesPresented => "the peer showed no certificate".to_owned(),
+        Error::InvalidCertificate(error) => format!("the peer's certificate {}", explain_certificate(error)),
+        Error::AlertReceived(alert) => {
+            format!("the peer refused: {}", explain_alert(*alert, "this agent's certificate"))
+        }
+        Error::PeerIncompatible(PeerIncompatible::Tls12NotOffered | PeerIncompatible::Tls12NotOfferedOrEnabled) => {
+            "the peer only speaks TLS 1.0 or 1.1".to_owned()
+        }
+        other => other.to_string(),
+    }
+}

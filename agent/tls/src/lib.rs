@@ -1,0 +1,223 @@
+//! The agent's certificates and the TLS configurations made of them.
+//!
+//! The root opens one set of [`Certificates`] and gives a clone to each part that accepts or opens connections.
+//! A reload replaces the set. Callers take a configuration for each connection, so that open ones go on and new ones
+//! use the new certificates.
+
+mod authorities;
+mod configs;
+pub mod handshake;
+mod identity;
+#[cfg(any(test, feature = "certificates"))]
+pub mod pki;
+pub mod settings;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use rustls::ServerConfig;
+use rustls::pki_types::{CertificateDer, ServerName};
+use shared_client::verifier::verify_name;
+use shared_time::WallTime;
+
+pub use self::configs::{Outgoing, RpcClient};
+use self::settings::Tls;
+
+/// A port that takes TLS connections, each with its own protocol names (ALPN) and rules for client certificates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// The HTTP API.
+    Https,
+    /// Calls between agents.
+    Rpc,
+    /// DNS over TLS. No client certificate is asked for.
+    DnsTls,
+    /// DNS over HTTPS, by HTTP/2. No client certificate is asked for.
+    DnsHttps,
+}
+
+impl Purpose {
+    /// The name in logs and metrics.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Https => "https",
+            Self::Rpc => "rpc",
+            Self::DnsTls => "dns_tls",
+            Self::DnsHttps => "dns_https",
+        }
+    }
+}
+
+/// The certificates in use. Clones share them. Without any, RPC is not encrypted.
+#[derive(Clone, Default)]
+pub struct Certificates {
+    current: Arc<ArcSwap<Set>>,
+}
+
+/// Everything that was loaded at one time.
+#[derive(Default)]
+struct Set {
+    servers: configs::Servers,
+    expiries: Vec<Expiry>,
+    paths: Vec<PathBuf>,
+    /// Why other agents would refuse this one as a client, and as a server.
+    flaws: [Option<Flaw>; 2],
+    outgoing: Outgoing,
+    /// `verify_incoming` of the RPC port.
+    demands_tls: bool,
+    /// The name that another server's certificate must have, if `verify_server_hostname` is set too.
+    server_name: Option<ServerName<'static>>,
+}
+
+/// The end of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expiry {
+    /// The configured path of the certificate.
+    pub file: String,
+    pub until: WallTime,
+    pub is_ca: bool,
+}
+
+/// A certificate that loads, but that agents with the same settings would refuse.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Flaw {
+    /// The configured path of the certificate.
+    pub file: String,
+    /// Continues "the certificate …".
+    pub cause: String,
+}
+
+/// Why the certificates were not loaded, with Consul's text where it has one. Names the file, never its content.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct LoadError(String);
+
+impl Certificates {
+    /// Reads the files that the configuration names. Without any, there are no configurations and RPC is not encrypted.
+    pub fn open(settings: &Tls) -> Result<Self, LoadError> {
+        Ok(Self { current: Arc::new(ArcSwap::from_pointee(Set::load(settings)?)) })
+    }
+
+    /// Reads the files again. After an error the certificates stay as they are.
+    pub fn reload(&self, settings: &Tls) -> Result<(), LoadError> {
+        self.current.store(Arc::new(Set::load(settings)?));
+        Ok(())
+    }
+
+    /// The current certificates, which no reload replaces: for the several steps of one handshake.
+    #[must_use]
+    pub fn fixed(&self) -> Self {
+        Self { current: Arc::new(ArcSwap::new(self.current.load_full())) }
+    }
+
+    /// The configuration for the next connection to a port. None: there is no certificate.
+    pub fn server(&self, purpose: Purpose) -> Option<Arc<ServerConfig>> {
+        self.current.load().servers.of(purpose)
+    }
+
+    /// Whether other agents must use TLS and show a certificate.
+    pub fn demands_tls(&self) -> bool {
+        self.current.load().demands_tls
+    }
+
+    /// Whether the peer of an RPC connection may act as a server. `shown` are the certificates of the peer.
+    pub fn may_be_server(&self, shown: Option<&[CertificateDer<'_>]>) -> bool {
+        let set = self.current.load();
+        let Some(name) = &set.server_name else { return true };
+        shown.and_then(<[_]>::first).is_some_and(|certificate| verify_name(certificate, name).is_ok())
+    }
+
+    /// Whether connections to other agents use TLS, and their configuration.
+    pub fn outgoing(&self) -> Outgoing {
+        self.current.load().outgoing.clone()
+    }
+
+    /// Whether every connection to another agent must use TLS.
+    pub fn always_encrypts(&self) -> bool {
+        matches!(self.current.load().outgoing, Outgoing::Always(_))
+    }
+
+    /// The files and directories that they were read from.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        self.current.load().paths.clone()
+    }
+
+    /// When the certificates and their authorities end, each file once.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        self.current.load().expiries.clone()
+    }
+
+    /// Why other agents would have refused the certificate when it was loaded, apart from its end.
+    pub fn flaw(&self, is_server: bool) -> Option<Flaw> {
+        self.current.load().flaws[usize::from(is_server)].clone()
+    }
+}
+
+impl Set {
+    fn load(settings: &Tls) -> Result<Self, LoadError> {
+        let rpc = configs::Interface::load(&settings.rpc)?;
+        let https = configs::Interface::load(&settings.https)?;
+        if settings.needs_certificate && https.identity.is_none() {
+            let text = "HTTPS and encrypted DNS need a certificate: set cert_file and key_file";
+            return Err(LoadError(text.to_owned()));
+        }
+        let demands_name = settings.rpc.verify_incoming && settings.rpc.verify_server_hostname;
+        let mut expiries: Vec<_> = rpc.expiries().chain(https.expiries()).collect();
+        let mut files = HashSet::new();
+        expiries.retain(|expiry| files.insert(expiry.file.clone()));
+        let server_name = ServerName::try_from(settings.server_name.clone()).ok();
+        let paths = [&settings.rpc, &settings.https].map(|it| [&it.ca_file, &it.ca_path, &it.cert_file, &it.key_file]);
+        Ok(Self {
+            expiries,
+            paths: paths.into_iter().flatten().flatten().cloned().collect(),
+            flaws: [false, true].map(|is_server| rpc.flaw(server_name.as_ref()?, is_server)),
+            server_name: server_name.filter(|_| demands_name),
+            servers: configs::Servers::new(&rpc, &https)?,
+            outgoing: Outgoing::new(&rpc, &settings.server_name)?,
+            demands_tls: settings.rpc.verify_incoming,
+        })
+    }
+}
+
+/// The most bytes of a file with certificates. Larger ones are refused, since they are something else.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// Reads a file with certificates or a key, without a byte-order mark. The error has Go's text: `open F: …`.
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    let failed = |error: &std::io::Error| shared_client::open_text(path, error);
+    let metadata = std::fs::metadata(path).map_err(|error| failed(&error))?;
+    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+        return Err(format!("{}: not a file with certificates", path.display()));
+    }
+    let mut content = std::fs::read(path).map_err(|error| failed(&error))?;
+    shared_text::encoding::strip_mark(&mut content);
+    Ok(content)
+}
+
+/// Says why a file has no `wanted` in PEM, such as `certificate`. Never quotes the file: it may be a secret.
+fn missing(path: &Path, content: &[u8], wanted: &str) -> String {
+    let has = |label: &str| content.windows(label.len()).any(|window| window == label.as_bytes());
+    let command = if wanted == "certificate" { "x509" } else { "pkey" };
+    let cause = match content {
+        [] => "it is empty".to_owned(),
+        _ if has("-----BEGIN ENCRYPTED PRIVATE KEY-----") || has("Proc-Type: 4,ENCRYPTED") => {
+            "its key is encrypted: remove the passphrase with openssl pkey".to_owned()
+        }
+        _ if has("-----BEGIN OPENSSH PRIVATE KEY-----") => "it has a key of SSH, not one for TLS".to_owned(),
+        _ if wanted == "certificate" && has("PRIVATE KEY-----") => "it has a private key".to_owned(),
+        _ if wanted != "certificate" && has("-----BEGIN CERTIFICATE-----") => "it has a certificate".to_owned(),
+        _ if has("-----BEGIN ") => "its PEM blocks are damaged or of another kind".to_owned(),
+        // The first bytes of a sequence with a long length.
+        [0x30, 0x81..=0x84, ..] => {
+            format!("it is DER: convert it to PEM with openssl {command} -inform der -in {}", path.display())
+        }
+        _ => shared_text::encoding::decode(content.to_vec()).err().unwrap_or_else(|| "it is not PEM".to_owned()),
+    };
+    format!("{}: no {wanted} in this file: {cause}", path.display())
+}

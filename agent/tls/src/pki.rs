@@ -1,0 +1,263 @@
+//! Makes certificate authorities and the certificates that they sign, as Consul's command `tls` does.
+//!
+//! Keys are ECDSA P-256. The commands `tls` and `secure` write the results to files.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use base64::Engine;
+use rcgen::{
+    BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
+    GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints, SanType, date_time_ymd,
+};
+use rustls::SignatureScheme;
+use rustls::pki_types::{CertificateDer, UnixTime, alg_id};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::SigningKey;
+use shared_client::explain_certificate;
+use shared_client::identity::{self, IdentityError};
+use shared_client::verifier::Verifier;
+use shared_client::x509::{BIT_STRING, Certificate, SEQUENCE, encode};
+use shared_time::WallTime;
+
+/// A certificate and its private key, in PEM. `Debug` hides the key.
+pub struct Pair {
+    pub certificate: String,
+    pub key: String,
+}
+
+impl std::fmt::Debug for Pair {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Pair").field("certificate", &self.certificate).finish_non_exhaustive()
+    }
+}
+
+/// The holder of a certificate, which decides about its names and permitted uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Server,
+    Client,
+    /// An operator's command line.
+    Cli,
+}
+
+/// A certificate to sign.
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub role: Role,
+    /// `server.dc1.consul`
+    pub name: String,
+    /// Names and addresses before `name`, `localhost` and 127.0.0.1.
+    pub dns_names: Vec<String>,
+    pub addresses: Vec<IpAddr>,
+}
+
+/// From now on, for a number of days.
+#[derive(Clone, Copy, Debug)]
+pub struct Validity {
+    pub now: WallTime,
+    pub days: u32,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    #[error("the certificate is not one of an authority")]
+    NoAuthority,
+    #[error("the authority's certificate has expired")]
+    Expired,
+    #[error("the new certificate {}", explain_certificate(.0))]
+    Unverifiable(rustls::CertificateError),
+    #[error("sign the certificate: {0}")]
+    Signing(rustls::Error),
+    #[error("{0}")]
+    Invalid(#[from] rcgen::Error),
+}
+
+/// Makes an authority. If `domains` are given, it can only sign certificates for names below them.
+pub fn create_authority(domains: Option<&[String]>, validity: Validity) -> Result<Pair, Error> {
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let mut params = params(&format!("Consul Agent CA {}", uuid::Uuid::new_v4().simple()), validity);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params.name_constraints = domains.map(|domains| NameConstraints {
+        permitted_subtrees: domains.iter().cloned().map(GeneralSubtree::DnsName).collect(),
+        excluded_subtrees: Vec::new(),
+    });
+    let certificate = params.self_signed(&key)?.pem();
+    Ok(Pair { certificate, key: key_pem(&key) })
+}
+
+/// Makes a certificate that the authority signs. `certificate` and `key` are the contents of its files.
+pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validity) -> Result<Pair, Error> {
+    let authority = identity::load(certificate, key)?;
+    let issuer = authority.cert.first().and_then(|der| Certificate::parse(der));
+    let issuer = issuer.filter(Certificate::is_ca).ok_or(Error::NoAuthority)?;
+    if issuer.validity().is_some_and(|[_, until]| until < validity.now) {
+        return Err(Error::Expired);
+    }
+    let mut params = params(&request.name, validity);
+    params.use_authority_key_identifier_extension = false;
+    params.custom_extensions.extend(issuer.key_identifier().map(authority_key_identifier));
+    let names = request.dns_names.iter().map(String::as_str).chain([request.name.as_str(), "localhost"]);
+    for name in names {
+        params.subject_alt_names.push(SanType::DnsName(name.try_into()?));
+    }
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
+    let mut addresses = request.addresses.clone();
+    // Consul: an operator's certificate has no address and no extended use.
+    if request.role != Role::Cli {
+        addresses.push([127, 0, 0, 1].into());
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    }
+    params.subject_alt_names.extend(addresses.into_iter().map(SanType::IpAddress));
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let signed = reissue(params.self_signed(&key)?.der(), &issuer, &*authority.key)?;
+    // Finds names outside the name constraints of the CA.
+    let now = UnixTime::since_unix_epoch(Duration::from_micros(validity.now.micros().unsigned_abs()));
+    match Verifier::with_roots(authority.cert.first().cloned()).verify_client_cert(&signed, &[], now) {
+        Ok(_) => Ok(Pair { certificate: pem("CERTIFICATE", &signed), key: key_pem(&key) }),
+        Err(rustls::Error::InvalidCertificate(error)) => Err(Error::Unverifiable(error)),
+        Err(error) => Err(Error::Signing(error)),
+    }
+}
+
+fn authority_key_identifier(identifier: &[u8]) -> CustomExtension {
+    // The implicit element 0 of the extension.
+    CustomExtension::from_oid_content(&[2, 5, 29, 35], encode(SEQUENCE, &encode(0x80, identifier)))
+}
+
+/// Signs a certificate anew in the name of `issuer`. `rcgen` cannot: it drops repeated parts of a CA's name, such as
+/// the second `DC`, and reads neither Consul's keys nor P-521.
+fn reissue(draft: &[u8], issuer: &Certificate<'_>, key: &dyn SigningKey) -> Result<CertificateDer<'static>, Error> {
+    let schemes = [
+        (SignatureScheme::ECDSA_NISTP256_SHA256, alg_id::ECDSA_SHA256),
+        (SignatureScheme::ECDSA_NISTP384_SHA384, alg_id::ECDSA_SHA384),
+        (SignatureScheme::ECDSA_NISTP521_SHA512, alg_id::ECDSA_SHA512),
+        (SignatureScheme::ED25519, alg_id::ED25519),
+        (SignatureScheme::RSA_PKCS1_SHA256, alg_id::RSA_PKCS1_SHA256),
+    ];
+    let signer = schemes.into_iter().find_map(|(scheme, algorithm)| Some((key.choose_scheme(&[scheme])?, algorithm)));
+    let (signer, algorithm) = signer.ok_or(IdentityError::UnsupportedKey)?;
+    let algorithm = encode(SEQUENCE, &algorithm);
+    let mut certificate = Certificate::parse(draft).ok_or(IdentityError::InvalidCertificate)?;
+    (certificate.issuer, certificate.algorithm) = (issuer.subject, &algorithm);
+    let signed = certificate.to_signed();
+    // A bit string begins with the number of its unused bits.
+    let signature = [vec![0], signer.sign(&signed).map_err(Error::Signing)?].concat();
+    Ok(encode(SEQUENCE, &[signed, algorithm, encode(BIT_STRING, &signature)].concat()).into())
+}
+
+fn params(name: &str, validity: Validity) -> CertificateParams {
+    let micros = u64::try_from(validity.now.micros()).unwrap_or_default();
+    let now = date_time_ymd(1970, 1, 1) + Duration::from_secs(micros / 1_000_000);
+    let mut distinguished_name = DistinguishedName::new();
+    distinguished_name.push(DnType::CommonName, name);
+    let mut params = CertificateParams::default();
+    params.not_before = now;
+    params.not_after = now + Duration::from_secs(u64::from(validity.days) * 86_400);
+    params.distinguished_name = distinguished_name;
+    params.use_authority_key_identifier_extension = true;
+    params
+}
+
+/// The key as `EC PRIVATE KEY` (SEC 1), which Consul writes and reads.
+fn key_pem(key: &KeyPair) -> String {
+    // `ECPrivateKey` in PKCS#8: version 1, then an octet string with the number.
+    const NUMBER: &[u8] = &[0x02, 0x01, 0x01, 0x04, 0x20];
+    // The object identifier of P-256 as the explicit element 0.
+    const CURVE: &[u8] = &[0xa0, 0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
+    // The public point as a bit string in the explicit element 1.
+    const POINT: &[u8] = &[0xa1, 0x44, 0x03, 0x42, 0x00];
+    let pkcs8 = key.serialized_der();
+    let number = pkcs8.windows(NUMBER.len()).position(|window| window == NUMBER);
+    let number = number.and_then(|at| pkcs8.get(at..at + NUMBER.len() + 32));
+    let Some(number) = number.filter(|_| key.public_key_raw().len() == 65) else { return key.serialize_pem() };
+    pem("EC PRIVATE KEY", &encode(SEQUENCE, &[number, CURVE, POINT, key.public_key_raw()].concat()))
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    let text = base64::engine::general_purpose::STANDARD.encode(der);
+    let lines: String = text.as_bytes().chunks(64).map(|line| String::from_utf8_lossy(line) + "\n").collect();
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::client::danger::ServerCertVerifier;
+    use rustls::pki_types::ServerName;
+    use rustls::pki_types::pem::PemObject;
+    use shared_client::x509::valid_until;
+
+    use super::*;
+
+    const NOW: Validity = Validity { now: WallTime::from_micros(1_800_000_000_000_000), days: 10 };
+
+    fn request(role: Role, name: &str) -> Request {
+        Request { role, name: name.to_owned(), dns_names: Vec::new(), addresses: Vec::new() }
+    }
+
+    fn verify(authority: &Pair, pair: &Pair, name: &str) -> bool {
+        let read = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate");
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_100));
+        let name = ServerName::try_from(name.to_owned()).expect("a name");
+        let verifier = Verifier::with_roots([read(&authority.certificate)]);
+        verifier.verify_server_cert(&read(&pair.certificate), &[], &name, &[], now).is_ok()
+    }
+
+    #[test]
+    fn a_signed_certificate_is_valid_for_its_names() {
+        let authority = create_authority(None, NOW).expect("an authority");
+        let mut wanted = request(Role::Server, "server.dc1.consul");
+        wanted.dns_names.push("api.example.com".to_owned());
+        let (ca, key) = (authority.certificate.as_bytes(), authority.key.as_bytes());
+        let pair = sign(ca, key, &wanted, NOW).expect("signed");
+        for (name, expected) in
+            [("server.dc1.consul", true), ("api.example.com", true), ("127.0.0.1", true), ("client.dc1.consul", false)]
+        {
+            assert_eq!(verify(&authority, &pair, name), expected, "{name}");
+        }
+        assert!(pair.key.starts_with("-----BEGIN EC PRIVATE KEY-----\n"));
+        let der = CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("a certificate");
+        assert_eq!(valid_until(&der), Some(WallTime::from_micros(NOW.now.micros() + 10 * 86_400 * 1_000_000)));
+        assert!(!format!("{pair:?}").contains("PRIVATE KEY"));
+    }
+
+    #[test]
+    fn a_constrained_authority_signs_for_its_domains_alone() {
+        let authority = create_authority(Some(&["consul".to_owned(), "localhost".to_owned()]), NOW).expect("made");
+        let sign =
+            |name| sign(authority.certificate.as_bytes(), authority.key.as_bytes(), &request(Role::Server, name), NOW);
+        assert!(verify(&authority, &sign("server.dc1.consul").expect("signed"), "server.dc1.consul"));
+        let error = sign("server.dc1.example").expect_err("another domain").to_string();
+        assert_eq!(error, "the new certificate has a name outside the name constraints of its CA");
+    }
+
+    #[test]
+    fn only_an_authority_with_its_key_can_sign() {
+        let (one, two) = (create_authority(None, NOW).expect("one"), create_authority(None, NOW).expect("two"));
+        let wanted = request(Role::Client, "client.dc1.consul");
+        let check = |certificate: &str, key: &str, now: Validity, expected: &str| {
+            let error = sign(certificate.as_bytes(), key.as_bytes(), &wanted, now).expect_err(expected);
+            assert_eq!(error.to_string(), expected);
+        };
+        check(&one.certificate, &two.key, NOW, "the key is not that of the certificate");
+        check("nothing", &one.key, NOW, "no certificate in PEM");
+        check(&one.certificate, &one.certificate, NOW, "no private key in PEM");
+        let later = Validity { now: WallTime::from_micros(1_900_000_000_000_000), days: 1 };
+        check(&one.certificate, &one.key, later, "the authority's certificate has expired");
+        let leaf = sign(one.certificate.as_bytes(), one.key.as_bytes(), &wanted, NOW).expect("signed");
+        check(&leaf.certificate, &leaf.key, NOW, "the certificate is not one of an authority");
+    }
+
+    #[test]
+    fn an_authority_may_have_an_rsa_key() {
+        let certificate = include_bytes!("../../../shared/client/tests/certificates/rsa.pem");
+        let key = include_bytes!("../../../shared/client/tests/certificates/rsa-pkcs1.key");
+        let signed = sign(certificate, key, &request(Role::Client, "client.dc1.consul"), NOW).expect("signed");
+        let authority = Pair { certificate: String::from_utf8_lossy(certificate).into_owned(), key: String::new() };
+        assert!(verify(&authority, &signed, "client.dc1.consul"));
+    }
+}

@@ -1,0 +1,169 @@
+//! Runs the commands of `consul exec` on this host, unless `disable_remote_exec` is set.
+//!
+//! An event announces a command, which is a key in the key-value store. Output and exit code are written to other keys,
+//! which the session of the caller must hold: when it ends, so does the command.
+
+pub mod job;
+
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::{Backend, Consistency, ReadOptions};
+use agent_runtime::output_tail::Tail;
+use agent_runtime::subprocess::{Program, Subprocess, shell_words};
+use agent_runtime::tasks::Tasks;
+use agent_store::command::{Command, KvCommand, LockFields, Outcome};
+use agent_store::query::{Answer, Query};
+use bytes::Bytes;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+
+use self::job::{Announcement, Job, output_name};
+use crate::payload::ConsulEvent;
+
+/// Commands that run at the same time. Further ones wait.
+const RUNNING_MAX: usize = 8;
+const WAITING_MAX: usize = 32;
+/// Consul: the bytes of one part of the output, and how long an incomplete part waits for more.
+const PART_BYTES: usize = 4096;
+const PART_TIME: Duration = Duration::from_millis(500);
+/// The least time between two answers without output.
+const HEARTBEAT_MIN: Duration = Duration::from_millis(100);
+/// Parts of output of one command, 16 MiB. It is ended when it writes more.
+const PARTS_MAX: u32 = 4096;
+/// Consul: the exit code of a command that did not start or was interrupted.
+const NOT_RUN: i32 = 255;
+
+pub struct Settings {
+    pub node_name: String,
+    pub backend: Backend,
+    /// The limit of open files for commands, if it is not that of this process.
+    pub descriptors: Option<u64>,
+}
+
+/// Starts the task that runs commands. It gets the events that announce them.
+pub fn start(settings: Settings, tasks: &Tasks) -> mpsc::Sender<ConsulEvent> {
+    let (events, mut announced) = mpsc::channel::<ConsulEvent>(WAITING_MAX);
+    let (host, group) = (Arc::new(settings), tasks.clone());
+    tasks.spawn("remote exec", async move {
+        let (token, slots) = (group.token(), Arc::new(Semaphore::new(RUNNING_MAX)));
+        loop {
+            let next = async { Some((announced.recv().await?, Arc::clone(&slots).acquire_owned().await.ok()?)) };
+            let Some(Some((event, slot))) = token.run_until_cancelled(next).await else { return };
+            let (host, token) = (Arc::clone(&host), token.clone());
+            group.spawn("remote command", async move {
+                if let Some(Err(error)) = token.run_until_cancelled(host.handle(&event)).await {
+                    tracing::error!(target: "agent", id = %event.id, error, "remote exec failed");
+                }
+                drop(slot);
+            });
+        }
+    });
+    events
+}
+
+impl Settings {
+    async fn handle(&self, event: &ConsulEvent) -> Result<(), String> {
+        tracing::debug!(target: "agent", id = %event.id, "received remote exec event");
+        let announcement: Announcement =
+            serde_json::from_slice(&event.payload).map_err(|error| format!("decode the event: {error}"))?;
+        let job = self.job(&announcement).await?;
+        self.answer(&announcement, "ack", Bytes::new()).await?;
+        let code = match self.run(&announcement, &job).await {
+            Ok(code) => code,
+            Err(error) => {
+                tracing::error!(target: "agent", id = %event.id, error, "remote exec failed");
+                NOT_RUN
+            }
+        };
+        self.answer(&announcement, "exit", code.to_string().into()).await
+    }
+
+    /// Reads the job from any server, and from the leader if that one does not have it yet.
+    async fn job(&self, announcement: &Announcement) -> Result<Job, String> {
+        for consistency in [Consistency::Stale, Consistency::Default] {
+            let query = Query::KvGet { key: announcement.job_key() };
+            let reply = self.backend.read(query, ReadOptions { consistency, ..ReadOptions::default() }).await;
+            if let Answer::KvPair(Some(entry)) = reply.map_err(|error| format!("read the job: {error}"))?.answer {
+                return serde_json::from_slice(&entry.value).map_err(|error| format!("decode the job: {error}"));
+            }
+        }
+        Err("the job is missing".to_owned())
+    }
+
+    async fn answer(&self, announcement: &Announcement, name: &str, value: Bytes) -> Result<(), String> {
+        let key = announcement.answer_key(&self.node_name, name);
+        let fields = LockFields { key, value, flags: 0, session: announcement.session };
+        match self.backend.write(Command::Kv(KvCommand::Lock(Box::new(fields)))).await {
+            Ok((_, Outcome::Cas(true))) => Ok(()),
+            Ok(_) => Err(format!("write {name}: the session has ended")),
+            Err(error) => Err(format!("write {name}: {error}")),
+        }
+    }
+
+    async fn run(&self, announcement: &Announcement, job: &Job) -> Result<i32, String> {
+        let script = job.script().map(ScriptFile::create).transpose()?;
+        let words = match &script {
+            Some(ScriptFile(path)) => shell_words(&path.to_string_lossy()).to_vec(),
+            None if !job.args.is_empty() => job.args.clone(),
+            None => shell_words(&job.command).to_vec(),
+        };
+        tracing::info!(target: "agent", script = words.last().map_or("", String::as_str), "remote exec script");
+        let mut command = Program { words: &words, descriptors: self.descriptors, ..Program::default() }.start()?;
+        self.send_output(announcement, job, &mut command).await?;
+        let exit = command.ended(&mut Tail::new(0)).await.map_err(|error| error.to_string())?;
+        // Go: -1 after a signal.
+        Ok(exit.code().unwrap_or(-1))
+    }
+
+    /// Writes the output in parts. A quiet command sends empty ones, so that the caller knows that it runs.
+    async fn send_output(
+        &self,
+        announcement: &Announcement,
+        job: &Job,
+        command: &mut Subprocess,
+    ) -> Result<(), String> {
+        let mut part = Vec::with_capacity(PART_BYTES);
+        let mut chunk = [0; PART_BYTES];
+        let mut is_over = false;
+        for number in 0..PARTS_MAX {
+            while part.len() < PART_BYTES && !is_over {
+                let pause = if part.is_empty() { job.wait().max(HEARTBEAT_MIN) } else { PART_TIME };
+                match timeout(pause, command.read(&mut chunk[..PART_BYTES - part.len()])).await {
+                    Ok(Ok(Some(count))) => part.extend_from_slice(&chunk[..count]),
+                    Ok(_) => is_over = true,
+                    Err(_) => break,
+                }
+            }
+            if is_over && part.is_empty() {
+                return Ok(());
+            }
+            self.answer(announcement, &output_name(number), std::mem::take(&mut part).into()).await?;
+        }
+        metrics::counter!("quorate.remote_exec.output_over_limit").increment(1);
+        Err(format!("the command wrote more than {} MiB", (PARTS_MAX as usize * PART_BYTES) >> 20))
+    }
+}
+
+/// A script in the temporary directory. Removed when dropped.
+struct ScriptFile(PathBuf);
+
+impl ScriptFile {
+    fn create(script: Vec<u8>) -> Result<Self, String> {
+        let path = std::env::temp_dir().join(format!("rexec-{}", uuid::Uuid::new_v4()));
+        let mut options = std::fs::OpenOptions::new();
+        let file = options.write(true).create_new(true).mode(0o700).open(&path);
+        let file = file.and_then(|mut file| file.write_all(&script));
+        file.map(|()| Self(path)).map_err(|error| format!("write the script: {error}"))
+    }
+}
+
+impl Drop for ScriptFile {
+    fn drop(&mut self) {
+        // It is only a leftover in the temporary directory.
+        let _ = std::fs::remove_file(&self.0);
+    }
+}

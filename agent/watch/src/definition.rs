@@ -1,0 +1,212 @@
+//! PURE: the entries of `watches` in the configuration. Errors have Consul's texts.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::{Map, Value};
+
+use super::plan::{Plan, refuse_unknown, text, texts};
+
+/// Consul's warning for entries with `handler`.
+pub const DEPRECATED_HANDLER: &str = "The 'handler' field in watches has been deprecated and replaced with the 'args' \
+                                      field. See https://www.consul.io/docs/agent/watches.html";
+
+/// Consul: the default of `timeout` of an HTTP handler.
+const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a program may run. Consul waits for ever.
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// A watch with its handler.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Definition {
+    pub plan: Plan,
+    pub handler: Handler,
+    /// How long one call of the handler may take.
+    pub timeout: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Handler {
+    /// A program with its arguments.
+    Program(Vec<String>),
+    /// A command line for the shell, the deprecated form.
+    Shell(String),
+    Http(HttpHandler),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpHandler {
+    pub url: String,
+    pub method: String,
+    pub headers: BTreeMap<String, Vec<String>>,
+    pub tls_skip_verify: bool,
+}
+
+/// Parses all entries, or returns the first error.
+pub fn parse_all(entries: &[Value]) -> Result<Vec<Definition>, String> {
+    entries.iter().map(Definition::parse).collect()
+}
+
+impl Definition {
+    fn parse(entry: &Value) -> Result<Self, String> {
+        let mut remaining = entry.as_object().cloned().unwrap_or_default();
+        let kind = remaining.remove("handler_type").unwrap_or_else(|| "script".into());
+        if kind != "http" && kind != "script" {
+            let kind = kind.as_str().map_or_else(|| kind.to_string(), str::to_owned);
+            return Err(format!("Handler type '{kind}' not recognized"));
+        }
+        let is_http = kind == "http";
+        let parsed = parse_parts(&mut remaining, is_http)
+            .map_err(|reason| format!("Failed to parse watch ({}): {reason}", without_secrets(entry)))?;
+        let Parts { plan, http, args, line, timeout } = parsed;
+        let given = usize::from(is_http) + usize::from(args.is_some()) + usize::from(line.is_some());
+        let handler = match (http, args, line) {
+            _ if given > 1 => return Err("Only one watch handler allowed".to_owned()),
+            (Some(http), ..) => Handler::Http(http),
+            (_, Some(args), _) => Handler::Program(args),
+            (.., Some(line)) => Handler::Shell(line),
+            _ => return Err("Must define a watch handler".to_owned()),
+        };
+        let default = if is_http { HTTP_TIMEOUT } else { PROGRAM_TIMEOUT };
+        Ok(Self { plan, handler, timeout: timeout.unwrap_or(default) })
+    }
+}
+
+struct Parts {
+    plan: Plan,
+    http: Option<HttpHandler>,
+    args: Option<Vec<String>>,
+    line: Option<String>,
+    timeout: Option<Duration>,
+}
+
+fn parse_parts(remaining: &mut Map<String, Value>, is_http: bool) -> Result<Parts, String> {
+    let mut timeout = timeout(remaining)?;
+    let mut http = None;
+    if is_http {
+        let config = remaining.remove("http_handler_config");
+        let config = config.ok_or("Handler type 'http' requires 'http_handler_config' to be set")?;
+        let parsed = parse_http(config).map_err(|error| format!("Failed to parse 'http_handler_config': {error}"))?;
+        timeout = parsed.1.or(timeout);
+        http = Some(parsed.0);
+    }
+    let plan = Plan::parse(remaining)?;
+    let args = remaining.contains_key("args").then(|| texts(remaining, "args")).transpose()?;
+    let line = text(remaining, "handler")?;
+    refuse_unknown(remaining)?;
+    Ok(Parts { plan, http, args: args.filter(|args| !args.is_empty()), line, timeout })
+}
+
+fn timeout(from: &mut Map<String, Value>) -> Result<Option<Duration>, String> {
+    let Some(text) = text(from, "timeout")? else { return Ok(None) };
+    shared_go::duration::parse(&text).map(Some).map_err(|error| format!("Failed to parse timeout: {error}"))
+}
+
+/// The handler and its time limit.
+fn parse_http(config: Value) -> Result<(HttpHandler, Option<Duration>), String> {
+    // HCL: a block is a list with one object.
+    let config = match config {
+        Value::Array(mut list) if list.len() == 1 => list.swap_remove(0),
+        other => other,
+    };
+    let Value::Object(mut config) = config else { return Err("expected a map".to_owned()) };
+    let url = text(&mut config, "path")?.ok_or("Requires 'path' to be set")?;
+    let method = text(&mut config, "method")?.unwrap_or_else(|| "POST".to_owned());
+    let timeout = timeout(&mut config)?;
+    let tls_skip_verify = match config.remove("tls_skip_verify") {
+        None | Some(Value::Null) => false,
+        Some(Value::Bool(skip)) => skip,
+        Some(_) => return Err("'tls_skip_verify' expected type 'bool'".to_owned()),
+    };
+    let mut headers = BTreeMap::new();
+    let header = match config.remove("header") {
+        Some(Value::Array(mut list)) if list.len() == 1 => list.swap_remove(0),
+        other => other.unwrap_or_default(),
+    };
+    match header {
+        Value::Null => {}
+        Value::Object(mut header) => {
+            let names: Vec<String> = header.keys().cloned().collect();
+            for name in names {
+                let values = texts(&mut header, &name)?;
+                headers.insert(name, values);
+            }
+        }
+        _ => return Err("'header' expected a map".to_owned()),
+    }
+    refuse_unknown(&config)?;
+    Ok((HttpHandler { url, method, headers, tls_skip_verify }, timeout))
+}
+
+/// Replaces the token and the headers of an entry with `hidden`.
+pub fn without_secrets(value: &Value) -> Value {
+    let shown = |(name, value): (&String, &Value)| match name.as_str() {
+        "token" | "header" => (name.clone(), "hidden".into()),
+        _ => (name.clone(), without_secrets(value)),
+    };
+    match value {
+        Value::Object(map) => Value::Object(map.iter().map(shown).collect()),
+        Value::Array(list) => list.iter().map(without_secrets).collect(),
+        other => other.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[track_caller]
+    fn refused(entry: Value, expected: &str) {
+        assert_eq!(parse_all(&[entry]).expect_err("a bad watch"), expected);
+    }
+
+    fn handler(entry: Value) -> (Handler, u64) {
+        let mut definitions = parse_all(&[entry]).expect("a good watch");
+        let Definition { handler, timeout, .. } = definitions.remove(0);
+        (handler, timeout.as_secs())
+    }
+
+    #[test]
+    fn each_form_of_a_handler_is_read() {
+        let program = Handler::Program(vec!["cat".to_owned(), "-n".to_owned()]);
+        assert_eq!(handler(json!({"type": "nodes", "args": ["cat", "-n"]})), (program.clone(), 3600));
+        let entry = json!({"type": "nodes", "args": ["cat", "-n"], "handler_type": "script", "timeout": "5s"});
+        assert_eq!(handler(entry), (program, 5));
+        assert_eq!(handler(json!({"type": "nodes", "args": "cat"})).0, Handler::Program(vec!["cat".to_owned()]));
+        assert_eq!(handler(json!({"type": "nodes", "handler": "cat | x"})).0, Handler::Shell("cat | x".to_owned()));
+        let config = json!({"path": "http://h/", "header": [{"a": ["b"]}], "timeout": "3s", "tls_skip_verify": true});
+        let expected = HttpHandler {
+            url: "http://h/".to_owned(),
+            method: "POST".to_owned(),
+            headers: [("a".to_owned(), vec!["b".to_owned()])].into(),
+            tls_skip_verify: true,
+        };
+        for config in [config.clone(), json!([config])] {
+            let entry = json!({"type": "nodes", "handler_type": "http", "http_handler_config": config});
+            assert_eq!(handler(entry), (Handler::Http(expected.clone()), 3));
+        }
+    }
+
+    #[test]
+    fn a_wrong_entry_is_refused_with_consuls_text() {
+        refused(json!({"type": "nodes"}), "Must define a watch handler");
+        refused(json!({"type": "nodes", "args": []}), "Must define a watch handler");
+        refused(json!({"type": "nodes", "args": ["a"], "handler": "b"}), "Only one watch handler allowed");
+        refused(json!({"type": "nodes", "args": ["a"], "handler_type": "nope"}), "Handler type 'nope' not recognized");
+        refused(
+            json!({"type": "nope", "args": ["a"], "token": "secret"}),
+            r#"Failed to parse watch ({"type":"nope","args":["a"],"token":"hidden"}): Unsupported watch type: nope"#,
+        );
+        let http = |config: Value, reason: &str| {
+            let entry = json!({"type": "nodes", "handler_type": "http", "http_handler_config": config});
+            let error = parse_all(&[entry]).expect_err("a bad handler");
+            assert!(error.ends_with(&format!("): Failed to parse 'http_handler_config': {reason}")), "{error}");
+        };
+        http(json!({}), "Requires 'path' to be set");
+        http(json!({"path": "x", "timeout": "5"}), "Failed to parse timeout: time: missing unit in duration \"5\"");
+        http(json!({"path": "x", "header": 5}), "'header' expected a map");
+        http(json!({"path": "x", "bogus": 5}), "Invalid parameters: [bogus]");
+    }
+}

@@ -1,0 +1,94 @@
+//! Handlers that are HTTP servers. They get the value as the body of a request, which is never repeated.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use agent_runtime::output_tail::Tail;
+use bytes::Bytes;
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use reqwest::{Client, Method, Response, StatusCode, Url};
+use shared_api::query;
+use shared_client::Failure;
+use shared_client::verifier::Verifier;
+use tokio::time::timeout;
+
+use crate::definition::HttpHandler;
+
+/// The part of a response that is read. Its end is logged.
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+
+/// One client that verifies certificates and one that does not, built when first needed.
+#[derive(Default)]
+pub(super) struct Clients([OnceLock<Result<Client, String>>; 2]);
+
+impl Clients {
+    fn get(&self, skip_verify: bool) -> Result<&Client, String> {
+        let client = self.0[usize::from(skip_verify)].get_or_init(|| {
+            let verifier = if skip_verify { Verifier::insecure() } else { Verifier::system() };
+            let tls = Arc::new(verifier).into_config().with_no_client_auth();
+            let builder = Client::builder().pool_max_idle_per_host(0).tls_backend_preconfigured(tls);
+            builder.build().map_err(|error| format!("set up the client: {error}"))
+        });
+        client.as_ref().map_err(Clone::clone)
+    }
+
+    /// Sends the value and returns the status of the response. Errors have the texts of Go.
+    pub(super) async fn send(
+        &self,
+        handler: &HttpHandler,
+        limit: Duration,
+        index: u64,
+        value: Bytes,
+        tail: &mut Tail,
+    ) -> Result<StatusCode, String> {
+        let (method, url) = (&handler.method, &handler.url);
+        let (first, rest) = method.split_at(method.chars().next().map_or(0, char::len_utf8));
+        let failed = |reason: String| format!("{first}{} {url:?}: {reason}", rest.to_lowercase());
+        let target = Url::parse(url).map_err(|_| failed("unsupported protocol scheme \"\"".to_owned()))?;
+        let address = shared_go::addr::host_port(
+            target.host_str().unwrap_or_default().trim_matches(['[', ']']),
+            target.port_or_known_default().unwrap_or(80),
+        );
+        let host = target.host_str().unwrap_or_default().to_owned();
+        let method = Method::from_bytes(method.as_bytes())
+            .map_err(|_| format!("net/http: invalid method {:?}", handler.method))?;
+        let request = self.get(handler.tls_skip_verify)?.request(method, target).headers(headers(handler, index)?);
+        let exchange = async {
+            let response = request.body(value).send().await?;
+            let status = response.status();
+            read(response, tail).await;
+            Ok(status)
+        };
+        match timeout(limit, exchange).await {
+            Ok(result) => {
+                result.map_err(|error: reqwest::Error| failed(Failure::from_chain(&error, &address, &host).to_string()))
+            }
+            Err(_) => Err(failed("context deadline exceeded".to_owned())),
+        }
+    }
+}
+
+/// Consul: configured headers are added to its own.
+fn headers(handler: &HttpHandler, index: u64) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::new();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert(HeaderName::from_static(query::INDEX), index.into());
+    for (name, values) in &handler.headers {
+        let invalid = |what: &str| format!("net/http: invalid header field {what} {name:?}");
+        let header = HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid("name"))?;
+        for value in values {
+            headers.append(&header, HeaderValue::from_str(value).map_err(|_| invalid("value for key"))?);
+        }
+    }
+    Ok(headers)
+}
+
+/// The status counts, even if the body is incomplete.
+async fn read(mut response: Response, tail: &mut Tail) {
+    while let Ok(Some(chunk)) = response.chunk().await {
+        tail.push(&chunk);
+        if tail.total() > RESPONSE_BYTES_MAX {
+            return;
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! PURE: the position of a watch between its requests: which index to wait for, which values are new, and how long to
+//! pause after an error.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use super::plan::{Plan, Response};
+
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The index of the last response. 0: the next request does not wait.
+    index: u64,
+    /// The value that was handed over last. None before the first one.
+    value: Option<Bytes>,
+    /// The ID of the last event that was handed over.
+    event: Option<String>,
+    /// Errors since the last response.
+    failures: u32,
+}
+
+impl Progress {
+    /// The index that the next request waits for. None: it returns at once.
+    pub fn index(&self) -> Option<u64> {
+        (self.index > 0).then_some(self.index)
+    }
+
+    /// Takes a response. Returns its value, encoded as one line of JSON, if it is new. After an error call [`Self::fail`].
+    pub fn accept(&mut self, plan: &Plan, response: &Response) -> Result<Option<Bytes>, String> {
+        let mut value = plan.value(response)?;
+        self.failures = 0;
+        // An index that went back is that of a restored snapshot or of another server. Indexes of events have no order.
+        let went_back = response.index < self.index && !plan.is_of_events();
+        self.index = if went_back { 0 } else { response.index };
+        if plan.is_of_events() {
+            self.remove_known_events(&mut value);
+            if self.value.is_some() && value == Value::Array(Vec::new()) {
+                return Ok(None);
+            }
+        }
+        let mut line = shared_go::json::encode(&value, false).map_err(|error| format!("encode the value: {error}"))?;
+        line.push(b'\n');
+        if self.value.as_ref().is_some_and(|before| *before == line) {
+            return Ok(None);
+        }
+        let line = Bytes::from(line);
+        self.value = Some(line.clone());
+        Ok(Some(line))
+    }
+
+    /// Starts over after a reload: the current value is handed over again. An event is not, since it happened once.
+    pub fn restart(&mut self, plan: &Plan) {
+        if !plan.is_of_events() {
+            *self = Self::default();
+        }
+    }
+
+    /// Removes the events up to the last one that was handed over, if it is still in the list.
+    fn remove_known_events(&mut self, events: &mut Value) {
+        let Some(events) = events.as_array_mut() else { return };
+        let id = |event: &Value| event["ID"].as_str().map(str::to_owned);
+        let known = events.iter().rposition(|event| self.event.is_some() && id(event) == self.event);
+        let last = events.last().and_then(id);
+        self.event = last.or(self.event.take());
+        events.drain(..known.map_or(0, |at| at + 1));
+    }
+
+    /// Notes an error, and returns the pause before the next request, which does not wait for a change.
+    ///
+    /// Consul: pauses 5, 20, 45 and 80 seconds, and then calls the handler even if nothing changed.
+    pub fn fail(&mut self) -> Duration {
+        self.index = 0;
+        let pause = PAUSE_MIN * 2_u32.pow(self.failures.min(6));
+        self.failures = self.failures.saturating_add(1);
+        pause.min(PAUSE_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn plan(parameters: Value) -> Plan {
+        let Value::Object(mut parameters) = parameters else { panic!("no object") };
+        Plan::parse(&mut parameters).expect("a good watch")
+    }
+
+    fn response(index: u64, body: &Value) -> Response {
+        Response { status: 200, index, body: body.to_string().into_bytes() }
+    }
+
+    #[test]
+    fn only_changed_values_are_handed_over() {
+        let (plan, mut progress) = (plan(json!({"type": "services"})), Progress::default());
+        let mut accept = |index, value: Value| {
+            let new = progress.accept(&plan, &response(index, &value)).expect("a good response");
+            (new.map(|line| String::from_utf8_lossy(&line).into_owned()), progress.index())
+        };
+        assert_eq!(accept(5, json!({"a": ["<"]})), (Some("{\"a\":[\"\\u003c\"]}\n".to_owned()), Some(5)));
+        assert_eq!(accept(5, json!({"a": ["<"]})), (None, Some(5)));
+        assert_eq!(accept(7, json!({"a": ["<"]})), (None, Some(7)));
+        assert_eq!(accept(8, json!({})), (Some("{}\n".to_owned()), Some(8)));
+        // After a restored snapshot.
+        assert_eq!(accept(3, json!({"b": []})), (Some("{\"b\":[]}\n".to_owned()), None));
+        assert_eq!(accept(3, json!({"b": []})), (None, Some(3)));
+    }
+
+    #[test]
+    fn an_error_makes_longer_pauses_and_repeats_no_value() {
+        let (plan, mut progress) = (plan(json!({"type": "services"})), Progress::default());
+        let value = json!({"a": []});
+        assert!(progress.accept(&plan, &response(5, &value)).expect("a good response").is_some());
+        let bad = Response { status: 500, ..Response::default() };
+        assert!(progress.accept(&plan, &bad).is_err());
+        let pauses: Vec<u64> = (0..9).map(|_| progress.fail().as_secs()).collect();
+        assert_eq!((pauses, progress.index()), (vec![1, 2, 4, 8, 16, 32, 60, 60, 60], None));
+        assert_eq!(progress.accept(&plan, &response(6, &value)), Ok(None));
+        assert_eq!(progress.fail(), PAUSE_MIN);
+    }
+
+    #[test]
+    fn each_event_is_handed_over_once() {
+        let (plan, mut progress) = (plan(json!({"type": "event"})), Progress::default());
+        let mut accept = |index, ids: &[&str]| {
+            let events: Vec<_> = ids.iter().map(|id| json!({"ID": id})).collect();
+            let new = progress.accept(&plan, &response(index, &events.into())).expect("a good response")?;
+            let new: Vec<Value> = serde_json::from_slice(&new).expect("a list");
+            Some(new.iter().map(|event| event["ID"].as_str().unwrap_or_default().to_owned()).collect::<String>())
+        };
+        assert_eq!(accept(1, &[]).as_deref(), Some(""));
+        assert_eq!(accept(9, &["a"]).as_deref(), Some("a"));
+        assert_eq!(accept(4, &["a", "b", "c"]).as_deref(), Some("bc"));
+        // The oldest ones were dropped from the list.
+        assert_eq!(accept(6, &["c", "d"]).as_deref(), Some("d"));
+        assert_eq!(accept(6, &["d"]), None);
+        assert_eq!(accept(2, &["x", "y"]).as_deref(), Some("xy"));
+        assert_eq!(progress.index(), Some(2));
+    }
+
+    #[test]
+    fn a_restart_repeats_a_value_and_no_event() {
+        for (kind, value, is_repeated) in [("services", json!({"a": []}), true), ("event", json!([{"ID": "a"}]), false)]
+        {
+            let (plan, mut progress) = (plan(json!({"type": kind})), Progress::default());
+            assert!(progress.accept(&plan, &response(5, &value)).expect("a good response").is_some());
+            progress.restart(&plan);
+            assert_eq!(
+                progress.accept(&plan, &response(5, &value)).map(|new| new.is_some()),
+                Ok(is_repeated),
+                "{kind}"
+            );
+        }
+    }
+}

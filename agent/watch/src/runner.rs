@@ -1,0 +1,130 @@
+//! Runs the watches of the configuration: a task for each, which reads the HTTP API of this agent and calls the handler.
+//! The calls of one watch never overlap. The root starts and reloads them, and provides the [`Api`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::tasks::Tasks;
+use futures_util::future::BoxFuture;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::definition::Definition;
+use super::handler::Caller;
+use super::plan::{Request, Response};
+use super::progress::Progress;
+
+/// The pause between two reads of a watch, however often its value changes.
+const READ_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Reads this agent's HTTP API without a connection.
+pub trait Api: Send + Sync {
+    fn get(&self, request: Request, token: Option<String>) -> BoxFuture<'_, Response>;
+}
+
+/// The running watches. They end with their task group, which ends their handlers too.
+pub struct Watches {
+    api: Arc<dyn Api>,
+    caller: Arc<Caller>,
+    tasks: Tasks,
+    running: Vec<Running>,
+}
+
+struct Running {
+    definition: Arc<Definition>,
+    stop: CancellationToken,
+    restart: Arc<Notify>,
+}
+
+impl Watches {
+    /// `descriptors` is the limit of open files for handlers, if it is not that of this process.
+    pub fn new(api: Arc<dyn Api>, descriptors: Option<u64>, tasks: &Tasks) -> Self {
+        Self { api, caller: Arc::new(Caller::new(descriptors)), tasks: tasks.clone(), running: Vec::new() }
+    }
+
+    /// Runs these watches in place of the earlier ones. A watch that was running already starts anew. A handler that
+    /// runs may finish.
+    pub fn reload(&mut self, definitions: Vec<Definition>) {
+        let mut before = std::mem::take(&mut self.running);
+        for definition in definitions {
+            let running = match before.iter().position(|running| *running.definition == definition) {
+                Some(at) => before.swap_remove(at),
+                None => self.start(definition),
+            };
+            running.restart.notify_one();
+            self.running.push(running);
+        }
+        before.iter().for_each(|running| running.stop.cancel());
+    }
+
+    fn start(&self, definition: Definition) -> Running {
+        let definition = Arc::new(definition);
+        let stop = self.tasks.token().child_token();
+        let restart = Arc::new(Notify::new());
+        let watch = Watch {
+            definition: Arc::clone(&definition),
+            api: Arc::clone(&self.api),
+            caller: Arc::clone(&self.caller),
+            stop: stop.clone(),
+            end: self.tasks.token(),
+            restart: Arc::clone(&restart),
+        };
+        self.tasks.spawn("watch", watch.run());
+        Running { definition, stop, restart }
+    }
+}
+
+/// The task of one watch.
+struct Watch {
+    definition: Arc<Definition>,
+    api: Arc<dyn Api>,
+    caller: Arc<Caller>,
+    /// The watch was removed from the configuration.
+    stop: CancellationToken,
+    /// The agent ends.
+    end: CancellationToken,
+    restart: Arc<Notify>,
+}
+
+impl Watch {
+    async fn run(self) {
+        let plan = &self.definition.plan;
+        let mut progress = Progress::default();
+        loop {
+            let read = async {
+                let response = self.api.get(plan.request(progress.index()), plan.token.clone()).await;
+                (response.index, progress.accept(plan, &response))
+            };
+            let result = tokio::select! {
+                biased;
+                () = self.stop.cancelled() => return,
+                () = self.restart.notified() => None,
+                result = read => Some(result),
+            };
+            let pause = match result {
+                None => {
+                    progress.restart(plan);
+                    continue;
+                }
+                Some((index, Ok(value))) => {
+                    if let Some(value) = value {
+                        self.caller.call(&self.definition, index, value, &self.end).await;
+                    }
+                    READ_INTERVAL
+                }
+                Some((_, Err(error))) => {
+                    let retry = progress.fail();
+                    tracing::error!(target: "agent.watch.watch", r#type = %plan.name, error,
+                        retry = %shared_go::duration::format(retry), "Watch errored");
+                    retry
+                }
+            };
+            tokio::select! {
+                () = self.stop.cancelled() => return,
+                () = self.restart.notified() => progress.restart(plan),
+                () = sleep(pause) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Changes: the requests that dialogs send through the HTTP API, and the parts that dialogs share.
+//!
+//! The API checks the rights of the client, so that `allow_write_http_from` and `block_endpoints` hold here too.
+
+use axum::body::Body;
+use axum::extract::Request;
+use maud::{Markup, html};
+use shared_api::query;
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::operation::{Confirmation, LOSE_QUORUM};
+use shared_text::t;
+
+use super::elements::text;
+use super::request::PageRequest;
+
+/// The most bytes of an answer to a change. Errors are short.
+const ANSWER_BYTES_MAX: usize = 64 << 10;
+
+/// The result of a change.
+pub(super) enum Outcome {
+    /// Made, maybe with a warning of the agent.
+    Done(Option<String>),
+    /// Refused, because somebody else changed the key before.
+    Conflict,
+    /// Refused, with the reason.
+    Refused(String),
+}
+
+impl Outcome {
+    /// The typed words are not those that the dialog asks for.
+    pub(super) fn unconfirmed(request: &PageRequest) -> Self {
+        Self::Refused(unconfirmed(request))
+    }
+}
+
+pub(super) fn unconfirmed(request: &PageRequest) -> String {
+    request.say(|| t!("Nothing was changed: type the words that the dialog asks for.")).to_owned()
+}
+
+/// The answer to a request that succeeded.
+pub(super) struct Answer {
+    pub(super) body: String,
+    warning: Option<String>,
+}
+
+/// Sends a change through the API.
+pub(super) async fn send(request: &PageRequest, change: &ChangeRequest) -> Outcome {
+    let line = change.line();
+    let (method, target) = line.split_once(' ').unwrap_or(("PUT", &line));
+    match call(request, method, target, change.body().to_owned()).await {
+        Ok(answer) if answer.body.trim() == "false" => Outcome::Conflict,
+        Ok(answer) => Outcome::Done(answer.warning),
+        Err(text) => Outcome::Refused(text),
+    }
+}
+
+/// Calls an endpoint with the token of the reader. The error is the reason for people.
+pub(super) async fn call(request: &PageRequest, method: &str, target: &str, body: String) -> Result<Answer, String> {
+    let mut call = Request::builder().method(method).uri(target);
+    if request.reader.is_signed_in() {
+        call = call.header(query::TOKEN, request.reader.secret());
+    }
+    let Ok(call) = call.body(Body::from(body)) else {
+        return Err(request.say(|| t!("{line} is no valid request", line = format!("{method} {target}"))));
+    };
+    let response = request.api.call(call).await;
+    let (status, headers) = (response.status(), response.headers().clone());
+    let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.unwrap_or_default();
+    let body = String::from_utf8_lossy(&body).into_owned();
+    if !status.is_success() {
+        let text = body.split_whitespace().collect::<Vec<_>>().join(" ");
+        return Err(request.say(|| t!("refused: {status} {text}", status = status.as_u16(), text)));
+    }
+    Ok(Answer { body, warning: headers.get(query::WARNING).and_then(|value| value.to_str().ok()).map(str::to_owned) })
+}
+
+/// The field for the words that unlock an operation.
+pub(super) fn words_field(words: &str) -> Markup {
+    html! {
+        div .field {
+            label for="confirm" { (t!("To confirm, type")) " " strong .(if words == LOSE_QUORUM { "failed" } else { "" }) { (text(words)) } }
+            input #confirm name="confirm" required autocomplete="off" autocapitalize="off" spellcheck="false";
+        }
+    }
+}
+
+/// The input that an operation needs before its button works.
+pub(super) fn confirmation(required: &Confirmation) -> Markup {
+    html! {
+        @match required {
+            Confirmation::Enter => {},
+            Confirmation::Yes => label { input type="checkbox" name="confirm" value="yes" required; " " (t!("Yes, do this")) },
+            Confirmation::Words(words) => (words_field(words)),
+        }
+    }
+}
+
+/// Whether the form has what the operation asks for now.
+pub(super) fn is_confirmed(required: &Confirmation, given: &str) -> bool {
+    match required {
+        Confirmation::Enter => true,
+        Confirmation::Yes => given == "yes",
+        Confirmation::Words(words) => given == words,
+    }
+}
+
+/// Cancel comes first, so that it has the focus before the button that changes something.
+pub(super) fn buttons(action: &str, back: &str) -> Markup {
+    html! {
+        div .actions {
+            a .button href=(back) { (t!("Cancel")) }
+            button .danger { (action) }
+        }
+    }
+}

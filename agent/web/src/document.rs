@@ -1,0 +1,227 @@
+//! The document around a page: head with the pages, the verdict, the result of a change, and the help.
+
+use agent_store::list::HealthCounts;
+use maud::{DOCTYPE, Markup, html};
+use shared_cluster::mark::Mark;
+use shared_cluster::verdict_line::{Facts, Form, Join, verdict_line};
+use shared_events::MemberStatus;
+use shared_text::{Language, format, t, with_language};
+
+use super::cluster::Cluster;
+use super::elements::{Age, glyph, marked, text};
+use super::links::Links;
+use super::notices::Notice;
+use super::pages::{Entry, PAGES};
+use super::reader::Reader;
+use super::request::{Scene, View};
+
+/// The parts of the document around the page.
+pub(super) struct Head<'a> {
+    pub(super) reader: &'a Reader,
+    pub(super) links: &'a Links,
+    pub(super) cluster: &'a Cluster,
+    pub(super) page: Option<&'static Entry>,
+    /// All checks by status. None if the state did not answer.
+    pub(super) problems: Option<HealthCounts>,
+    pub(super) notice: Option<Notice>,
+    /// The page answers a form, so that its address shows another one.
+    pub(super) is_answer: bool,
+    pub(super) language: Language,
+}
+
+/// Draws the document in the language of the reader.
+pub(super) fn draw(head: &Head<'_>, view: View) -> String {
+    with_language(head.language, || {
+        let web = &head.reader.web;
+        let agent = &web.agent;
+        let scene = Scene {
+            reader: head.reader,
+            links: head.links,
+            cluster: head.cluster,
+            token: &web.token,
+            port: agent.port,
+            is_https: agent.is_https,
+            has_wan: agent.server,
+        };
+        let drawn = (view.draw)(&scene);
+        document(head, view.shows, &drawn.title, &drawn.content).into_string()
+    })
+}
+
+fn document(head: &Head<'_>, shows: &str, title: &str, content: &Markup) -> Markup {
+    let (links, cluster) = (head.links, head.cluster);
+    let now = cluster.now.micros() / 1_000;
+    html! {
+        (DOCTYPE)
+        html lang=(head.language.tag()) {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (text(title)) " · " (text(&links.datacenter)) }
+                link rel="icon" href=(links.asset("icon.svg"));
+                link rel="stylesheet" href=(links.asset("style.css"));
+                script type="module" src=(links.asset("view.js")) {}
+            }
+            body data-now=(now) data-live={ "raft members " (shows) } data-stream=(stream(head))
+                data-worker=(links.asset("live.js")) data-answer[head.is_answer] {
+                div #gone .gone role="alert" hidden {
+                    (marked(Mark::Failed, t!("The agent does not answer since"))) " " time .clock {} ". "
+                    (t!("This page comes back by itself."))
+                }
+                div #page {
+                    a .skip href="#main" { (t!("Skip to the content")) }
+                    header { (navigation(head)) (verdict(head)) }
+                    main #main tabindex="-1" {
+                        @if let Some(Notice { mark, text: words }) = &head.notice {
+                            p .notice .(super::elements::class(*mark)) role="status" { (marked(*mark, words)) }
+                        }
+                        (content)
+                    }
+                    (foot(head))
+                }
+                (help())
+            }
+        }
+    }
+}
+
+/// The address of the live stream. Another one after signing in makes the script connect again, with the token.
+fn stream(head: &Head<'_>) -> String {
+    format!("{}live{}", head.links.root, if head.reader.is_signed_in() { "?signed-in" } else { "" })
+}
+
+fn navigation(head: &Head<'_>) -> Markup {
+    let (links, reader) = (head.links, head.reader);
+    let is_shown = |entry: &&Entry| !entry.key.is_empty() && (entry.path != "acls" || reader.has_access_control());
+    html! {
+        div .head {
+            div .where { a href=(links.overview()) { (text(&links.datacenter)) } span .faint { " ▸ " (text(&head.cluster.node_name)) } }
+            nav aria-label=(t!("Pages")) { ul .pages {
+                @for entry in PAGES.iter().filter(is_shown) {
+                    @let is_here = head.page.is_some_and(|page| page.path == entry.path);
+                    @let address = if entry.path.is_empty() { links.overview() } else { links.page(&[entry.path]) };
+                    li { a href=(slashed(entry.path, address)) aria-current=[is_here.then_some("page")] aria-keyshortcuts=(entry.key) {
+                        kbd aria-hidden="true" { (entry.key) } " " ((entry.title)())
+                    } }
+                }
+            } }
+            @if reader.has_access_control() {
+                a href=(links.page(&["sign-in"])) { (if reader.is_signed_in() { t!("Token") } else { t!("Sign in") }) }
+            }
+        }
+    }
+}
+
+/// Consul: the address of the top folder of keys ends in a slash.
+fn slashed(path: &str, address: String) -> String {
+    if path == "kv" { format!("{address}/") } else { address }
+}
+
+/// The verdict, the leader, and the number of problems. Screen readers hear changes of the verdict alone: ages change
+/// all the time.
+fn verdict(head: &Head<'_>) -> Markup {
+    let cluster = head.cluster;
+    if !head.reader.sees_servers() {
+        let text = t!("your token may not read the state of the servers");
+        return html! { div .verdict { div role="status" { (marked(Mark::Unknown, text)) } (problems(head)) } };
+    }
+    let facts = Facts {
+        verdict: cluster.verdict(),
+        raft: &cluster.raft,
+        servers: &cluster.servers,
+        lost_voters: cluster.lost_voters.as_ref(),
+        here: &cluster.node_name,
+        advice: Some(t!("open the pages of another server")),
+        now: cluster.now,
+        utc_offset_s: 0,
+    };
+    let line = verdict_line(facts, Form::Long);
+    html! {
+        div .verdict .failed[line.mark == Mark::Failed] {
+            div role="status" aria-live="polite" {
+                strong { (marked(line.mark, line.heading)) }
+                @for phrase in &line.phrases {
+                    @if phrase.join == Join::Dot { span .faint { " · " } } @else { " " }
+                    span .warning[phrase.is_warning] { (text(&phrase.text)) }
+                }
+            }
+            @if let Some(since) = line.since { div { (t!("for")) " " (Age { since, now: cluster.now }) } }
+            @if let Some((name, words)) = &line.leader { div { (glyph(Mark::Leader)) " " strong { (text(name)) } (leader(cluster, words)) } }
+            (problems(head))
+        }
+    }
+}
+
+/// The words about the leader, with an age that the script keeps current: a quiet cluster refreshes no page.
+fn leader(cluster: &Cluster, words: &str) -> Markup {
+    let since = cluster.raft.leader_info().and_then(|info| info.since);
+    let age = since.map(|since| format::age_whole(cluster.now.micros_since(since)));
+    let parts = age.as_ref().and_then(|age| words.rsplit_once(age.as_str()));
+    html! {
+        @if let (Some(since), Some((before, after))) = (since, parts) {
+            (text(before)) (Age { since, now: cluster.now }) (text(after))
+        } @else { (text(words)) }
+    }
+}
+
+fn problems(head: &Head<'_>) -> Markup {
+    let (links, cluster) = (head.links, head.cluster);
+    let checks = head.problems.unwrap_or_default();
+    let worst = if checks.critical > 0 { Mark::Failed } else { Mark::Warning };
+    // The members that an agent behind a partition calls failed may be running.
+    let is_partial = cluster.raft.is_view_partial();
+    let nodes = |status: MemberStatus| (status.into(), if is_partial { 0 } else { cluster.count(status) });
+    let (failed, suspect) = (nodes(MemberStatus::Failed), nodes(MemberStatus::Suspect));
+    let failing = (checks.critical + checks.warning) as usize;
+    let rows = [
+        (failed, t!("{n} member"), t!("{n} members"), links.page(&["nodes"]) + "?filter=status%3Dfailed"),
+        (suspect, t!("{n} suspect"), t!("{n} suspects"), links.page(&["nodes"]) + "?filter=status%3Dsuspect"),
+        ((worst, failing), t!("{n} check"), t!("{n} checks"), links.overview() + "#checks"),
+    ];
+    html! {
+        div .problems {
+            @for ((mark, n), one, more, link) in rows.into_iter().filter(|((_, n), ..)| *n > 0) {
+                a href=(link) { (marked(mark, &shared_text::fill(if n == 1 { one } else { more }, &[("n", &format::count(n as u64))]))) }
+            }
+        }
+    }
+}
+
+fn foot(head: &Head<'_>) -> Markup {
+    html! {
+        footer .foot {
+            span { "Quorate " (head.reader.web.agent.version) }
+            span { (t!("? shows the keys")) }
+            span { (t!("The same in a terminal:")) " " code { "console" } }
+        }
+    }
+}
+
+fn help() -> Markup {
+    let keys = [
+        ("1-8", t!("pages")),
+        ("/", t!("filter; esc leaves it")),
+        ("j k", t!("next and previous row")),
+        ("g G", t!("first and last row")),
+        ("enter", t!("open")),
+        ("J", t!("join, on the overview and the list of nodes")),
+        ("M T L X P R", t!("changes, on the page of a node: each of them asks first")),
+        ("?", t!("these keys")),
+    ];
+    html! {
+        dialog #help aria-labelledby="help-title" {
+            h2 #help-title { (t!("Keys of the keyboard")) }
+            dl .facts { @for (key, meaning) in keys { dt { kbd { (key) } } dd { (meaning) } } }
+            h2 { (t!("Filter")) }
+            dl .facts {
+                dt { code { "web" } } dd { (t!("rows with this text")) }
+                dt { code { "!web" } } dd { (t!("rows without it")) }
+                dt { code { "status=failed" } } dd { (t!("a column with this value; != for any other")) }
+                dt { code { "node~^db-" } } dd { (t!("a column that matches a regular expression")) }
+                dt { code { "meta.rack=3" } } dd { (t!("metadata of the node")) }
+                dt { code { "a b or c" } } dd { (t!("both of a and b, or c")) }
+            }
+            form method="dialog" { button { (t!("Close")) } }
+        }
+    }
+}

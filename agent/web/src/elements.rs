@@ -1,0 +1,231 @@
+//! Parts of pages: marks, times, tables. Pure. Text from agents passes [`text`], which shows characters that would hide
+//! or reorder it; `maud` escapes the rest.
+
+use std::borrow::Cow;
+
+use agent_acl::Resource;
+use agent_store::list::{HealthCounts, ListPage};
+use maud::{Markup, Render, html};
+use shared_cluster::mark::Mark;
+use shared_text::row_filter::{RowFilter, TEXT_MAX};
+use shared_text::{format, t};
+use shared_time::WallTime;
+
+use super::links::{Links, ListAddress, ROWS};
+use super::request::Scene;
+
+/// Text of agents and their users, as it may be shown.
+pub(super) fn text(text: &str) -> Cow<'_, str> {
+    format::clean(text)
+}
+
+/// Class and glyph of a mark. The colours are in the style sheet.
+fn sign(mark: Mark) -> (&'static str, &'static str) {
+    match mark {
+        Mark::Good => ("good", "●"),
+        Mark::Leader => ("leader", "★"),
+        Mark::Candidate => ("candidate", "◆"),
+        Mark::Suspect => ("suspect", "◐"),
+        Mark::Warning => ("warning", "▲"),
+        Mark::Failed => ("failed", "✖"),
+        Mark::Quiet => ("quiet", "○"),
+        Mark::Unknown => ("unknown", "?"),
+    }
+}
+
+pub(super) fn class(mark: Mark) -> &'static str {
+    sign(mark).0
+}
+
+/// `✖ failed`, in the colour of the mark. Screen readers get the word alone.
+pub(super) fn marked(mark: Mark, word: &str) -> Markup {
+    let (class, glyph) = sign(mark);
+    html! { span .mark .(class) { span .glyph aria-hidden="true" { (glyph) } " " (text(word)) } }
+}
+
+/// The glyph alone, for where the word follows in another form.
+pub(super) fn glyph(mark: Mark) -> Markup {
+    let (class, glyph) = sign(mark);
+    html! { span .glyph .(class) aria-hidden="true" { (glyph) } }
+}
+
+/// Counts by status, without those that are 0: `● 3  ✖ 1`.
+pub(super) fn health(counts: HealthCounts) -> Markup {
+    let parts = [
+        (Mark::Failed, counts.critical, "critical"),
+        (Mark::Warning, counts.warning, "warning"),
+        (Mark::Good, counts.passing, "passing"),
+    ];
+    html! {
+        @for (mark, count, word) in parts.into_iter().filter(|(_, count, _)| *count > 0) {
+            span .mark .(class(mark)) title={ (count) " " (word) } {
+                span .glyph aria-hidden="true" { (sign(mark).1) } " " (format::count(count.into()))
+                span .unseen { " " (word) }
+            } " "
+        }
+    }
+}
+
+/// A time since which something lasts. The script keeps it current.
+pub(super) struct Age {
+    pub(super) since: WallTime,
+    pub(super) now: WallTime,
+}
+
+impl Render for Age {
+    fn render(&self) -> Markup {
+        let age = format::age_whole(self.now.micros_since(self.since));
+        html! { time .age datetime=(self.since) { (age) } }
+    }
+}
+
+/// A point in time in UTC. The script shows it in the reader's time zone.
+pub(super) struct Clock(pub(super) WallTime);
+
+impl Render for Clock {
+    fn render(&self) -> Markup {
+        let text = self.0.to_string();
+        // `2026-11-01T10:55:17.123456Z`
+        let short = text.get(..19).unwrap_or(&text).replace('T', " ");
+        html! { time .clock datetime=(text) { (short) " UTC" } }
+    }
+}
+
+/// A column of a table: title, name in `?sort=`, classes.
+pub(super) struct Column {
+    pub(super) title: &'static str,
+    /// Empty if the list cannot be sorted by it.
+    pub(super) sort: &'static str,
+    pub(super) class: &'static str,
+}
+
+pub(super) const fn column(title: &'static str, sort: &'static str, class: &'static str) -> Column {
+    Column { title, sort, class }
+}
+
+/// The head of a table, whose titles sort it. `default` is the order without `?sort=`.
+pub(super) fn table_head(columns: &[Column], address: &ListAddress, default: &str) -> Markup {
+    let current = if address.sort.is_empty() { default } else { &address.sort };
+    html! {
+        thead { tr {
+            @for column in columns {
+                @let is_current = !column.sort.is_empty() && current.trim_start_matches('-') == column.sort;
+                @let is_reversed = is_current && current.starts_with('-');
+                @let next = if is_current && !is_reversed { format!("-{}", column.sort) } else { column.sort.to_owned() };
+                th scope="col" class=(column.class)
+                    aria-sort=[is_current.then_some(if is_reversed { "descending" } else { "ascending" })] {
+                    @if column.sort.is_empty() { (column.title) } @else {
+                        a href=(address.with(&next, 0)) { (column.title) }
+                        @if is_current { span aria-hidden="true" { (if is_reversed { " ▼" } else { " ▲" }) } }
+                    }
+                }
+            }
+        } }
+    }
+}
+
+/// The form that filters a list, with its result: `6 of 9`, or `?` if the token may read none of these.
+pub(super) fn filter(
+    scene: &Scene<'_>,
+    resources: &[Resource],
+    address: &ListAddress,
+    page: &ListPage,
+    example: &str,
+) -> Markup {
+    let count = |count: u32| format::count(count.into());
+    let result = match page.matched == page.total {
+        _ if is_hidden(scene, resources, page.total) => "?".to_owned(),
+        true => count(page.total),
+        false => t!("{matched} of {total}", matched = count(page.matched), total = count(page.total)),
+    };
+    html! { (search(address, &result, example)) (partial(scene, resources)) }
+}
+
+fn is_partial(scene: &Scene<'_>, resources: &[Resource]) -> bool {
+    !resources.iter().all(|resource| scene.reader.reads_all(*resource))
+}
+
+/// Whether a list may be empty only because of the token.
+pub(super) fn is_hidden(scene: &Scene<'_>, resources: &[Resource], total: u32) -> bool {
+    total == 0 && is_partial(scene, resources)
+}
+
+/// In the place of an empty list: `none`, unless the token may not read all of these.
+pub(super) fn empty(scene: &Scene<'_>, resources: &[Resource], total: u32, none: &'static str) -> Markup {
+    let text = if is_hidden(scene, resources, total) { t!("the token can read none") } else { none };
+    html! { p .empty { (text) } }
+}
+
+/// Says that a list lacks what the token may not read. Nothing if it may read all of these.
+pub(super) fn partial(scene: &Scene<'_>, resources: &[Resource]) -> Markup {
+    html! { @if is_partial(scene, resources) { p .faint { (marked(Mark::Unknown, t!("only what your token may read"))) } } }
+}
+
+/// The form that filters a list. `example` shows the language.
+pub(super) fn search(address: &ListAddress, result: &str, example: &str) -> Markup {
+    let error = RowFilter::parse(address.filter.as_str()).error;
+    html! {
+        form .tools role="search" method="get" {
+            label for="filter" { (t!("Filter")) }
+            input #filter type="search" name="filter" value=(address.filter) maxlength=(TEXT_MAX) placeholder=(example)
+                autocomplete="off" spellcheck="false" aria-keyshortcuts="/";
+            @if !address.sort.is_empty() { input type="hidden" name="sort" value=(address.sort); }
+            @for (name, value) in &address.others { input type="hidden" name=(name) value=(value); }
+            span .faint { (result) }
+            @if let Some(error) = error { (marked(Mark::Warning, &t!("ignored: {error}", error))) }
+        }
+    }
+}
+
+/// Links to the other pages of a list, if there are any.
+pub(super) fn pager(address: &ListAddress, matched: u32) -> Markup {
+    let pages = matched.div_ceil(ROWS);
+    let link = |page: u32| address.with(&address.sort, page);
+    html! {
+        @if pages > 1 || address.page > 0 {
+            nav .tools aria-label=(t!("Pages of the list")) {
+                @if address.page > 0 { a rel="prev" href=(link((address.page - 1).min(pages.saturating_sub(1)))) { "← " (t!("previous")) } }
+                span .faint { (t!("page {page} of {pages}", page = format::count(u64::from(address.page) + 1), pages = format::count(pages.into()))) }
+                @if address.page + 1 < pages { a rel="next" href=(link(address.page + 1)) { (t!("next")) " →" } }
+            }
+        }
+    }
+}
+
+/// The first line of a check's output, cut to a length that a table has room for.
+pub(super) fn first_line(output: &str) -> String {
+    const CHARS_MAX: usize = 160;
+    let line = output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
+    let mut short: String = line.chars().take(CHARS_MAX).collect();
+    if short.len() < line.len() {
+        short.push('…');
+    }
+    text(&short).into_owned()
+}
+
+/// `10.0.0.1:80`, `[fd00::1]:80`, or the address alone without a port.
+pub(super) fn host_port(address: &str, port: u16) -> String {
+    if port == 0 { address.to_owned() } else { shared_go::addr::host_port(address, port) }
+}
+
+/// The folders of a path as links, each with a slash behind it: `Keys / config / web /`.
+pub(super) fn folders(links: &Links, path: &str) -> Markup {
+    let ends = path.match_indices('/').map(|(at, _)| at);
+    html! {
+        a href=(links.key("", None)) { (t!("Keys")) } " / "
+        @for end in ends {
+            @let name = path[..end].rsplit('/').next().unwrap_or_default();
+            a href=(links.key(&path[..=end], None)) { (text(name)) } " / "
+        }
+    }
+}
+
+/// A key or a folder without the folders above it.
+pub(super) fn split_key(key: &str) -> (&str, &str) {
+    let end = key.strip_suffix('/').unwrap_or(key).rfind('/').map_or(0, |at| at + 1);
+    key.split_at(end)
+}
+
+pub(super) fn bytes(count: u64) -> String {
+    format!("{} B", format::count(count))
+}

@@ -1,0 +1,80 @@
+//! Why a page cannot be shown, and the words for it.
+
+use axum::http::StatusCode;
+use shared_text::t;
+
+/// Why a page cannot be shown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("{0}")]
+    NotFound(String),
+    /// The token may not see anything of the page.
+    #[error("Permission denied")]
+    Denied(Hidden),
+    /// This server has no state yet, or no server answers.
+    #[error("no state yet")]
+    NoState,
+    #[error("the state returned an answer of the wrong type")]
+    WrongAnswer,
+    #[error(transparent)]
+    Backend(#[from] agent_backend::Error),
+}
+
+/// Something that a token may not see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hidden {
+    /// Leader, elections and events, as the agent observes them.
+    Servers,
+    /// Tokens, policies and roles.
+    AccessControl,
+}
+
+impl Hidden {
+    fn words(self) -> &'static str {
+        match self {
+            Self::Servers => t!("Your token may not read the state of the servers (agent read)."),
+            Self::AccessControl => t!("Your token may not read tokens, policies and roles (acl read)."),
+        }
+    }
+}
+
+impl Failure {
+    pub(super) fn status(&self) -> StatusCode {
+        match self {
+            Self::NotFound(_) => StatusCode::NOT_FOUND,
+            Self::Denied(_) => StatusCode::FORBIDDEN,
+            Self::Backend(error) if is_refusal(error) => StatusCode::FORBIDDEN,
+            Self::NoState | Self::Backend(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::WrongAnswer => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+
+    /// Heading and explanation, in the reader's language.
+    pub(super) fn words(&self) -> (&'static str, String) {
+        match self {
+            Self::NotFound(text) => (t!("Not found"), text.clone()),
+            Self::Denied(hidden) => (t!("Not allowed"), hidden.words().to_owned()),
+            Self::Backend(error) if matches!(error.origin(), agent_backend::Error::AclNotFound) => {
+                (t!("Not allowed"), t!("Nobody knows your token: it was deleted or has expired.").to_owned())
+            }
+            Self::Backend(error) if is_refusal(error) => {
+                (t!("Not allowed"), t!("Your token may not read this.").to_owned())
+            }
+            Self::NoState => {
+                let text = t!("This server has no data yet. It gets them when the cluster has a leader.");
+                (t!("No data yet"), text.to_owned())
+            }
+            Self::WrongAnswer => (t!("No answer"), self.to_string()),
+            Self::Backend(error) => {
+                let text =
+                    t!("The servers did not answer: {error}. The page tries again when something changes.", error);
+                (t!("No answer"), text)
+            }
+        }
+    }
+}
+
+/// Whether a server refused the token.
+fn is_refusal(error: &agent_backend::Error) -> bool {
+    matches!(error.origin(), agent_backend::Error::PermissionDenied | agent_backend::Error::AclNotFound)
+}

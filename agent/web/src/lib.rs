@@ -1,0 +1,73 @@
+//! The web view: pages about the cluster that the agent draws itself, on the HTTP port below `ui_content_path`.
+//!
+//! [`pages`] is the table of pages and says how to add one. A page reads state through the backend, gossip and the
+//! event bus, and is drawn by a pure function. Changes go through the endpoints of the HTTP API, with the rights of the
+//! client. `assets` has the style sheet and the script that keeps pages current; everything works without the script.
+
+mod assets;
+mod change;
+mod cluster;
+mod document;
+mod elements;
+mod failure;
+mod form;
+mod links;
+mod lists;
+mod live;
+mod notices;
+mod pages;
+mod reader;
+mod request;
+mod router;
+
+use std::sync::Arc;
+
+use agent_backend::Backend;
+use agent_gossip::Gossip;
+use agent_http::WebView;
+use agent_local::Local;
+use agent_runtime::tasks::Tasks;
+use agent_stream::Bus;
+
+/// Everything that pages need from the agent.
+pub struct Context {
+    /// With the rights of the agent. [`reader`] gives pages one with those of the reader.
+    pub backend: Backend,
+    pub lan: Gossip,
+    pub local: Local,
+    pub events: Bus,
+    pub tasks: Tasks,
+    pub node_name: String,
+    pub datacenter: String,
+    pub server: bool,
+    /// Quorate's version.
+    pub version: String,
+    /// The port on which others reach the pages.
+    pub port: u16,
+    /// Whether that port has TLS.
+    pub is_https: bool,
+    /// The path of the web view, with a slash at both ends.
+    pub path: String,
+}
+
+/// The agent's handles, and what the pages keep between requests.
+struct Web {
+    agent: Context,
+    token: form::Token,
+    lists: lists::Cache,
+    live: live::Live,
+    notices: notices::Notices,
+}
+
+/// Creates the view that the HTTP server calls for the requests below its path.
+pub fn view(agent: Context) -> WebView {
+    let live = live::Live::new(&agent);
+    let web = Arc::new(Web {
+        agent,
+        token: form::Token::random(),
+        lists: lists::Cache::default(),
+        live,
+        notices: notices::Notices::default(),
+    });
+    Arc::new(move |request, api| Box::pin(router::respond(Arc::clone(&web), request, api)))
+}

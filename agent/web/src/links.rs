@@ -1,0 +1,144 @@
+//! Addresses of pages: Consul's where Consul has the page, since wikis and alerts link to them. Every part is escaped.
+
+use shared_go::url;
+
+/// The most rows of a page.
+pub(super) const ROWS: u32 = 100;
+
+/// Makes the links of the pages of one datacenter.
+#[derive(Clone, Debug)]
+pub(super) struct Links {
+    /// The path of the web view, with a slash at both ends.
+    pub(super) root: String,
+    pub(super) datacenter: String,
+}
+
+impl Links {
+    pub(super) fn overview(&self) -> String {
+        self.root.clone()
+    }
+
+    /// The page with this path below the datacenter. Each part is one segment, also if it has slashes.
+    pub(super) fn page(&self, parts: &[&str]) -> String {
+        let mut address = format!("{}{}", self.root, segment(&self.datacenter));
+        for part in parts {
+            address.push('/');
+            address += &segment(part);
+        }
+        address
+    }
+
+    pub(super) fn node(&self, name: &str) -> String {
+        self.page(&["nodes", name])
+    }
+
+    pub(super) fn service(&self, name: &str) -> String {
+        self.page(&["services", name])
+    }
+
+    pub(super) fn session(&self, id: &str) -> String {
+        self.page(&["sessions", id])
+    }
+
+    /// The page of a folder or, with an action such as `edit`, of a key.
+    pub(super) fn key(&self, key: &str, action: Option<&str>) -> String {
+        let mut address = format!("{}/", self.page(&["kv"]));
+        // The slashes of a key separate folders.
+        address += &key.split('/').map(segment).collect::<Vec<_>>().join("/");
+        if let Some(action) = action {
+            if !key.is_empty() && !key.ends_with('/') {
+                address.push('/');
+            }
+            address += action;
+        }
+        address
+    }
+
+    pub(super) fn asset(&self, name: &str) -> String {
+        format!("{}{}", self.root, super::assets::path(name))
+    }
+}
+
+/// Browsers resolve the segments `.` and `..` even if they are escaped, so no link can lead to such a name.
+fn segment(text: &str) -> String {
+    url::path(text).replace('/', "%2F")
+}
+
+/// Filter, order and page of a list, from its address.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ListAddress {
+    pub(super) filter: String,
+    /// The name of a column, with a `-` in front to reverse it.
+    pub(super) sort: String,
+    /// From 0; in the address from 1.
+    pub(super) page: u32,
+    /// Other parameters, which links keep.
+    pub(super) others: Vec<(&'static str, String)>,
+}
+
+impl ListAddress {
+    pub(super) fn new(query: &[(String, String)], others: &[&'static str]) -> Self {
+        let get = |name: &str| query.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
+        let others = others.iter().filter_map(|name| Some((*name, get(name)?.to_owned())));
+        Self {
+            filter: get("filter").unwrap_or_default().to_owned(),
+            sort: get("sort").unwrap_or_default().to_owned(),
+            page: get("page").and_then(|page| page.parse::<u32>().ok()).map_or(0, |page| page.saturating_sub(1)),
+            others: others.filter(|(_, value)| !value.is_empty()).collect(),
+        }
+    }
+
+    /// The query string for the same rows on another page, or in another order.
+    pub(super) fn with(&self, sort: &str, page: u32) -> String {
+        let page = if page > 0 { (page + 1).to_string() } else { String::new() };
+        let others = self.others.iter().map(|(name, value)| (*name, value.as_str()));
+        let own = [("filter", self.filter.as_str()), ("sort", sort), ("page", page.as_str())];
+        query(own.into_iter().chain(others))
+    }
+
+    pub(super) fn skip(&self) -> u32 {
+        self.page.saturating_mul(ROWS)
+    }
+}
+
+/// A query string without the empty parameters. A relative link that begins with `?` keeps the path.
+pub(super) fn query<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+    let pairs = pairs.into_iter().filter(|(_, value)| !value.is_empty());
+    let pairs: Vec<_> = pairs.map(|(name, value)| format!("{name}={}", url::query(value))).collect();
+    format!("?{}", pairs.join("&"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn links() -> Links {
+        Links { root: "/ui/".to_owned(), datacenter: "dc1".to_owned() }
+    }
+
+    #[test]
+    fn names_are_escaped_in_links() {
+        let links = links();
+        assert_eq!(links.node("a/b?c#d\"é"), "/ui/dc1/nodes/a%2Fb%3Fc%23d%22%C3%A9");
+        assert_eq!(links.service("web"), "/ui/dc1/services/web");
+        assert_eq!(links.key("", None), "/ui/dc1/kv/");
+        assert_eq!(links.key("a b/", None), "/ui/dc1/kv/a%20b/");
+        assert_eq!(links.key("a/b c", Some("edit")), "/ui/dc1/kv/a/b%20c/edit");
+        assert_eq!(links.key("a/", Some("create")), "/ui/dc1/kv/a/create");
+        assert_eq!(links.key("", Some("create")), "/ui/dc1/kv/create");
+    }
+
+    #[test]
+    fn a_list_keeps_its_filter_in_its_links() {
+        let pairs = |text: &[(&str, &str)]| -> Vec<(String, String)> {
+            text.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        };
+        let address =
+            ListAddress::new(&pairs(&[("filter", "a b&c"), ("page", "3"), ("kind", "raft"), ("x", "y")]), &["kind"]);
+        assert_eq!((address.page, address.skip()), (2, 200));
+        assert_eq!(address.with("-status", 0), "?filter=a+b%26c&sort=-status&kind=raft");
+        assert_eq!(address.with("", 2), "?filter=a+b%26c&page=3&kind=raft");
+        assert_eq!(ListAddress::new(&pairs(&[("page", "0")]), &[]).page, 0);
+        assert_eq!(ListAddress::new(&pairs(&[("page", "-7")]), &[]).page, 0);
+    }
+}

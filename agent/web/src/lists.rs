@@ -1,0 +1,113 @@
+//! Reads pages of lists, and keeps them for as long as the state has the same index: many readers of one page cost one
+//! query. The state counts and filters; only the rows of the page leave it.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::{Consistency, LazyAnswer, ReadOptions, Reply};
+use agent_store::list::{HealthCounts, ListOf, ListPage, ListQuery};
+use agent_store::query::{Answer, Query};
+use lru::LruCache;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use super::failure::Failure;
+use super::links::{ListAddress, ROWS};
+use super::reader::Reader;
+
+/// Pages kept, each of up to [`ROWS`] rows that share the records of the state.
+const PAGES_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("not 0");
+/// How long a page waits for the state. A server without any would answer only when there is a leader.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A page and its index. Locked while the page is made, so that others who ask for it wait instead of making it too.
+type Slot = Arc<Mutex<Option<(u64, Arc<ListPage>)>>>;
+
+pub(super) struct Cache(Mutex<LruCache<ListQuery, Slot>>);
+
+impl Default for Cache {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(PAGES_MAX)))
+    }
+}
+
+impl Cache {
+    fn page(&self, query: ListQuery, reply: Reply<LazyAnswer>) -> Result<Arc<ListPage>, Failure> {
+        let pending = match reply.answer {
+            LazyAnswer::Ready(answer) => return to_page(answer).map(Arc::new),
+            pending @ LazyAnswer::Pending { .. } => pending,
+        };
+        let slot = Arc::clone(self.0.lock().get_or_insert(query, Slot::default));
+        let mut kept = slot.lock();
+        if let Some((_, page)) = kept.as_ref().filter(|(index, _)| *index == reply.index) {
+            return Ok(Arc::clone(page));
+        }
+        let page = Arc::new(to_page(pending.evaluate())?);
+        *kept = Some((reply.index, Arc::clone(&page)));
+        Ok(page)
+    }
+}
+
+fn to_page(answer: Answer) -> Result<ListPage, Failure> {
+    match answer {
+        Answer::List(page) => Ok(*page),
+        _ => Err(Failure::WrongAnswer),
+    }
+}
+
+/// As [`Reader::list`] on a state without data: the list has what the question itself brings.
+pub(super) fn list_of_no_state(of: ListOf, address: &ListAddress) -> Result<Arc<ListPage>, Failure> {
+    let ListAddress { filter, sort, .. } = address.clone();
+    let query = ListQuery { of, filter, order: sort, skip: address.skip(), rows_max: ROWS };
+    to_page(agent_backend::answer_of_no_state(&Query::List(query))).map(Arc::new)
+}
+
+impl Reader {
+    /// The page of a list that an address names.
+    pub(super) async fn list(&self, of: ListOf, address: &ListAddress) -> Result<Arc<ListPage>, Failure> {
+        let ListAddress { filter, sort, .. } = address.clone();
+        self.rows(ListQuery { of, filter, order: sort, skip: address.skip(), rows_max: ROWS }).await
+    }
+
+    pub(super) async fn rows(&self, query: ListQuery) -> Result<Arc<ListPage>, Failure> {
+        let reply = self.read_lazy(Query::List(query.clone())).await?;
+        self.web.lists.page(query, reply)
+    }
+
+    /// The number of all checks by status. None if the state does not answer.
+    pub(super) async fn problem_counts(&self) -> Option<HealthCounts> {
+        let query =
+            ListQuery { of: ListOf::Problems, filter: String::new(), order: String::new(), skip: 0, rows_max: 0 };
+        self.rows(query).await.ok().map(|page| page.counts)
+    }
+
+    /// Reads what this agent or, for a client, a server has now, also without a leader.
+    pub(super) async fn read(&self, query: Query) -> Result<Answer, Failure> {
+        Ok(self.read_lazy(query).await?.answer.evaluate())
+    }
+
+    /// Waits until this server has what the leader has for a query, but not for long. After a change, the next page
+    /// then shows it.
+    pub(super) async fn settle(&self, query: Query) {
+        let backend = &self.backend;
+        let settled = async {
+            let index = backend.read_lazy(query.clone(), ReadOptions::default(), None).await?.index;
+            let options =
+                ReadOptions { consistency: Consistency::Stale, min_index: index.saturating_sub(1), wait: READ_TIMEOUT };
+            backend.read_lazy(query, options, None).await
+        };
+        // Otherwise the live stream brings it.
+        let _ = timeout(READ_TIMEOUT, settled).await;
+    }
+
+    async fn read_lazy(&self, query: Query) -> Result<Reply<LazyAnswer>, Failure> {
+        let is_new = self.backend.status().raft.is_some_and(|raft| raft.applied == 0 && raft.leader_id.is_none());
+        if is_new || !self.backend.knows_servers() {
+            return Err(Failure::NoState);
+        }
+        let options = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
+        let reply = timeout(READ_TIMEOUT, self.backend.read_lazy(query, options, None)).await;
+        Ok(reply.map_err(|_| Failure::NoState)??)
+    }
+}

@@ -1,0 +1,38 @@
+//! Results of changes, shown on the page that follows one. The address has only their number, so nobody can make a page
+//! show a text by a link.
+
+use std::collections::VecDeque;
+
+use parking_lot::Mutex;
+use rand::{RngCore, TryRngCore};
+use shared_cluster::mark::Mark;
+
+/// Results kept. Readers see them within seconds.
+const NOTICES_MAX: usize = 100;
+
+/// A result in the reader's language.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Notice {
+    pub(super) mark: Mark,
+    pub(super) text: String,
+}
+
+#[derive(Default)]
+pub(super) struct Notices(Mutex<VecDeque<(String, Notice)>>);
+
+impl Notices {
+    /// Keeps a notice and returns its number.
+    pub(super) fn add(&self, notice: Notice) -> String {
+        let number = format!("{:016x}", rand::rngs::OsRng.unwrap_err().next_u64());
+        let mut kept = self.0.lock();
+        if kept.len() == NOTICES_MAX {
+            kept.pop_front();
+        }
+        kept.push_back((number.clone(), notice));
+        number
+    }
+
+    pub(super) fn find(&self, number: &str) -> Option<Notice> {
+        self.0.lock().iter().find(|(known, _)| known == number).map(|(_, notice)| notice.clone())
+    }
+}

@@ -1,0 +1,401 @@
+//! Tokens, policies and roles: their lists and pages. [`form`] creates and changes them.
+//!
+//! All three have the same parts, so that one [`Item`] and one form serve them. Changes go through the HTTP API, which
+//! checks them.
+
+mod form;
+
+use agent_store::command::Secret;
+use agent_store::list::ListPage;
+use agent_store::query::{AclGrants, AclLink, AclPolicy, AclQuery, AclRoleRow, AclTokenRow, Answer, Query};
+use maud::{Markup, html};
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::Confirmation;
+use shared_text::row_filter::RowFilter;
+use shared_text::t;
+use shared_time::WallTime;
+use uuid::Uuid;
+
+use crate::change;
+use crate::elements::{self, Clock, Column, column, marked, text};
+use crate::failure::{Failure, Hidden};
+use crate::links::{Links, ListAddress, ROWS};
+use crate::notices::Notice;
+use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, Submission, View};
+
+const TOKENS: &[Column] = &[
+    column("DESCRIPTION", "name", "name"),
+    column("POLICIES", "policies", ""),
+    column("ROLES", "roles", "rank-2"),
+    column("EXPIRES", "expires", "tight rank-1"),
+    column("ACCESSOR", "id", "tight rank-3"),
+];
+const POLICIES: &[Column] = &[column("NAME", "name", "name"), column("DESCRIPTION", "description", "rank-1")];
+const ROLES: &[Column] = &[
+    column("NAME", "name", "name"),
+    column("DESCRIPTION", "description", "rank-1"),
+    column("POLICIES", "policies", ""),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Token,
+    Policy,
+    Role,
+}
+
+impl Kind {
+    const ALL: [Self; 3] = [Self::Token, Self::Policy, Self::Role];
+
+    /// The segment of its pages. Consul's view has the same.
+    fn path(self) -> &'static str {
+        match self {
+            Self::Token => "tokens",
+            Self::Policy => "policies",
+            Self::Role => "roles",
+        }
+    }
+
+    /// The endpoint of the API that changes it.
+    fn endpoint(self) -> &'static str {
+        match self {
+            Self::Token => "/v1/acl/token",
+            Self::Policy => "/v1/acl/policy",
+            Self::Role => "/v1/acl/role",
+        }
+    }
+
+    fn title(self) -> &'static str {
+        match self {
+            Self::Token => t!("Tokens"),
+            Self::Policy => t!("Policies"),
+            Self::Role => t!("Roles"),
+        }
+    }
+
+    fn columns(self) -> &'static [Column] {
+        match self {
+            Self::Token => TOKENS,
+            Self::Policy => POLICIES,
+            Self::Role => ROLES,
+        }
+    }
+
+    fn query(self) -> AclQuery {
+        match self {
+            Self::Token => AclQuery::Tokens { policy: None, role: None },
+            Self::Policy => AclQuery::Policies,
+            Self::Role => AclQuery::Roles { policy: None },
+        }
+    }
+
+    fn query_one(self, id: Uuid) -> AclQuery {
+        match self {
+            Self::Token => AclQuery::Token { accessor: id },
+            Self::Policy => AclQuery::Policy { id },
+            Self::Role => AclQuery::Role { id },
+        }
+    }
+}
+
+/// A token, a policy or a role. Each kind has some of the fields.
+#[derive(Clone, Default)]
+struct Item {
+    id: Uuid,
+    /// A token has its description here, or the accessor if it has none.
+    name: String,
+    description: String,
+    rules: String,
+    datacenters: Vec<String>,
+    policies: Vec<AclLink>,
+    roles: Vec<AclLink>,
+    grants: AclGrants,
+    /// Only of a token.
+    secret: String,
+    is_local: bool,
+    created_at: Option<WallTime>,
+    expires_at: Option<WallTime>,
+}
+
+impl From<AclTokenRow> for Item {
+    fn from(AclTokenRow { token, policies, roles }: AclTokenRow) -> Self {
+        let fields = token.fields.clone();
+        let name = if fields.description.is_empty() { fields.accessor.to_string() } else { fields.description.clone() };
+        Self {
+            id: fields.accessor,
+            name,
+            description: fields.description,
+            policies,
+            roles,
+            grants: fields.grants,
+            secret: fields.secret.as_str().to_owned(),
+            is_local: fields.is_local,
+            created_at: Some(WallTime::from_micros(fields.create_time)),
+            expires_at: fields.expires_at.map(WallTime::from_micros),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<&AclPolicy> for Item {
+    fn from(policy: &AclPolicy) -> Self {
+        let fields = policy.fields.clone();
+        Self {
+            id: fields.id,
+            name: fields.name,
+            description: fields.description,
+            rules: fields.rules,
+            datacenters: fields.datacenters,
+            ..Self::default()
+        }
+    }
+}
+
+impl From<AclRoleRow> for Item {
+    fn from(AclRoleRow { role, policies }: AclRoleRow) -> Self {
+        let fields = role.fields.clone();
+        Self {
+            id: fields.id,
+            name: fields.name,
+            description: fields.description,
+            policies,
+            grants: fields.grants,
+            ..Self::default()
+        }
+    }
+}
+
+async fn read(request: &PageRequest, query: AclQuery) -> Result<Vec<Item>, Failure> {
+    if !request.reader.reads_access_control() {
+        return Err(Failure::Denied(Hidden::AccessControl));
+    }
+    Ok(match request.reader.read(Query::Acl(query)).await? {
+        Answer::AclTokens(rows) => rows.into_iter().map(Item::from).collect(),
+        Answer::AclPolicies(rows) => rows.iter().map(|policy| Item::from(&**policy)).collect(),
+        Answer::AclRoles(rows) => rows.into_iter().map(Item::from).collect(),
+        _ => return Err(Failure::WrongAnswer),
+    })
+}
+
+pub(super) async fn page(request: PageRequest) -> PageResult {
+    let tail: Vec<&str> = request.tail.iter().map(String::as_str).filter(|part| !part.is_empty()).collect();
+    let Some(kind) = Kind::ALL.into_iter().find(|kind| tail.first().is_none_or(|path| *path == kind.path())) else {
+        return Err(super::unknown_page(request.language));
+    };
+    let (id, action) = match tail[..] {
+        [] | [_] => return list(request, kind).await,
+        [_, "create"] => return form::page(request, kind, None).await,
+        [_, id] => (id, ""),
+        [_, id, action, ..] => (id, action),
+    };
+    let found = match Uuid::parse_str(id) {
+        Ok(id) => read(&request, kind.query_one(id)).await?.pop(),
+        Err(_) => None,
+    };
+    let Some(item) = found else {
+        return Err(Failure::NotFound(request.say(|| t!("There is nothing with the ID {id}.", id))));
+    };
+    match action {
+        "edit" => form::page(request, kind, Some(item)).await,
+        "delete" => delete(request, kind, item).await,
+        _ => {
+            let draw = move |scene: &Scene<'_>| Drawn { content: draw_item(scene, kind, &item), title: item.name };
+            View::new("", draw).reply()
+        }
+    }
+}
+
+fn address(links: &Links, kind: Kind, id: Uuid, action: &str) -> String {
+    let id = id.to_string();
+    let parts = ["acls", kind.path(), &id, action];
+    links.page(&parts[..if action.is_empty() { 3 } else { 4 }])
+}
+
+async fn list(request: PageRequest, kind: Kind) -> PageResult {
+    let address = request.list_address(&[]);
+    let all = read(&request, kind.query()).await?;
+    let filter = RowFilter::parse(address.filter.as_str());
+    let total = u32::try_from(all.len()).unwrap_or(u32::MAX);
+    let mut rows: Vec<Item> =
+        all.into_iter().filter(|item| filter.matches(|field, test| item.matches(field, test))).collect();
+    let (column, is_reversed) = match address.sort.strip_prefix('-') {
+        Some(column) => (column, true),
+        None => (address.sort.as_str(), false),
+    };
+    rows.sort_by_cached_key(|item| item.sort_key(column));
+    if is_reversed {
+        rows.reverse();
+    }
+    let page = ListPage { total, matched: u32::try_from(rows.len()).unwrap_or(u32::MAX), ..ListPage::default() };
+    let rows: Vec<Item> = rows.into_iter().skip(address.skip() as usize).take(ROWS as usize).collect();
+    View::new("", move |scene| Drawn {
+        title: kind.title().to_owned(),
+        content: draw_list(scene, kind, &address, &page, &rows),
+    })
+    .reply()
+}
+
+impl Item {
+    fn matches(&self, field: Option<&str>, test: &dyn Fn(&str) -> bool) -> bool {
+        let policy = || self.policies.iter().any(|policy| test(&policy.name));
+        let role = || self.roles.iter().any(|role| test(&role.name));
+        let service = || self.grants.service_identities.iter().any(|identity| test(&identity.service));
+        match field {
+            None => test(&self.name) || test(&self.id.to_string()) || policy() || role() || service(),
+            Some("name") => test(&self.name),
+            Some("description") => test(&self.description),
+            Some("id" | "accessor") => test(&self.id.to_string()),
+            Some("policy" | "policies") => policy(),
+            Some("role" | "roles") => role(),
+            Some("service") => service(),
+            Some("node") => self.grants.node_identities.iter().any(|identity| test(&identity.node)),
+            Some("rules") => test(&self.rules),
+            Some(_) => false,
+        }
+    }
+
+    fn sort_key(&self, column: &str) -> (String, String) {
+        let first = |links: &[AclLink]| links.first().map_or(String::new(), |link| link.name.clone());
+        let key = match column {
+            "description" => self.description.clone(),
+            "policies" => first(&self.policies),
+            "roles" => first(&self.roles),
+            "id" => self.id.to_string(),
+            // Tokens that do not expire come last.
+            "expires" => self.expires_at.map_or("~".to_owned(), |at| at.to_string()),
+            _ => String::new(),
+        };
+        (key, self.name.to_lowercase())
+    }
+}
+
+fn lists(scene: &Scene<'_>, here: Kind) -> Markup {
+    html! {
+        nav .actions aria-label=(t!("Lists")) {
+            @for kind in Kind::ALL {
+                a href=(scene.links.page(&["acls", kind.path()])) aria-current=[(kind == here).then_some("true")] { (kind.title()) }
+            }
+        }
+    }
+}
+
+fn draw_list(scene: &Scene<'_>, kind: Kind, address: &ListAddress, page: &ListPage, rows: &[Item]) -> Markup {
+    html! {
+        div .title {
+            h1 { (kind.title()) }
+            (lists(scene, kind))
+            div .actions { a href=(scene.links.page(&["acls", kind.path(), "create"])) aria-keyshortcuts="n" { (t!("Create")) } }
+        }
+        (elements::filter(scene, &[], address, page, if kind == Kind::Token { "policy=web" } else { "" }))
+        div .scroll { table {
+            (elements::table_head(kind.columns(), address, "name"))
+            tbody { @for row in rows { (draw_row(scene, kind, row)) } }
+        } }
+        @if rows.is_empty() { p .empty { (t!("none")) } }
+        (elements::pager(address, page.matched))
+    }
+}
+
+fn draw_row(scene: &Scene<'_>, kind: Kind, row: &Item) -> Markup {
+    html! {
+        tr data-key=(row.id) {
+            th .name scope="row" { a href=(self::address(scene.links, kind, row.id, "")) { (text(&row.name)) } }
+            @if kind != Kind::Token { td .rank-1 { (text(&row.description)) } }
+            @if kind != Kind::Policy { td { (tags(scene, Kind::Policy, &row.policies)) } }
+            @if kind == Kind::Token {
+                td .rank-2 { (tags(scene, Kind::Role, &row.roles)) }
+                td .tight .rank-1 { @if let Some(at) = row.expires_at { (Clock(at)) } @else { "-" } }
+                td .tight .rank-3 .code { (row.id) }
+            }
+        }
+    }
+}
+
+fn tags(scene: &Scene<'_>, kind: Kind, links: &[AclLink]) -> Markup {
+    html! { @for link in links { a .tag href=(address(scene.links, kind, link.id, "")) { (text(&link.name)) } " " } }
+}
+
+fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Markup {
+    let with_it = |list: Kind, field: &str| {
+        scene.links.page(&["acls", list.path()])
+            + &crate::links::query([("filter", &*format!("{field}={}", item.name))])
+    };
+    html! {
+        div .title {
+            h1 { (text(&item.name)) }
+            div .actions {
+                a href=(address(scene.links, kind, item.id, "edit")) aria-keyshortcuts="e" { (t!("Edit")) }
+                a href=(address(scene.links, kind, item.id, "delete")) aria-keyshortcuts="D" { (t!("Delete")) }
+            }
+        }
+        dl .facts {
+            dt { @if kind == Kind::Token { "Accessor" } @else { "ID" } } dd .code { (item.id) }
+            @if !item.description.is_empty() { dt { (t!("Description")) } dd { (text(&item.description)) } }
+            @if !item.secret.is_empty() { dt { (t!("Secret")) } dd { (secret(&item.secret)) } }
+            @if !item.policies.is_empty() { dt { (t!("Policies")) } dd { (tags(scene, Kind::Policy, &item.policies)) } }
+            @if !item.roles.is_empty() { dt { (t!("Roles")) } dd { (tags(scene, Kind::Role, &item.roles)) } }
+            @if !item.grants.service_identities.is_empty() { dt { (t!("Service identities")) } dd { (text(&form::services(&item.grants).join(", "))) } }
+            @if !item.grants.node_identities.is_empty() { dt { (t!("Node identities")) } dd { (text(&form::nodes(&item.grants).join(", "))) } }
+            @if !item.datacenters.is_empty() { dt { (t!("Datacenters")) } dd { (text(&item.datacenters.join(", "))) } }
+            @if let Some(at) = item.created_at { dt { (t!("Created")) } dd { (Clock(at)) } }
+            @if let Some(at) = item.expires_at { dt { (t!("Expires")) } dd { (Clock(at)) } }
+            @if kind == Kind::Policy {
+                dt { (t!("Used by")) }
+                dd { a href=(with_it(Kind::Token, "policy")) { (t!("Tokens")) } " · " a href=(with_it(Kind::Role, "policy")) { (t!("Roles")) } }
+            }
+            @if kind == Kind::Role { dt { (t!("Used by")) } dd { a href=(with_it(Kind::Token, "role")) { (t!("Tokens")) } } }
+        }
+        @if kind == Kind::Policy { h2 { (t!("Rules")) } pre .code tabindex="0" { (rules(&item.rules)) } }
+    }
+}
+
+/// Closed at first, since others may see the screen.
+fn secret(secret: &str) -> Markup {
+    html! {
+        @if secret == Secret::HIDDEN { (marked(Mark::Unknown, t!("your token may not read it"))) } @else {
+            details { summary { (t!("show")) } code { (text(secret)) } }
+        }
+    }
+}
+
+fn rules(rules: &str) -> String {
+    rules.lines().map(text).collect::<Vec<_>>().join("\n")
+}
+
+/// Asks before something is deleted.
+async fn delete(request: PageRequest, kind: Kind, item: Item) -> PageResult {
+    let mut notice = None;
+    if let Submission::Genuine(fields) = &request.submission {
+        let target = format!("{}/{}", kind.endpoint(), item.id);
+        let answer = match change::is_confirmed(&Confirmation::Yes, fields.text("confirm")) {
+            true => change::call(&request, "DELETE", &target, String::new()).await.map(|_| ()),
+            false => Err(change::unconfirmed(&request)),
+        };
+        match answer {
+            Ok(()) => {
+                request.reader.settle(Query::Acl(kind.query())).await;
+                let text = request.say(|| t!("{key} was deleted", key = item.name));
+                let list = request.links.page(&["acls", kind.path()]);
+                return Ok(request.done(&list, Notice { mark: Mark::Good, text }));
+            }
+            Err(text) => notice = Some(Notice { mark: Mark::Failed, text }),
+        }
+    }
+    let draw = move |scene: &Scene<'_>| {
+        let effect = match kind {
+            Kind::Token => t!("Programs that use this token lose their access at once."),
+            Kind::Policy | Kind::Role => t!("Tokens that have it lose these rights at once."),
+        };
+        let content = html! {
+            h1 { (t!("Delete")) " " (text(&item.name)) }
+            form .dialog method="post" {
+                (scene.token.field())
+                p { (marked(Mark::Warning, effect)) }
+                (change::confirmation(&Confirmation::Yes))
+                (change::buttons(t!("Delete"), &address(scene.links, kind, item.id, "")))
+            }
+        };
+        Drawn { title: t!("Delete").to_owned(), content }
+    };
+    Ok(Reply::View(View { notice, ..View::new("", draw) }))
+}

@@ -1,0 +1,80 @@
+//! The elections: candidate, cause, votes and result of each.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+use shared_cluster::election::{Election, OutageDuration};
+use shared_cluster::election_text;
+use shared_cluster::wording::{outcome_word, vote_answer_word};
+use shared_events::VoteAnswer;
+use shared_text::{format, t};
+
+use crate::elements::{Clock, marked, text};
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
+
+pub(crate) async fn page(request: PageRequest) -> PageResult {
+    request.reader.require_servers()?;
+    View::new("raft", |scene| Drawn { title: t!("Elections").to_owned(), content: draw(scene) }).reply()
+}
+
+fn draw(scene: &Scene<'_>) -> Markup {
+    html! {
+        h1 { (t!("Elections")) }
+        (table(scene, usize::MAX))
+        p .faint { (t!("yes, no: the vote of a server; -: no answer; ?: not seen from here")) }
+    }
+}
+
+/// The newest elections, with a column for each voter.
+pub(super) fn table(scene: &Scene<'_>, count: usize) -> Markup {
+    let elections: Vec<&Election> = scene.cluster.elections.newest().take(count).collect();
+    let mut voters: BTreeSet<&str> = elections.iter().flat_map(|it| it.votes.keys().map(String::as_str)).collect();
+    let servers = scene.cluster.servers.iter().filter(|server| server.vote == Some(true));
+    voters.extend(servers.map(|server| server.name()));
+    html! {
+        @if elections.is_empty() { p .empty { (t!("no elections seen yet")) } } @else {
+            div .scroll { table {
+                thead { tr {
+                    th .number .tight scope="col" { "TERM" }
+                    th .tight scope="col" { "AT" }
+                    th .tight scope="col" { "CANDIDATE" }
+                    th .wide .rank-2 scope="col" { "CAUSE" }
+                    @for voter in &voters { th .tight .rank-1 scope="col" { (text(voter)) } }
+                    th .number .tight .rank-3 scope="col" { "VOTES" }
+                    th .tight scope="col" { "RESULT" }
+                    th .number .tight scope="col" title=(t!("time in which no write succeeded")) { "NO WRITES" }
+                } }
+                tbody { @for election in &elections { (row(scene, election, &voters)) } }
+            } }
+        }
+    }
+}
+
+fn row(scene: &Scene<'_>, election: &Election, voters: &BTreeSet<&str>) -> Markup {
+    let (word, mark) = outcome_word(election.outcome);
+    html! {
+        tr data-key={ (election.term) "/" (election.candidate) } {
+            td .number .tight { (election.term) }
+            td .tight { (Clock(election.at)) }
+            th .tight scope="row" { a href=(scene.links.node(&election.candidate)) { (text(&election.candidate)) } }
+            td .wide .rank-2 { (text(&election.cause)) }
+            @for voter in voters { td .tight .rank-1 { (vote(election.votes.get(*voter).copied())) } }
+            td .number .tight .rank-3 { (election_text::tally(election.tally, election.need)) }
+            td .tight { (marked(mark, word)) }
+            td .number .tight { (outage(election.outage)) }
+        }
+    }
+}
+
+fn vote(answer: Option<VoteAnswer>) -> Markup {
+    let class = if answer == Some(VoteAnswer::Granted) { "" } else { "faint" };
+    html! { span .(class) { (vote_answer_word(answer)) } }
+}
+
+fn outage(outage: Option<OutageDuration>) -> String {
+    match outage {
+        Some(OutageDuration::Millis(ms)) => format::millis(ms),
+        Some(OutageDuration::Unknown) => "?".to_owned(),
+        None => "-".to_owned(),
+    }
+}

@@ -1,0 +1,142 @@
+//! The latest events of the cluster, as far as this agent has them.
+
+use agent_acl::Resource;
+use maud::{Markup, html};
+use shared_cluster::event_text;
+use shared_cluster::mark::Mark;
+use shared_events::{Event, KINDS, Level};
+use shared_text::row_filter::RowFilter;
+use shared_text::t;
+
+use crate::elements::{self, Clock, Column, column, glyph, text};
+use crate::links::{ListAddress, ROWS, query};
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
+
+/// The data of the list.
+const SHOWN: &[Resource] = &[Resource::Node, Resource::Service, Resource::Session, Resource::Key, Resource::Event];
+
+const COLUMNS: &[Column] = &[
+    column("TIME", "", "tight"),
+    column("NODE", "", "tight rank-1"),
+    column("KIND", "", "tight rank-2"),
+    column("EVENT", "", "wide"),
+];
+
+/// Lines that are searched for the same text. Each server reports a new leader.
+const REPEATED_WITHIN: usize = 12;
+
+/// An event with its words.
+pub(super) struct Line {
+    pub(super) event: Event,
+    pub(super) mark: Mark,
+    pub(super) text: String,
+    /// Number of reports with the same words.
+    pub(super) times: u32,
+}
+
+pub(crate) async fn page(request: PageRequest) -> PageResult {
+    request.reader.require_servers()?;
+    let address = request.list_address(&["kind"]);
+    let kind = address.others.first().and_then(|(_, kind)| KINDS.into_iter().find(|known| known == kind));
+    let filter = RowFilter::parse(address.filter.as_str());
+    // One more than the page shows, to know whether there is a next one.
+    let rows = lines(&request, kind, |line| admits(&filter, line), address.skip() as usize, ROWS as usize + 1);
+    View::new("events", move |scene| Drawn {
+        title: t!("Events").to_owned(),
+        content: draw(scene, &address, kind, &rows),
+    })
+    .reply()
+}
+
+/// The newest events that the reader may see and that have words, in the reader's language.
+pub(super) fn lines(
+    request: &PageRequest,
+    kind: Option<&'static str>,
+    admits: impl Fn(&Line) -> bool,
+    skip: usize,
+    count: usize,
+) -> Vec<Line> {
+    let kinds = match kind {
+        Some(kind) => [kind].into(),
+        None => KINDS.into_iter().filter(|kind| !matches!(*kind, "log" | "replication")).collect(),
+    };
+    let newest = request.web.agent.events.newest(&agent_stream::Filter {
+        kinds,
+        level: Level::Info,
+        node: None,
+        own_only: false,
+    });
+    let newest = newest.filter(|event| request.reader.may_read(event));
+    request.say(|| {
+        let lines = newest.filter_map(|event| {
+            let (mark, text) = event_text::line(&event.body)?;
+            Some(Line { event, mark, text, times: 1 })
+        });
+        let mut merged: Vec<Line> = Vec::new();
+        for line in lines.filter(|line| admits(line)) {
+            let recent = merged.len().saturating_sub(REPEATED_WITHIN);
+            if let Some(same) = merged[recent..].iter_mut().find(|known| known.text == line.text) {
+                same.times += 1;
+            } else if merged.len() == skip + count {
+                break;
+            } else {
+                merged.push(line);
+            }
+        }
+        merged.drain(..skip.min(merged.len()));
+        merged
+    })
+}
+
+fn admits(filter: &RowFilter, line: &Line) -> bool {
+    let Line { event, text, .. } = line;
+    filter.matches(|field, test| match field {
+        None => test(&event.node) || test(text),
+        Some("node" | "from") => test(&event.node),
+        Some("kind") => test(event.body.kind()),
+        Some("event" | "what") => test(text),
+        Some(_) => false,
+    })
+}
+
+fn draw(scene: &Scene<'_>, address: &ListAddress, kind: Option<&str>, rows: &[Line]) -> Markup {
+    let has_more = rows.len() > ROWS as usize;
+    let shown = &rows[..rows.len().min(ROWS as usize)];
+    let link = |kind: &str| query([("filter", address.filter.as_str()), ("kind", kind)]);
+    let page = |page: u32| address.with("", page);
+    html! {
+        div .title {
+            h1 { (t!("Events")) }
+            nav .actions aria-label=(t!("Kinds")) {
+                a href=(link("")) aria-current=[kind.is_none().then_some("true")] { (t!("all")) }
+                @for name in KINDS.into_iter().filter(|name| *name != "replication") {
+                    a href=(link(name)) aria-current=[(kind == Some(name)).then_some("true")] { (name) }
+                }
+            }
+        }
+        (elements::search(address, "", "node=web-1"))
+        (elements::partial(scene, SHOWN))
+        div .scroll { table {
+            (elements::table_head(COLUMNS, address, ""))
+            tbody { @for row in shown { (event_row(scene, row)) } }
+        } }
+        @let is_filtered = kind.is_some() || !address.filter.is_empty();
+        @if rows.is_empty() { (elements::empty(scene, SHOWN, u32::from(is_filtered), t!("no events"))) }
+        nav .tools aria-label=(t!("Pages of the list")) {
+            @if address.page > 0 { a rel="prev" href=(page(address.page - 1)) { "← " (t!("newer")) } }
+            @if has_more { a rel="next" href=(page(address.page + 1)) { (t!("older")) " →" } }
+        }
+    }
+}
+
+pub(super) fn event_row(scene: &Scene<'_>, row: &Line) -> Markup {
+    let Line { event, mark, text: words, times } = row;
+    html! {
+        tr data-key=(event.id) {
+            td .tight { (Clock(event.time)) }
+            td .tight .rank-1 { a href=(scene.links.node(&event.node)) { (text(&event.node)) } }
+            td .tight .rank-2 { (event.body.kind()) }
+            td .wide { (glyph(*mark)) " " (text(words)) @if *times > 1 { " " span .faint { (times) "x" } } }
+        }
+    }
+}

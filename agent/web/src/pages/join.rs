@@ -1,0 +1,79 @@
+//! The dialog that joins this agent to other ones.
+
+use futures_util::future::join_all;
+use maud::html;
+use shared_cluster::change_request::{ChangeRequest, join_addresses};
+use shared_cluster::mark::Mark;
+use shared_text::t;
+
+use crate::change::{self, Outcome};
+use crate::notices::Notice;
+use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
+
+pub(crate) async fn page(request: PageRequest) -> PageResult {
+    let (mut address, mut wan, mut notice) = (String::new(), false, None);
+    if let Submission::Genuine(fields) | Submission::Stale(fields) = &request.submission {
+        (address, wan) = (fields.text("address").to_owned(), fields.text("pool") == "wan");
+    }
+    if matches!(request.submission, Submission::Genuine(_)) && !address.is_empty() {
+        match join(&request, &address, wan).await {
+            Some(failure @ Notice { mark: Mark::Failed, .. }) => notice = Some(failure),
+            Some(success) => return Ok(request.done(&request.links.page(&["nodes"]), success)),
+            None => {}
+        }
+    }
+    let draw = move |scene: &Scene<'_>| {
+        let content = html! {
+            h1 { (t!("Join")) }
+            form .dialog method="post" {
+                (scene.token.field())
+                div .field {
+                    label for="address" { (t!("Address")) }
+                    input #address name="address" value=(address) required autofocus autocomplete="off" spellcheck="false";
+                    span .faint { (t!("addresses with blanks between, each host or host:port")) }
+                }
+                @if scene.has_wan {
+                    div .actions {
+                        @for (pool, title) in [("lan", "LAN"), ("wan", "WAN")] {
+                            label { input type="radio" name="pool" value=(pool) checked[wan == (pool == "wan")]; " " (title) }
+                        }
+                    }
+                }
+                p { span .faint { (t!("command")) } " " code { "agent join ADDRESS..." } }
+                (change::buttons(t!("Join"), &scene.links.page(&["nodes"])))
+            }
+        };
+        Drawn { title: t!("Join").to_owned(), content }
+    };
+    View { notice, ..View::new("", draw) }.reply()
+}
+
+/// Joins every address of the text, and names those that failed. None without any address.
+///
+/// Consul: a join succeeds if one address answers.
+async fn join(request: &PageRequest, text: &str, wan: bool) -> Option<Notice> {
+    let addresses = match join_addresses(text) {
+        Ok(addresses) => addresses,
+        Err(error) => return Some(Notice { mark: Mark::Failed, text: request.say(|| error.text()) }),
+    };
+    let changes: Vec<_> = addresses.iter().map(|it| ChangeRequest::Join { address: (*it).to_owned(), wan }).collect();
+    let outcomes = join_all(changes.iter().map(|change| change::send(request, change))).await;
+    let (mut joined, mut texts) = (Vec::new(), Vec::new());
+    for (address, outcome) in addresses.into_iter().zip(outcomes) {
+        match outcome {
+            Outcome::Done(_) => joined.push(address),
+            Outcome::Refused(text) => texts.push(format!("{address}: {text}")),
+            Outcome::Conflict => {}
+        }
+    }
+    let mark = match (joined.is_empty(), texts.is_empty()) {
+        (true, true) => return None,
+        (true, false) => Mark::Failed,
+        (false, false) => Mark::Warning,
+        (false, true) => Mark::Good,
+    };
+    if !joined.is_empty() {
+        texts.insert(0, request.say(|| t!("joined through {address}", address = joined.join(", "))));
+    }
+    Some(Notice { mark, text: texts.join("; ") })
+}

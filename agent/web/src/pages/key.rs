@@ -1,0 +1,267 @@
+//! The pages that show, write, create and delete keys. Each change checks the index that its page showed, so nobody
+//! overwrites the change of somebody else.
+
+use std::sync::Arc;
+
+use agent_store::list::{ListOf, ListQuery};
+use agent_store::query::{Answer, KvEntry, Query};
+use maud::{Markup, html};
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::key_value::{self, ValueFormat};
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+
+use super::lock::{self, Lock};
+use crate::change::{self, Outcome};
+use crate::elements::{bytes, folders, marked, split_key, text};
+use crate::failure::Failure;
+use crate::notices::Notice;
+use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
+
+/// The longest value that a page edits or shows. Pages stay small; `kv put` and `kv get` have no limit but Consul's.
+const SHOWN_BYTES_MAX: usize = 200 << 10;
+
+/// A value in the form.
+struct Draft {
+    text: String,
+    index: u64,
+    flags: u64,
+    /// The lines of the value end as in Windows. Browsers send all line ends like that.
+    is_crlf: bool,
+}
+
+async fn read(request: &PageRequest, key: &str) -> Result<Option<Arc<KvEntry>>, Failure> {
+    match request.reader.read(Query::KvGet { key: key.to_owned() }).await? {
+        Answer::KvPair(entry) => Ok(entry),
+        _ => Err(Failure::WrongAnswer),
+    }
+}
+
+pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
+    let current = read(&request, &key).await?;
+    let (Submission::Genuine(fields) | Submission::Stale(fields)) = &request.submission else {
+        let Some(entry) = current else {
+            return Err(Failure::NotFound(request.say(|| t!("The key {key} does not exist.", key))));
+        };
+        return show(&request, key, entry, None, None).await;
+    };
+    let draft = Draft {
+        text: fields.get("value").unwrap_or_default().replace("\r\n", "\n"),
+        index: fields.text("index").parse().unwrap_or(0),
+        flags: fields.text("flags").parse().unwrap_or(0),
+        is_crlf: fields.get("crlf").is_some(),
+    };
+    let current = current.unwrap_or_else(|| Arc::new(absent(&key)));
+    if matches!(request.submission, Submission::Stale(_)) {
+        return show(&request, key, current, Some(draft), None).await;
+    }
+    let value = if draft.is_crlf { draft.text.replace('\n', "\r\n") } else { draft.text.clone() };
+    let change = ChangeRequest::WriteKey { key: key.clone(), value, flags: draft.flags, index: draft.index };
+    match change::send(&request, &change).await {
+        Outcome::Done(_) => {
+            settle(&request, &key).await;
+            let notice = Notice { mark: Mark::Good, text: request.say(|| t!("{key} was written", key)) };
+            Ok(request.done(&request.links.key(&key, Some("edit")), notice))
+        }
+        Outcome::Conflict => {
+            let current = read(&request, &key).await?.unwrap_or_else(|| Arc::new(absent(&key)));
+            let text = request.say(|| {
+                t!("Nothing was written: somebody else changed {key} meanwhile. Its value is below your text.", key)
+            });
+            let draft = Draft { index: current.modify_index, ..draft };
+            show(&request, key, current, Some(draft), Some(Notice { mark: Mark::Failed, text })).await
+        }
+        Outcome::Refused(text) => {
+            show(&request, key, current, Some(draft), Some(Notice { mark: Mark::Failed, text })).await
+        }
+    }
+}
+
+fn absent(key: &str) -> KvEntry {
+    let (key, value) = (key.to_owned(), bytes::Bytes::new());
+    KvEntry { key, value, flags: 0, lock_index: 0, session: None, create_index: 0, modify_index: 0 }
+}
+
+async fn show(
+    request: &PageRequest,
+    key: String,
+    entry: Arc<KvEntry>,
+    draft: Option<Draft>,
+    notice: Option<Notice>,
+) -> PageResult {
+    let lock = lock::load(request, &entry).await?;
+    let draw = move |scene: &Scene<'_>| Drawn { content: draw(scene, &key, &entry, &lock, draft), title: key };
+    // The form keeps its text while the page is refreshed.
+    View { notice, ..View::new("kv", draw) }.reply()
+}
+
+fn draw(scene: &Scene<'_>, key: &str, entry: &KvEntry, lock: &Lock, draft: Option<Draft>) -> Markup {
+    let (folder, name) = split_key(key);
+    let is_conflict = draft.is_some() && entry.modify_index > 0;
+    html! {
+        div .title {
+            h1 { (folders(scene.links, folder)) (text(name)) }
+            div .actions { a href=(scene.links.key(key, Some("delete"))) aria-keyshortcuts="D" { (t!("Delete")) } }
+        }
+        dl .facts {
+            dt { (t!("Size")) } dd { (bytes(entry.value.len() as u64)) }
+            dt { (t!("Changed at index")) } dd { (format::count(entry.modify_index)) }
+            (lock.facts(scene))
+            @if entry.flags != 0 { dt { "Flags" } dd { (entry.flags) } }
+        }
+        @match draft.or_else(|| editable(entry)) {
+            Some(draft) => (value_form(scene, &draft)),
+            None => {
+                p { (marked(Mark::Quiet, t!("This value can only be shown here. To change it:"))) " " code { "agent kv put " (text(key)) " @FILE" } }
+                (value(entry))
+            }
+        }
+        @if is_conflict { h2 { (t!("Current value")) } (value(entry)) }
+    }
+}
+
+/// The value as a form edits it. None if a form would change it, or if it is too long.
+fn editable(entry: &KvEntry) -> Option<Draft> {
+    let text =
+        std::str::from_utf8(&entry.value).ok().filter(|text| text.len() <= SHOWN_BYTES_MAX && !text.contains('\0'))?;
+    let (ends, crlf, cr) = (text.matches('\n').count(), text.matches("\r\n").count(), text.matches('\r').count());
+    let is_crlf = crlf > 0;
+    // A form has one kind of line ends.
+    let is_uniform = cr == crlf && (crlf == 0 || crlf == ends);
+    let draft = || Draft { text: text.replace("\r\n", "\n"), index: entry.modify_index, flags: entry.flags, is_crlf };
+    is_uniform.then(draft)
+}
+
+fn value_form(scene: &Scene<'_>, draft: &Draft) -> Markup {
+    html! {
+        form .dialog method="post" {
+            (scene.token.field())
+            input type="hidden" name="index" value=(draft.index);
+            input type="hidden" name="flags" value=(draft.flags);
+            @if draft.is_crlf { input type="hidden" name="crlf" value="1"; }
+            div .field {
+                label for="value" { (t!("Value")) }
+                // Browsers skip one line end at the beginning.
+                textarea #value name="value" spellcheck="false" rows="16" { "\n" (draft.text) }
+            }
+            div .actions { button { (t!("Write")) } span .faint { (t!("refused if somebody else changes the key before")) } }
+        }
+    }
+}
+
+/// The value as text, indented JSON or a hex dump.
+fn value(entry: &KvEntry) -> Markup {
+    let start = &entry.value[..entry.value.len().min(SHOWN_BYTES_MAX / 4)];
+    let is_cut = start.len() < entry.value.len();
+    let lines = key_value::lines(start, ValueFormat::Auto);
+    html! {
+        pre .code tabindex="0" { (lines.join("\n")) }
+        @if is_cut { p .faint { (t!("only the first {count} are shown", count = bytes(start.len() as u64))) } }
+    }
+}
+
+pub(super) async fn create(request: PageRequest, folder: String) -> PageResult {
+    let (Submission::Genuine(fields) | Submission::Stale(fields)) = &request.submission else {
+        return creation(folder, String::new(), String::new(), None);
+    };
+    let (name, value) = (fields.text("name").to_owned(), fields.get("value").unwrap_or_default().replace("\r\n", "\n"));
+    if matches!(request.submission, Submission::Stale(_)) {
+        return creation(folder, name, value, None);
+    }
+    let key = format!("{folder}{name}");
+    let failed = |text: String| Some(Notice { mark: Mark::Failed, text });
+    if let Some(why) = request.say(|| key_value::name_error(&key).map(str::to_owned)) {
+        return creation(folder, name, value, failed(why));
+    }
+    let change = ChangeRequest::WriteKey { key: key.clone(), value: value.clone(), flags: 0, index: 0 };
+    match change::send(&request, &change).await {
+        Outcome::Done(_) => {
+            settle(&request, &key).await;
+            let notice = Notice { mark: Mark::Good, text: request.say(|| t!("{key} was written", key)) };
+            Ok(request.done(&request.links.key(&folder, None), notice))
+        }
+        Outcome::Conflict => {
+            let text = request.say(|| t!("The key {key} exists already: nothing was changed.", key));
+            creation(folder, name, value, failed(text))
+        }
+        Outcome::Refused(text) => creation(folder, name, value, failed(text)),
+    }
+}
+
+fn creation(folder: String, name: String, value: String, notice: Option<Notice>) -> PageResult {
+    let draw = move |scene: &Scene<'_>| {
+        let content = html! {
+            h1 { (folders(scene.links, &folder)) (t!("New key")) }
+            form .dialog method="post" {
+                (scene.token.field())
+                div .field {
+                    label for="name" { (t!("Name")) }
+                    input #name name="name" value=(name) required autofocus autocomplete="off" spellcheck="false";
+                    span .faint { (t!("a / makes folders")) }
+                }
+                div .field {
+                    label for="value" { (t!("Value")) }
+                    textarea #value name="value" spellcheck="false" rows="16" { "\n" (value) }
+                }
+                div .actions { button { (t!("Write")) } a .button href=(scene.links.key(&folder, None)) { (t!("Cancel")) } }
+            }
+        };
+        Drawn { title: t!("New key").to_owned(), content }
+    };
+    View { notice, ..View::new("", draw) }.reply()
+}
+
+/// Asks before a key or a folder is deleted. `key` ends in a slash for a folder.
+pub(super) async fn delete(request: PageRequest, key: String) -> PageResult {
+    let is_folder = key.ends_with('/');
+    let index = if is_folder { 0 } else { read(&request, &key).await?.map_or(0, |entry| entry.modify_index) };
+    let of = ListOf::Keys { prefix: key.clone() };
+    let rows = ListQuery { of, filter: String::new(), order: String::new(), skip: 0, rows_max: 0 };
+    let count = if is_folder { request.reader.rows(rows).await?.total } else { u32::from(index > 0) };
+    if count == 0 {
+        return Err(Failure::NotFound(request.say(|| t!("The key {key} does not exist.", key))));
+    }
+    let mut notice = None;
+    if let Submission::Genuine(fields) = &request.submission {
+        let index = fields.text("index").parse().unwrap_or(0);
+        let change = match is_folder {
+            true => ChangeRequest::DeleteFolder { prefix: key.clone() },
+            false => ChangeRequest::DeleteKey { key: key.clone(), index },
+        };
+        let is_confirmed = !is_folder || fields.text("confirm") == key;
+        let outcome = if is_confirmed { change::send(&request, &change).await } else { Outcome::unconfirmed(&request) };
+        let text = match outcome {
+            Outcome::Done(_) => {
+                settle(&request, &key).await;
+                let (parent, _) = split_key(&key);
+                let notice = Notice { mark: Mark::Good, text: request.say(|| t!("{key} was deleted", key)) };
+                return Ok(request.done(&request.links.key(parent, None), notice));
+            }
+            Outcome::Conflict => request.say(|| t!("Nothing was deleted: somebody else changed {key} meanwhile.", key)),
+            Outcome::Refused(text) => text,
+        };
+        notice = Some(Notice { mark: Mark::Failed, text });
+    }
+    let draw = move |scene: &Scene<'_>| {
+        let content = html! {
+            h1 { (t!("Delete")) " " (text(&key)) }
+            form .dialog method="post" {
+                (scene.token.field())
+                input type="hidden" name="index" value=(index);
+                p { (marked(Mark::Warning, t!("The value is gone for good: Consul keeps no earlier values."))) }
+                @if is_folder {
+                    p { (marked(Mark::Warning, &t!("All keys below {key} are deleted, however many there are.", key = text(&key)))) }
+                    (change::words_field(&key))
+                }
+                (change::buttons(t!("Delete"), &scene.links.key(&key, (!is_folder).then_some("edit"))))
+            }
+        };
+        Drawn { title: t!("Delete").to_owned(), content }
+    };
+    View { notice, ..View::new("kv", draw) }.reply()
+}
+
+/// Waits until this server has the change, which the next page shows.
+async fn settle(request: &PageRequest, key: &str) {
+    request.reader.settle(Query::KvGet { key: key.to_owned() }).await;
+}

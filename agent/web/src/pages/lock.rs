@@ -1,0 +1,96 @@
+//! The lock of a key: who holds it and since when, or why nobody does any more.
+
+use std::sync::Arc;
+
+use agent_store::query::{Answer, KvEntry, Query, Session};
+use agent_stream::Filter;
+use maud::{Markup, html};
+use shared_cluster::locks::{LockChange, LockChangeKind, LockLog};
+use shared_cluster::mark::Mark;
+use shared_events::Level;
+use shared_text::t;
+use shared_time::WallTime;
+use uuid::Uuid;
+
+use crate::elements::{Age, marked, text};
+use crate::failure::Failure;
+use crate::request::{PageRequest, Scene};
+
+/// The last change of each lock that the reader may see, as far as the buffered events reach back.
+pub(super) fn log(request: &PageRequest) -> LockLog {
+    let filter = Filter { kinds: ["session", "lock"].into(), level: Level::Info, node: None, own_only: false };
+    let newest = request.web.agent.events.newest(&filter);
+    let mut events: Vec<_> = newest.filter(|event| request.reader.may_read(event)).collect();
+    events.reverse();
+    let mut log = LockLog::default();
+    events.iter().for_each(|event| log.record(event.time, &event.node, &event.body));
+    log
+}
+
+pub(super) struct Lock {
+    holder: Option<Uuid>,
+    /// The holder. None if it has just ended.
+    session: Option<Arc<Session>>,
+    since: Option<WallTime>,
+    /// The last change, if nobody holds the key.
+    change: Option<LockChange>,
+}
+
+pub(super) async fn load(request: &PageRequest, entry: &KvEntry) -> Result<Lock, Failure> {
+    let log = log(request);
+    let Some(id) = entry.session else {
+        return Ok(Lock { holder: None, session: None, since: None, change: log.last(&entry.key).cloned() });
+    };
+    let session = find_session(request, id).await?;
+    let since = log.held_since(&entry.key, &id.to_string());
+    Ok(Lock { holder: Some(id), session, since, change: None })
+}
+
+pub(super) async fn find_session(request: &PageRequest, id: Uuid) -> Result<Option<Arc<Session>>, Failure> {
+    match request.reader.read(Query::Session { id }).await? {
+        Answer::Sessions(found) => Ok(found.into_iter().next()),
+        _ => Err(Failure::WrongAnswer),
+    }
+}
+
+/// The name of a session, or its ID if it has none.
+pub(super) fn name(session: &Session) -> String {
+    let fields = &session.fields;
+    if fields.name.is_empty() { fields.id.to_string() } else { fields.name.clone() }
+}
+
+/// A link to the session, with the node.
+pub(super) fn holder(scene: &Scene<'_>, session: &Session) -> Markup {
+    let fields = &session.fields;
+    html! {
+        a href=(scene.links.session(&fields.id.to_string())) { (text(&name(session))) } " · "
+        a href=(scene.links.node(&fields.node)) { (text(&fields.node)) }
+    }
+}
+
+impl Lock {
+    /// Rows of the list of facts. None for a key that was never locked, as far as known.
+    pub(super) fn facts(&self, scene: &Scene<'_>) -> Markup {
+        let loss = self.change.as_ref().and_then(|change| Some((change, change.loss()?)));
+        html! {
+            @if let Some(id) = self.holder {
+                dt { (t!("Locked by")) }
+                dd {
+                    @match &self.session {
+                        Some(session) => (holder(scene, session)),
+                        None => a href=(scene.links.session(&id.to_string())) { (id) },
+                    }
+                    @if let Some(since) = self.since { " " span .faint { (t!("for")) " " (Age { since, now: scene.cluster.now }) } }
+                }
+            }
+            @if let Some((change, loss)) = loss {
+                @let is_lost = matches!(change.kind, LockChangeKind::Lost { .. });
+                dt { (t!("Lock")) }
+                dd {
+                    (marked(if is_lost { Mark::Warning } else { Mark::Quiet }, &loss)) " "
+                    span .faint { (t!("{age} ago", age = shared_text::format::age_whole(scene.cluster.now.micros_since(change.at)))) }
+                }
+            }
+        }
+    }
+}

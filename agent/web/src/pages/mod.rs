@@ -1,0 +1,106 @@
+//! The table of pages, with one file for each.
+//!
+//! To add a page:
+//!
+//! 1. Write its handler, `async fn page(request: PageRequest) -> PageResult`, in a file of its own. It reads what the
+//!    page shows, and returns a [`View`](super::request::View) that a pure function draws.
+//! 2. Add a row to [`PAGES`]: key, title, path below the datacenter, handler.
+
+mod acls;
+mod elections;
+mod events;
+mod join;
+mod key;
+mod keys;
+mod lock;
+mod node;
+mod node_changes;
+mod node_record;
+mod nodes;
+mod overview;
+mod service;
+mod services;
+mod session;
+mod sessions;
+mod sign_in;
+
+use futures_util::future::BoxFuture;
+use shared_text::{Language, t, with_language};
+
+use super::request::{PageRequest, PageResult, Reply};
+use crate::failure::Failure;
+
+pub(super) struct Entry {
+    /// The key that opens it. Pages without one are not in the head of the document.
+    pub(super) key: &'static str,
+    pub(super) title: fn() -> &'static str,
+    pub(super) path: &'static str,
+    pub(super) handler: fn(PageRequest) -> BoxFuture<'static, PageResult>,
+}
+
+macro_rules! pages {
+    ($($key:literal $title:expr, $path:literal => $handler:path,)*) => {
+        &[$(Entry { key: $key, title: || $title, path: $path, handler: |request| Box::pin($handler(request)) }),*]
+    };
+}
+
+pub(super) static PAGES: &[Entry] = pages![
+    "1" t!("Overview"),  ""          => overview::page,
+    "2" t!("Nodes"),     "nodes"     => nodes,
+    "3" t!("Services"),  "services"  => services,
+    "4" t!("Keys"),      "kv"        => keys,
+    "5" t!("Elections"), "elections" => elections::page,
+    "6" t!("Events"),    "events"    => events::page,
+    "7" t!("Sessions"),  "sessions"  => sessions,
+    ""  t!("Locks"),     "locks"     => sessions::locks,
+    "8" t!("Access"),    "acls"      => acls::page,
+    ""  t!("Sign in"),   "sign-in"   => sign_in::page,
+    ""  t!("Join"),      "join"      => join::page,
+];
+
+async fn nodes(request: PageRequest) -> PageResult {
+    if request.subject().is_none() {
+        return nodes::page(request).await;
+    }
+    let node = node_record::load(&request).await?;
+    match node_changes::find(request.action()) {
+        Some(change) => node_changes::page(request, node, change).await,
+        // Consul: the tabs of a node have addresses of their own.
+        None => node::page(&request, node).await,
+    }
+}
+
+async fn services(request: PageRequest) -> PageResult {
+    if request.subject().is_some() { service::page(request).await } else { services::page(request).await }
+}
+
+async fn sessions(request: PageRequest) -> PageResult {
+    if request.subject().is_some() { session::page(request).await } else { sessions::page(request).await }
+}
+
+async fn keys(request: PageRequest) -> PageResult {
+    // Consul: the last segment says what to do, and a folder ends in a slash.
+    let (action, parents) = match request.tail.split_last() {
+        Some((last, parents)) => (last.clone(), parents.iter().map(|part| format!("{part}/")).collect::<String>()),
+        None => Default::default(),
+    };
+    let key = || parents.strip_suffix('/').unwrap_or_default().to_owned();
+    match action.as_str() {
+        "" => keys::page(request, parents).await,
+        "create" => key::create(request, parents).await,
+        "edit" if !parents.is_empty() => key::edit(request, key()).await,
+        "delete" if !parents.is_empty() => key::delete(request, key()).await,
+        "delete-folder" if !parents.is_empty() => key::delete(request, parents).await,
+        last => Ok(Reply::SeeOther(request.links.key(&format!("{parents}{last}"), Some("edit")))),
+    }
+}
+
+pub(super) fn unknown_datacenter(asked: &str, own: &str, language: Language) -> Failure {
+    with_language(language, || {
+        Failure::NotFound(t!("This agent belongs to {own} and has no pages of {asked}.", own, asked))
+    })
+}
+
+pub(super) fn unknown_page(language: Language) -> Failure {
+    with_language(language, || Failure::NotFound(t!("There is no page at this address.").to_owned()))
+}

@@ -1,0 +1,304 @@
+//! The dialogs that change a node: leave, force-leave, prune, maintenance, leadership, removal from Raft. Sentences,
+//! impact and confirmation are those of the console.
+
+use agent_store::query::{Answer, Query};
+use maud::{Markup, html};
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::consequences::{self, Lead, Sentence};
+use shared_cluster::health::maintenance_id;
+use shared_cluster::impact::{self, QuorumImpact};
+use shared_cluster::mark::Mark;
+use shared_cluster::member::is_server;
+use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
+use shared_cluster::server::ServerRole;
+use shared_text::t;
+
+use super::node_record::{Node, applies};
+use crate::change::{self, Outcome};
+use crate::cluster::Cluster;
+use crate::elements::{glyph, marked, text};
+use crate::form::Fields;
+use crate::notices::Notice;
+use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, Submission, View};
+
+/// A change that the page of a node offers.
+pub(super) struct Change {
+    pub(super) kind: OperationKind,
+    /// The console's key for it.
+    pub(super) key: &'static str,
+    pub(super) title: fn() -> &'static str,
+    /// The last segment of its address.
+    pub(super) path: &'static str,
+}
+
+pub(super) const CHANGES: &[Change] = &[
+    Change { kind: OperationKind::Maintain, key: "M", title: || t!("Maintenance"), path: "maintenance" },
+    Change { kind: OperationKind::Transfer, key: "T", title: || t!("Transfer leadership"), path: "transfer" },
+    Change { kind: OperationKind::Leave, key: "L", title: || t!("Leave"), path: "leave" },
+    Change { kind: OperationKind::ForceLeave, key: "X", title: || t!("Force-leave"), path: "force-leave" },
+    Change { kind: OperationKind::Prune, key: "P", title: || t!("Prune"), path: "prune" },
+    Change { kind: OperationKind::RemovePeer, key: "R", title: || t!("Remove from Raft"), path: "remove-peer" },
+];
+
+pub(super) fn find(path: &str) -> Option<&'static Change> {
+    CHANGES.iter().find(|change| change.path == path)
+}
+
+/// Whether the change makes sense for the node now.
+pub(super) fn is_offered(cluster: &Cluster, node: &Node, kind: OperationKind) -> bool {
+    let server = cluster.servers.iter().find(|server| server.in_raft && server.node == node.name);
+    match kind {
+        OperationKind::Transfer => {
+            server.is_some_and(|it| it.vote == Some(true) && it.up != Some(false) && it.role != ServerRole::Leader)
+        }
+        // A running server would be added again.
+        OperationKind::RemovePeer => server.is_some_and(|server| server.up != Some(true)),
+        kind => applies(node, kind),
+    }
+}
+
+/// A dialog with what it knows now. The form is checked against the same.
+struct Dialog {
+    change: &'static Change,
+    node: Node,
+    impact: Option<QuorumImpact>,
+    confirmation: Confirmation,
+    /// Whether autopilot removes servers that stay down. None if that is unknown, or for other changes than leave.
+    removes_dead: Option<bool>,
+    /// The service instance whose maintenance mode changes. None: the whole node.
+    service: Option<String>,
+    /// Turns maintenance mode on, not off.
+    enables: bool,
+    fields: Fields,
+}
+
+pub(super) async fn page(request: PageRequest, node: Node, change: &'static Change) -> PageResult {
+    let fields = match &request.submission {
+        Submission::Genuine(fields) | Submission::Stale(fields) => fields.clone(),
+        Submission::None => Fields::default(),
+    };
+    let mut dialog = Dialog::new(&request, node, change, fields);
+    if change.kind == OperationKind::Leave
+        && let Ok(Answer::Autopilot(Some(autopilot))) = request.reader.read(Query::Autopilot).await
+    {
+        dialog.removes_dead = Some(autopilot.fields.cleanup_dead_servers);
+    }
+    let mut notice = None;
+    if matches!(request.submission, Submission::Genuine(_)) {
+        let name = &dialog.node.name;
+        let outcome = match change::is_confirmed(&dialog.confirmation, dialog.fields.text("confirm")) {
+            true if dialog.is_possible(&request) => change::send(&request, &dialog.request(&request.cluster)).await,
+            _ => Outcome::unconfirmed(&request),
+        };
+        let failure = match outcome {
+            Outcome::Done(None) if change.kind == OperationKind::Leave => return left(name.clone()),
+            Outcome::Done(warning) => {
+                let mark = if warning.is_some() { Mark::Warning } else { Mark::Good };
+                let done = || t!("{change}: done", change = (change.title)());
+                let text = warning.unwrap_or_else(|| request.say(done));
+                return Ok(request.done(&request.links.node(name), Notice { mark, text }));
+            }
+            Outcome::Conflict => String::new(),
+            Outcome::Refused(text) => text,
+        };
+        notice = Some(Notice { mark: Mark::Failed, text: failure });
+    }
+    let draw = move |scene: &Scene<'_>| Drawn {
+        title: format!("{}: {}", (change.title)(), dialog.node.name),
+        content: dialog.draw(scene),
+    };
+    Ok(Reply::View(View { notice, ..View::new("members raft catalog replication", draw) }))
+}
+
+/// The last page of an agent that has left.
+fn left(name: String) -> PageResult {
+    let draw = move |_: &Scene<'_>| {
+        let text = t!("{name} has left the cluster, and its agent stops. Open the pages of another agent.", name);
+        Drawn { title: name, content: html! { h1 { (t!("Left")) } p { (marked(Mark::Quiet, &text)) } } }
+    };
+    View::new("", draw).reply()
+}
+
+impl Dialog {
+    fn new(request: &PageRequest, node: Node, change: &'static Change, fields: Fields) -> Self {
+        let cluster = &request.cluster;
+        let is_forced = change.kind != OperationKind::Leave;
+        let costs = matches!(
+            change.kind,
+            OperationKind::Leave | OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer
+        );
+        let impact = costs.then(|| impact::leaving(&cluster.servers, &node.name, is_forced)).flatten();
+        let target = Target {
+            name: &node.name,
+            is_server: node.member.as_ref().is_some_and(is_server),
+            impact: impact.as_ref(),
+            has_leader: cluster.raft.has_leader(),
+        };
+        let confirmation = Confirmation::required(change.kind, target);
+        let service = request.query.iter().find(|(name, _)| name == "service").map(|(_, id)| id.clone());
+        let enables = !node.is_in_maintenance(&maintenance_id(service.as_deref()));
+        Self { change, impact, confirmation, removes_dead: None, service, enables, fields, node }
+    }
+
+    /// Leave and maintenance act on the agent that is asked.
+    fn is_of_own_agent(&self) -> bool {
+        matches!(self.change.kind, OperationKind::Leave | OperationKind::Maintain)
+    }
+
+    fn is_possible(&self, request: &PageRequest) -> bool {
+        let is_here = !self.is_of_own_agent() || self.node.name == request.cluster.node_name;
+        is_here && is_offered(&request.cluster, &self.node, self.change.kind)
+    }
+
+    fn request(&self, cluster: &Cluster) -> ChangeRequest {
+        let node = self.node.name.clone();
+        let id = || cluster.servers.iter().find(|server| server.node == node).map(|server| server.id.clone());
+        match self.change.kind {
+            OperationKind::Leave => {
+                ChangeRequest::Leave { lose_quorum: self.confirmation == Confirmation::Words(LOSE_QUORUM.to_owned()) }
+            }
+            OperationKind::ForceLeave => ChangeRequest::ForceLeave { node, prune: self.fields.get("prune").is_some() },
+            OperationKind::Prune => ChangeRequest::ForceLeave { node, prune: true },
+            OperationKind::Transfer => ChangeRequest::Transfer { to: id() },
+            OperationKind::RemovePeer => ChangeRequest::RemovePeer { id: id().unwrap_or_default() },
+            _ => ChangeRequest::Maintain {
+                service: self.service.clone(),
+                enable: self.enables,
+                reason: self.fields.text("reason").to_owned(),
+            },
+        }
+    }
+
+    fn draw(&self, scene: &Scene<'_>) -> Markup {
+        let (name, cluster) = (&self.node.name, scene.cluster);
+        let is_here = name == &cluster.node_name;
+        let back = scene.links.node(name);
+        html! {
+            h1 { ((self.change.title)()) " " (text(name)) }
+            div .dialog {
+                @if self.change.kind == OperationKind::Leave {
+                    p { (t!("It leaves {cluster}, and its agent process stops.", cluster = scene.links.datacenter)) }
+                }
+                (sentences(&self.before(scene)))
+                @if let Some(impact) = &self.impact {
+                    (impact_table(name, self.change.kind, impact))
+                    (sentences(consequences::safer(impact).as_slice()))
+                }
+                (sentences(&self.after(cluster)))
+                p { span .faint { (t!("command")) } " " code { (text(&self.request(cluster).shell("agent", &self.address(scene)))) } }
+                @if !is_offered(cluster, &self.node, self.change.kind) {
+                    p { (marked(Mark::Failed, t!("This is not possible in its current state."))) }
+                    p { a .button href=(back) { (t!("Back")) } }
+                } @else if self.is_of_own_agent() && !is_here {
+                    p {
+                        (marked(Mark::Warning, &t!("Only {name}'s own agent can do this. Run the command on its host, or open its page:", name = text(name)))) " "
+                        a href=(self.own_page(scene)) { (self.address(scene)) }
+                    }
+                    p { a .button href=(back) { (t!("Back")) } }
+                } @else { (self.form(scene, &back)) }
+            }
+        }
+    }
+
+    fn form(&self, scene: &Scene<'_>, back: &str) -> Markup {
+        let action = match self.change.kind {
+            OperationKind::Maintain if self.enables => t!("Enable"),
+            OperationKind::Maintain => t!("Disable"),
+            _ => (self.change.title)(),
+        };
+        html! {
+            form .dialog method="post" {
+                (scene.token.field())
+                @if self.change.kind == OperationKind::Maintain && self.enables {
+                    div .field {
+                        label for="reason" { (t!("Reason")) }
+                        input #reason name="reason" value=(self.fields.text("reason")) maxlength="200" autocomplete="off";
+                    }
+                }
+                @if self.change.kind == OperationKind::ForceLeave {
+                    label {
+                        input type="checkbox" name="prune" value="1" checked[self.fields.get("prune").is_some()];
+                        " " (t!("also prune: forget {node} now instead of listing it as left", node = text(&self.node.name)))
+                    }
+                }
+                (change::confirmation(&self.confirmation))
+                (change::buttons(action, back))
+            }
+        }
+    }
+
+    /// The effect of the change on the quorum.
+    fn before(&self, scene: &Scene<'_>) -> Vec<Sentence> {
+        match self.change.kind {
+            OperationKind::Maintain | OperationKind::Transfer => Vec::new(),
+            _ => consequences::quorum(&self.node.name, &scene.links.datacenter, self.impact.as_ref()),
+        }
+    }
+
+    fn after(&self, cluster: &Cluster) -> Vec<Sentence> {
+        let name = &self.node.name;
+        let has_leader = cluster.raft.leader_info().is_some();
+        let server = cluster.servers.iter().find(|server| server.node == *name);
+        match self.change.kind {
+            OperationKind::Leave => consequences::leave(self.impact.is_some(), self.removes_dead),
+            OperationKind::ForceLeave => consequences::force_leave(has_leader),
+            OperationKind::Prune => consequences::prune(name, has_leader),
+            OperationKind::RemovePeer => {
+                consequences::remove_peer(name, server.and_then(|server| server.up), has_leader)
+            }
+            OperationKind::Transfer => consequences::successor(server)
+                .into_iter()
+                .chain([consequences::transfer(cluster.last_gap_ms())])
+                .collect(),
+            _ => consequences::maintenance(name, self.service.as_deref(), self.enables),
+        }
+    }
+
+    /// The address of the agent that makes the change, with the port of this one, and with `https://` where that has TLS.
+    fn address(&self, scene: &Scene<'_>) -> String {
+        let member = self.node.member.as_ref().filter(|_| self.is_of_own_agent());
+        let own = scene.cluster.member(&scene.cluster.node_name);
+        let host = member.or(own).map_or("127.0.0.1", |member| &member.address);
+        let address = shared_go::addr::host_port(host, scene.port);
+        if scene.is_https { format!("https://{address}") } else { address }
+    }
+
+    fn own_page(&self, scene: &Scene<'_>) -> String {
+        let scheme = if scene.is_https { "" } else { "http://" };
+        let page = scene.links.page(&["nodes", &self.node.name, self.change.path]);
+        format!("{scheme}{}{page}", self.address(scene))
+    }
+}
+
+pub(super) fn sentences(sentences: &[Sentence]) -> Markup {
+    html! {
+        @for Sentence { lead, text: words } in sentences {
+            p { @match lead {
+                Lead::Mark(mark) => (marked(*mark, words)),
+                Lead::Label(label) => { span .faint { (label) } " " (text(words)) },
+            } }
+        }
+    }
+}
+
+/// The quorum now, after the change, and after a safer alternative.
+fn impact_table(node: &str, kind: OperationKind, impact: &QuorumImpact) -> Markup {
+    let columns = consequences::quorum_columns(node, kind, impact);
+    html! {
+        table {
+            thead { tr { td {} @for (title, _) in &columns { th scope="col" { (text(title)) } } } }
+            tbody {
+                tr { th scope="row" { (t!("voters")) } @for (_, quorum) in &columns { td {
+                    (quorum.voters) " "
+                    @for _ in 0..quorum.up.min(7) { (glyph(Mark::Good)) }
+                    @for _ in 0..quorum.unseen.min(7) { (glyph(Mark::Unknown)) }
+                    @for _ in 0..quorum.voters.saturating_sub(quorum.up + quorum.unseen).min(7) { (glyph(Mark::Failed)) }
+                } } }
+                tr { th scope="row" { (t!("needs / up")) } @for (_, quorum) in &columns { td { (quorum.need()) " / " (quorum.up) } } }
+                tr { th scope="row" { (t!("can lose")) } @for (_, quorum) in &columns { td {
+                    @if quorum.is_met() { (quorum.spare()) } @else { (marked(Mark::Failed, t!("no quorum"))) }
+                } } }
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The member and the catalog record of a node, and words that several pages have for it.
+
+use std::sync::Arc;
+
+use agent_store::list::{CheckHistory, ListOf, ListRows};
+use agent_store::query::NodeHealth;
+use agent_stream::snapshot::Key;
+use maud::Markup;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::OperationKind;
+use shared_cluster::{member, wording};
+use shared_events::{Body, MemberReport, MemberState, MemberStatus, Pool, consul_server};
+use shared_text::t;
+use shared_time::WallTime;
+
+use crate::elements::marked;
+use crate::failure::Failure;
+use crate::links::ListAddress;
+use crate::request::{PageRequest, Scene};
+
+/// A node as gossip and the catalog know it. At least one of member and record exists.
+pub(super) struct Node {
+    pub(super) name: String,
+    pub(super) member: Option<MemberState>,
+    /// The last report of gossip about the member, and its time.
+    pub(super) report: Option<(MemberReport, WallTime)>,
+    pub(super) record: Option<NodeHealth>,
+    pub(super) histories: Vec<CheckHistory>,
+}
+
+pub(super) async fn load(request: &PageRequest) -> Result<Node, Failure> {
+    let name = request.subject().unwrap_or_default();
+    let member = request.cluster.member(name).cloned();
+    let page = match request.reader.list(ListOf::Node { node: name.to_owned() }, &ListAddress::default()).await {
+        Ok(page) => page,
+        // Without a state there is still the pool.
+        Err(_) if member.is_some() => Arc::default(),
+        Err(failure) => return Err(failure),
+    };
+    let record = match &page.rows {
+        ListRows::Node(record) => record.clone(),
+        _ => None,
+    };
+    let name = match (&record, &member) {
+        (Some(record), _) => record.node.fields.name.clone(),
+        (None, Some(member)) => member.name.clone(),
+        (None, None) => {
+            let text = request.say(|| t!("{name} is neither a member of the pool nor in the catalog.", name));
+            return Err(Failure::NotFound(text));
+        }
+    };
+    let reports = request.web.agent.events.state(|key| matches!(key, Key::Member(Pool::Lan, it) if *it == name));
+    let report = reports.into_iter().find_map(|event| match event.body {
+        Body::Member(report) => Some((report.report().clone(), event.time)),
+        _ => None,
+    });
+    Ok(Node { name, member, report, record, histories: page.histories.clone() })
+}
+
+impl Node {
+    /// Whether the node has the check with this ID, which maintenance mode registers.
+    pub(super) fn is_in_maintenance(&self, check: &str) -> bool {
+        self.record.as_ref().is_some_and(|record| record.checks.iter().any(|it| it.fields.id == check))
+    }
+}
+
+/// Whether the node has an agent that could make the change itself.
+pub(super) fn applies(node: &Node, kind: OperationKind) -> bool {
+    node.member.as_ref().is_some_and(|member| kind.applies_to(member.status))
+}
+
+/// `Quorate 0.1.0` or `Consul 1.8.7`. Empty if the member is no agent.
+pub(super) fn program(member: &MemberState) -> String {
+    consul_server::program(&member.tags).unwrap_or_default()
+}
+
+/// The status of a member, or its role in Raft: `★ leader`.
+pub(super) fn status(scene: &Scene<'_>, name: &str, status: Option<MemberStatus>) -> Markup {
+    let server = scene.cluster.servers.iter().find(|server| server.node == name && !name.is_empty());
+    match (status, server) {
+        (Some(MemberStatus::Alive), Some(server)) => marked(wording::server_mark(server), wording::role_word(server)),
+        (Some(status), _) => marked(status.into(), member::status_word(status)),
+        (None, _) => marked(Mark::Quiet, "external"),
+    }
+}

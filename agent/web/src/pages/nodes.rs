@@ -1,0 +1,133 @@
+//! The list of nodes, with the failed and left ones.
+
+use std::collections::HashMap;
+
+use agent_acl::Resource;
+use agent_store::list::{ListOf, ListPage, ListRows, ListedMember, ListedNode};
+use agent_stream::snapshot::Key;
+use maud::{Markup, html};
+use shared_cluster::member;
+use shared_events::{Body, MemberState, MemberStatus, Pool};
+use shared_text::{format, t};
+use shared_time::WallTime;
+
+use super::node_record::{program, status};
+use crate::elements::{self, Age, Column, column, health, marked, text};
+use crate::failure::Failure;
+use crate::links::ListAddress;
+use crate::lists::list_of_no_state;
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
+
+const COLUMNS: &[Column] = &[
+    column("NODE", "node", "name"),
+    column("STATUS", "status", "tight"),
+    column("TYPE", "type", "tight rank-1"),
+    column("ADDRESS", "address", "tight rank-1"),
+    column("SERVICES", "services", "number tight rank-2"),
+    column("CHECKS", "checks", "tight"),
+    column("AGENT", "agent", "tight rank-2"),
+    column("SINCE", "", "number tight rank-2"),
+];
+
+pub(crate) async fn page(request: PageRequest) -> PageResult {
+    let address = request.list_address(&[]);
+    let members = &request.cluster.members;
+    let page = match request.reader.list(with_members(members, |it| it.status != MemberStatus::Alive), &address).await {
+        // The pool is known also without a state.
+        Err(Failure::NoState | Failure::Backend(_)) => list_of_no_state(with_members(members, |_| true), &address)?,
+        answered => answered?,
+    };
+    let ListRows::Nodes(rows) = &page.rows else { return Err(Failure::WrongAnswer) };
+    let since = changed_at(&request, rows);
+    View::new("members catalog raft", move |scene| Drawn {
+        title: t!("Nodes").to_owned(),
+        content: draw(scene, &address, &page, &since),
+    })
+    .reply()
+}
+
+/// The nodes, and what gossip adds: the members that are selected, and programs other than the most frequent one.
+fn with_members(members: &[MemberState], is_selected: fn(&MemberState) -> bool) -> ListOf {
+    let programs: Vec<String> = members.iter().map(program).collect();
+    let mut counts: HashMap<&str, usize> = HashMap::new();
+    programs.iter().for_each(|program| *counts.entry(program).or_default() += 1);
+    let common =
+        counts.into_iter().max_by_key(|(program, count)| (*count, *program)).map_or("", |(program, _)| program);
+    let listed = members.iter().zip(&programs).filter(|(it, program)| is_selected(it) || *program != common);
+    let listed = listed.map(|(it, program)| ListedMember {
+        name: it.name.clone(),
+        address: it.address.clone(),
+        status: it.status,
+        is_server: member::is_server(it),
+        build: program.clone(),
+    });
+    ListOf::Nodes { members: listed.collect(), build: common.to_owned() }
+}
+
+/// When gossip last reported a change of these members.
+fn changed_at(request: &PageRequest, rows: &[ListedNode]) -> HashMap<String, WallTime> {
+    let is_shown = |name: &String| rows.iter().any(|row| row.name == *name);
+    let events = &request.web.agent.events;
+    let reports = events.state(|key| matches!(key, Key::Member(Pool::Lan, name) if is_shown(name)));
+    let times = reports.into_iter().filter_map(|event| match event.body {
+        Body::Member(report) => Some((report.state().name.clone(), event.time)),
+        _ => None,
+    });
+    times.collect()
+}
+
+fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, since: &HashMap<String, WallTime>) -> Markup {
+    let ListRows::Nodes(rows) = &page.rows else { return Markup::default() };
+    html! {
+        div .title {
+            h1 { (t!("Nodes")) }
+            @for status in [MemberStatus::Failed, MemberStatus::Suspect, MemberStatus::Leaving, MemberStatus::Left] {
+                @let count = scene.cluster.count(status);
+                @let word = member::status_word(status);
+                @if count > 0 { a href=(elements_query(word)) { (marked(status.into(), &format!("{} {word}", format::count(count as u64)))) } }
+            }
+            div .actions { a href=(scene.links.page(&["join"])) aria-keyshortcuts="J" { (t!("Join")) } }
+        }
+        (elements::filter(scene, &[Resource::Node], address, page, "status!=alive or type=server"))
+        div .scroll { table {
+            (elements::table_head(COLUMNS, address, "status"))
+            tbody { @for row in rows { (node_row(scene, row, since.get(&row.name))) } }
+        } }
+        @if rows.is_empty() { (elements::empty(scene, &[Resource::Node], page.total, t!("no nodes"))) }
+        (elements::pager(address, page.matched))
+    }
+}
+
+fn elements_query(status: &str) -> String {
+    crate::links::query([("filter", &*format!("status={status}"))])
+}
+
+fn node_row(scene: &Scene<'_>, row: &ListedNode, since: Option<&WallTime>) -> Markup {
+    html! {
+        tr data-key=(row.name) {
+            th .name scope="row" { a href=(scene.links.node(&row.name)) { (text(&row.name)) } }
+            td .tight { (status(scene, &row.name, row.status)) }
+            td .tight .rank-1 { (kind(scene, row)) }
+            td .tight .rank-1 { (text(&row.address)) }
+            td .number .tight .rank-2 {
+                @if elements::is_hidden(scene, &[Resource::Service], row.services) { "?" }
+                @else { (format::count(row.services.into())) }
+            }
+            td .tight { (health(row.checks)) }
+            td .tight .rank-2 { (text(&row.build)) }
+            td .number .tight .rank-2 {
+                @if let Some(since) = since { (Age { since: *since, now: scene.cluster.now }) } @else { span .faint { "-" } }
+            }
+        }
+    }
+}
+
+fn kind(scene: &Scene<'_>, row: &ListedNode) -> &'static str {
+    // The state knows a server by the service `consul`, which the token may not read.
+    let is_server = || scene.cluster.member(&row.name).is_some_and(member::is_server);
+    match row.status {
+        None => "external",
+        Some(_) if row.is_server || is_server() => "server",
+        Some(_) => "client",
+    }
+}

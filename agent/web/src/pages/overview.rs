@@ -1,0 +1,321 @@
+//! The overview: servers, what the loss of each does, elections, problems, checks and events. Order, words and
+//! arithmetic are those of the console's Overview.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use agent_store::list::{ListOf, ListPage, ListQuery, ListRows};
+use agent_store::query::Check;
+use agent_stream::snapshot::Key;
+use maud::{Markup, html};
+use shared_cluster::attention::{CheckReport, Concern, Concerns};
+use shared_cluster::health::{Health, is_flapping};
+use shared_cluster::impact::{CrashResult, impacts};
+use shared_cluster::mark::Mark;
+use shared_cluster::registration::Unregistered;
+use shared_cluster::server::{ServerRole, ServerRow};
+use shared_cluster::wording::{consequence, lost, role_word, server_mark, vote_word};
+use shared_events::{Body, MemberStatus, Pool};
+use shared_text::{format, t};
+use shared_time::WallTime;
+
+use super::service::{flapping, history, recent_changes, since};
+use super::services::SHOWN;
+use super::{elections, events};
+use crate::elements::{self, Age, first_line, glyph, health, marked, text};
+use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, View};
+
+/// Rows of the shorter lists.
+const ELECTIONS: usize = 5;
+const CHECKS: usize = 20;
+const EVENTS: usize = 15;
+/// Problems shown. The nodes and services have them all.
+const CONCERNS: usize = 30;
+
+pub(crate) async fn page(request: PageRequest) -> PageResult {
+    let root = request.links.overview();
+    if !request.tail.is_empty() {
+        return Ok(Reply::SeeOther(root));
+    }
+    request.reader.require_servers()?;
+    let of = ListOf::Problems;
+    let rows = ListQuery { of, filter: String::new(), order: String::new(), skip: 0, rows_max: 200 };
+    let checks = request.reader.rows(rows).await.ok();
+    let members = changed_members(&request);
+    let unregistered = unregistered(&request).await;
+    let lines = events::lines(&request, None, is_important, 0, EVENTS);
+    View::new("catalog replication events", move |scene| Drawn {
+        title: t!("Overview").to_owned(),
+        content: draw(scene, checks.as_ref(), &members, &unregistered, &lines),
+    })
+    .reply()
+}
+
+/// Sessions and locks are frequent: the overview has only those that were lost.
+fn is_important(line: &events::Line) -> bool {
+    !matches!(line.event.body, Body::Session(_) | Body::Lock(_)) || line.mark == Mark::Warning
+}
+
+/// When gossip reported the members that need attention, and in which words.
+fn changed_members(request: &PageRequest) -> Vec<(String, WallTime, Option<String>)> {
+    let is_concern = |name: &str| {
+        request.cluster.member(name).is_some_and(|it| !matches!(it.status, MemberStatus::Alive | MemberStatus::Left))
+    };
+    if request.cluster.members.iter().all(|member| !is_concern(&member.name)) {
+        return Vec::new();
+    }
+    let names: HashSet<&str> = request
+        .cluster
+        .members
+        .iter()
+        .filter(|it| !matches!(it.status, MemberStatus::Alive | MemberStatus::Left))
+        .map(|it| it.name.as_str())
+        .collect();
+    let reports = request
+        .web
+        .agent
+        .events
+        .state(|key| matches!(key, Key::Member(Pool::Lan, name) if names.contains(name.as_str())));
+    let notes = reports.into_iter().filter_map(|event| match event.body {
+        Body::Member(report) => {
+            let by =
+                report.report().provenance.suspected_by.first().or(report.report().provenance.from.as_ref()).cloned();
+            Some((report.state().name.clone(), event.time, by))
+        }
+        _ => None,
+    });
+    notes.collect()
+}
+
+/// The clients that should have registered with the servers by now.
+async fn unregistered(request: &PageRequest) -> Unregistered {
+    let of = ListOf::Nodes { members: Vec::new(), build: String::new() };
+    let filter = "registered=no type=client".to_owned();
+    let rows = ListQuery { of, filter, order: "node".to_owned(), skip: 0, rows_max: 500 };
+    let Ok(page) = request.reader.rows(rows).await else { return Unregistered::default() };
+    let ListRows::Nodes(rows) = &page.rows else { return Unregistered::default() };
+    if rows.is_empty() {
+        return Unregistered::default();
+    }
+    let names: HashSet<&str> = rows.iter().map(|row| row.name.as_str()).collect();
+    let events = &request.web.agent.events;
+    let reports = events.state(|key| matches!(key, Key::Member(Pool::Lan, name) if names.contains(name.as_str())));
+    let since: HashMap<&str, WallTime> = reports
+        .iter()
+        .filter_map(|event| match &event.body {
+            Body::Member(report) => Some((report.state().name.as_str(), event.time)),
+            _ => None,
+        })
+        .collect();
+    let members = request.cluster.members.iter().map(|member| (member, since.get(member.name.as_str()).copied()));
+    let found = Unregistered::among(members, request.cluster.now, |name| names.contains(name));
+    // Nodes after the last row of the page are counted too.
+    let more = if found.count == 0 { 0 } else { (page.matched as usize).saturating_sub(rows.len()) };
+    Unregistered { count: found.count + more, ..found }
+}
+
+fn draw(
+    scene: &Scene<'_>,
+    checks: Option<&Arc<ListPage>>,
+    members: &[(String, WallTime, Option<String>)],
+    unregistered: &Unregistered,
+    lines: &[events::Line],
+) -> Markup {
+    html! {
+        h1 .unseen { (t!("Overview")) }
+        div .panels .uneven { (servers(scene)) (impact(scene)) }
+        section .panel aria-labelledby="elections" {
+            header { h2 #elections { (t!("Elections")) } a href=(scene.links.page(&["elections"])) { (t!("all")) } }
+            (elections::table(scene, ELECTIONS))
+        }
+        div .panels .even { (attention(scene, &concerns(scene, checks, members, unregistered))) (check_panel(scene, checks)) }
+        section .panel aria-labelledby="events" {
+            header { h2 #events { (t!("Events")) } a href=(scene.links.page(&["events"])) { (t!("all")) } }
+            div .scroll { table { tbody { @for line in lines { (events::event_row(scene, line)) } } } }
+            @if lines.is_empty() { p .empty { (t!("no events")) } }
+        }
+    }
+}
+
+fn servers(scene: &Scene<'_>) -> Markup {
+    let rows = &scene.cluster.servers;
+    html! {
+        section .panel aria-labelledby="servers" {
+            header {
+                h2 #servers { (t!("Servers")) }
+                a href=(scene.links.page(&["join"])) aria-keyshortcuts="J" { (t!("Join")) }
+            }
+            @if rows.is_empty() { p .empty { (t!("no server is known yet")) } } @else {
+                div .scroll { table {
+                    thead { tr {
+                        th scope="col" { "NODE" } th .rank-2 scope="col" { "ADDRESS" } th .tight scope="col" { "ROLE" }
+                        th .tight .rank-1 scope="col" { "VOTE" } th .number .tight .rank-1 scope="col" { "TERM" }
+                        th .number .tight .rank-2 scope="col" { "INDEX" } th .number .tight scope="col" { "LAG" }
+                        th .number .tight .rank-1 scope="col" { "CONTACT" }
+                    } }
+                    tbody { @for row in rows { (server_row(scene, row)) } }
+                } }
+            }
+        }
+    }
+}
+
+fn server_row(scene: &Scene<'_>, row: &ServerRow) -> Markup {
+    let number = |value: Option<u64>| value.map_or("?".to_owned(), format::count);
+    let is_quiet = matches!(row.role, ServerRole::Leader | ServerRole::Unconfirmed) || row.up == Some(false);
+    let contact = row.progress.contact_ms.map_or("?".to_owned(), format::millis);
+    html! {
+        tr data-key=(row.id) {
+            th .name scope="row" {
+                @if row.node.is_empty() { (text(row.name())) } @else { a href=(scene.links.node(&row.node)) { (text(row.name())) } }
+            }
+            td .rank-2 { (text(&row.address)) }
+            td .tight { (marked(server_mark(row), role_word(row))) }
+            td .tight .rank-1 { (vote_word(row.vote)) }
+            td .number .tight .rank-1 { (number(row.progress.term)) }
+            td .number .tight .rank-2 { (number(row.progress.last_log)) }
+            td .number .tight { (number(row.behind)) }
+            td .number .tight .rank-1 { @if is_quiet { "-" } @else { (contact) } }
+        }
+    }
+}
+
+/// The quorum after a crash of each server.
+fn impact(scene: &Scene<'_>) -> Markup {
+    let rows = impacts(&scene.cluster.servers);
+    html! {
+        section .panel aria-labelledby="impact" {
+            header { h2 #impact { (t!("If this node fails")) } }
+            @if rows.is_empty() { p .empty { (t!("the voters are unknown")) } } @else {
+                div .scroll { table {
+                    thead { tr {
+                        th scope="col" { "LOSE" } th .number .tight scope="col" { "LEFT" }
+                        th .number .tight scope="col" { "NEED" } th .tight scope="col" { "THEN" }
+                    } }
+                    tbody { @for row in &rows {
+                        @let (mark, words) = consequence(row);
+                        @let left = if row.result == CrashResult::Unknown { "?".to_owned() } else { row.left.to_string() };
+                        tr {
+                            th .name scope="row" { (text(&lost(&row.lost))) @if row.leader { " " (glyph(Mark::Leader)) } }
+                            td .number .tight { (left) }
+                            td .number .tight { (row.need) }
+                            td .tight { (marked(mark, &words)) }
+                        }
+                    } }
+                } }
+            }
+        }
+    }
+}
+
+fn attention(scene: &Scene<'_>, rows: &[Concern]) -> Markup {
+    html! {
+        section .panel aria-labelledby="attention" {
+            header { h2 #attention { (t!("Needs attention")) } @if !rows.is_empty() { span { (rows.len()) } } }
+            @if rows.is_empty() { p .empty { (t!("nothing")) } } @else {
+                div .scroll { table { tbody { @for row in rows.iter().take(CONCERNS) { (concern(scene, row)) } } } }
+            }
+        }
+    }
+}
+
+fn concerns(
+    scene: &Scene<'_>,
+    checks: Option<&Arc<ListPage>>,
+    members: &[(String, WallTime, Option<String>)],
+    unregistered: &Unregistered,
+) -> Vec<Concern> {
+    let mut concerns = Concerns::default();
+    let cluster = scene.cluster;
+    let is_partial = cluster.raft.is_view_partial();
+    if is_partial {
+        let unreachable = cluster.count(MemberStatus::Failed) + cluster.count(MemberStatus::Suspect);
+        concerns.partial_view(&cluster.node_name, unreachable);
+    }
+    for member in cluster.members.iter().filter(|_| !is_partial) {
+        let report = members.iter().find(|(name, ..)| *name == member.name);
+        let note = report.and_then(|(_, _, by)| by.as_ref().map(|by| t!("by {from}", from = by)));
+        concerns.member(member, report.map(|(_, at, _)| *at), note.as_deref());
+    }
+    concerns.registrations(unregistered);
+    concerns.servers(&scene.cluster.servers, &scene.cluster.raft);
+    if let Some(page) = checks
+        && let ListRows::Problems(rows) = &page.rows
+    {
+        for check in rows {
+            let fields = &check.fields;
+            let history = history(&page.histories, check);
+            concerns.check(&CheckReport {
+                node: &check.node,
+                id: &fields.id,
+                service: &check.service_name,
+                health: Health::parse(fields.status.as_str()),
+                output: &first_line(&fields.output),
+                since: history.map(|history| WallTime::from_micros(history.changed_at)),
+                flaps: Some(recent_changes(scene, history)).filter(|count| is_flapping(*count)),
+                member: scene.cluster.member(&check.node).map(|member| member.status),
+            });
+        }
+    }
+    if let (Some(protection), cluster) = (&scene.cluster.protection, scene.cluster) {
+        let address = cluster.member(&cluster.node_name).map_or("", |member| &member.address);
+        concerns.protection(protection, address);
+    }
+    concerns.certificates(&scene.cluster.certificates, scene.cluster.now);
+    concerns.into_rows()
+}
+
+fn concern(scene: &Scene<'_>, row: &Concern) -> Markup {
+    html! {
+        tr data-key={ (row.what) "/" (row.subject) "/" (row.text) } {
+            td .tight { (marked(row.mark, &row.what)) }
+            th .name scope="row" {
+                @match &row.member {
+                    Some(member) => a href=(scene.links.node(member)) { (text(&row.subject)) },
+                    None => (text(&row.subject)),
+                }
+            }
+            td .wide { (text(&row.text)) }
+            td .number .tight { @if let Some(since) = row.since { (Age { since, now: scene.cluster.now }) } }
+        }
+    }
+}
+
+fn check_panel(scene: &Scene<'_>, checks: Option<&Arc<ListPage>>) -> Markup {
+    let rows: &[Arc<Check>] = match checks.map(|page| &page.rows) {
+        Some(ListRows::Problems(rows)) => rows,
+        _ => &[],
+    };
+    let is_hidden = checks.is_some_and(|page| elements::is_hidden(scene, SHOWN, page.counts.total()));
+    html! {
+        section .panel aria-labelledby="checks" {
+            header {
+                h2 #checks { (t!("Checks")) }
+                @if let Some(page) = checks { span { (health(page.counts)) } }
+                @if is_hidden { span { "?" } }
+                a href=(scene.links.page(&["services"])) { (t!("Services")) }
+            }
+            @if checks.is_none() { p .empty { (t!("no data yet")) } }
+            @else if is_hidden { p .empty { (t!("the token can read none")) } }
+            @else if rows.is_empty() { p .empty { (t!("all checks pass")) } }
+            @else { div .scroll { table { tbody {
+                @for check in rows.iter().take(CHECKS) { (check_row(scene, check, checks)) }
+            } } } }
+            @if checks.is_some() && !is_hidden { (elements::partial(scene, SHOWN)) }
+        }
+    }
+}
+
+fn check_row(scene: &Scene<'_>, check: &Check, page: Option<&Arc<ListPage>>) -> Markup {
+    let history = page.and_then(|page| history(&page.histories, check));
+    let subject = if check.service_name.is_empty() { &check.fields.name } else { &check.service_name };
+    html! {
+        tr data-key={ (check.node) "/" (check.fields.id) } {
+            td .tight { (super::service::check_status(check)) }
+            th .name scope="row" { a href=(scene.links.node(&check.node)) { (text(subject)) } }
+            td .rank-1 { (text(&check.node)) }
+            td .wide { (first_line(&check.fields.output)) (flapping(scene, history)) }
+            td .number .tight { (since(scene, history)) }
+        }
+    }
+}

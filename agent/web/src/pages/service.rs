@@ -1,0 +1,136 @@
+//! One service with its instances.
+
+use std::sync::Arc;
+
+use agent_store::list::{CheckHistory, ListOf, ListPage, ListRows};
+use agent_store::query::{Check, InstanceHealth};
+use maud::{Markup, html};
+use shared_cluster::health::{Health, is_flapping, is_maintenance};
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::services::SHOWN;
+use crate::elements::{self, Age, Column, column, first_line, health, host_port, marked, text};
+use crate::failure::Failure;
+use crate::links::ListAddress;
+use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, View};
+
+const COLUMNS: &[Column] = &[
+    column("NODE", "node", "name"),
+    column("ID", "id", "rank-2"),
+    column("ADDRESS", "address", "tight rank-1"),
+    column("STATUS", "status", "tight"),
+    column("CHECK", "", "wide rank-2"),
+    column("SINCE", "", "number tight rank-3"),
+];
+
+/// Tags shown of each instance. The page of its node has them all.
+const TAGS_MAX: usize = 20;
+/// The period in which the state counts status changes.
+const RECENT_US: u64 = 10 * 60 * 1_000_000;
+
+pub(crate) async fn page(request: PageRequest) -> PageResult {
+    let name = request.subject().unwrap_or_default().to_owned();
+    // Consul: an instance has an address of its own, which ends in node and ID.
+    if let [_, tab, node, id, ..] = &request.tail[..]
+        && tab == "instances"
+    {
+        return Ok(Reply::SeeOther(format!("{}#{}", request.links.node(node), anchor(id))));
+    }
+    let address = request.list_address(&[]);
+    let page = request.reader.list(ListOf::Instances { service: name.clone() }, &address).await?;
+    if page.total == 0 {
+        let text = request.say(|| t!("No instance of {name} is registered now.", name));
+        return Err(Failure::NotFound(text));
+    }
+    View::new("catalog", move |scene| Drawn { content: draw(scene, &name, &address, &page), title: name }).reply()
+}
+
+/// The ID of the element that has a service instance on the page of its node.
+pub(super) fn anchor(id: &str) -> String {
+    shared_go::url::query(&format!("service-{id}"))
+}
+
+fn draw(scene: &Scene<'_>, name: &str, address: &ListAddress, page: &ListPage) -> Markup {
+    let ListRows::Instances(rows) = &page.rows else { return Markup::default() };
+    html! {
+        div .title { h1 { (text(name)) } (health(page.counts)) }
+        (elements::filter(scene, SHOWN, address, page, "status=critical meta.rack=3"))
+        div .scroll { table {
+            (elements::table_head(COLUMNS, address, "status"))
+            tbody { @for row in rows { (instance(scene, row, &page.histories)) } }
+        } }
+        @if rows.is_empty() { p .empty { (t!("no instance matches")) } }
+        (elements::pager(address, page.matched))
+    }
+}
+
+fn instance(scene: &Scene<'_>, row: &InstanceHealth, histories: &[CheckHistory]) -> Markup {
+    let (node, service) = (&row.node.fields, &row.service.fields);
+    let link = format!("{}#{}", scene.links.node(&node.name), anchor(&service.id));
+    let at = if service.address.is_empty() { &node.address } else { &service.address };
+    let deciding = deciding_check(&row.checks);
+    let history = deciding.and_then(|check| history(histories, check));
+    html! {
+        tr data-key={ (node.name) "/" (service.id) } {
+            th .name scope="row" { a href=(link) { (text(&node.name)) } }
+            td .rank-2 { (text(&service.id)) }
+            td .tight .rank-1 { (text(&host_port(at, service.port))) }
+            td .tight { (instance_status(&row.checks)) }
+            td .wide .rank-2 {
+                @if let Some(check) = deciding {
+                    (text(&check.fields.name)) " " span .faint { (first_line(&check.fields.output)) }
+                    (flapping(scene, history))
+                }
+                @for tag in service.tags.iter().take(TAGS_MAX) { " " span .tag { (text(tag)) } }
+            }
+            td .number .tight .rank-3 { (since(scene, history)) }
+        }
+    }
+}
+
+/// The worst check, which determines the status. Maintenance comes first, then checks of the service itself.
+pub(super) fn deciding_check(checks: &[Arc<Check>]) -> Option<&Arc<Check>> {
+    checks.iter().min_by_key(|check| {
+        let fields = &check.fields;
+        (Health::parse(fields.status.as_str()), !is_maintenance(&fields.id), fields.service_id.is_empty())
+    })
+}
+
+fn instance_status(checks: &[Arc<Check>]) -> Markup {
+    match deciding_check(checks) {
+        _ if checks.iter().any(|check| is_maintenance(&check.fields.id)) => marked(Mark::Suspect, "maint"),
+        Some(check) => check_status(check),
+        None => marked(Mark::Good, "passing"),
+    }
+}
+
+pub(super) fn check_status(check: &Check) -> Markup {
+    let status = check.fields.status.as_str();
+    let word = if is_maintenance(&check.fields.id) { "maint" } else { status };
+    marked(wording::check_mark(&check.fields.id, Health::parse(status)), word)
+}
+
+pub(super) fn history<'a>(histories: &'a [CheckHistory], check: &Check) -> Option<&'a CheckHistory> {
+    histories.iter().find(|history| history.node == check.node && history.check == check.fields.id)
+}
+
+/// The age of the current status, if this agent's server saw it begin.
+pub(super) fn since(scene: &Scene<'_>, history: Option<&CheckHistory>) -> Markup {
+    let since = history.map(|history| WallTime::from_micros(history.changed_at));
+    html! { @if let Some(since) = since { (Age { since, now: scene.cluster.now }) } @else { span .faint { "-" } } }
+}
+
+/// The number of recent status changes. The state counts up to its last log entry, and a quiet cluster writes none.
+pub(super) fn recent_changes(scene: &Scene<'_>, history: Option<&CheckHistory>) -> usize {
+    let age = |history: &CheckHistory| scene.cluster.now.micros_since(WallTime::from_micros(history.changed_at));
+    history.filter(|history| age(history) <= RECENT_US).map_or(0, |history| history.recent as usize)
+}
+
+/// `flapped 4x in 10m`
+pub(super) fn flapping(scene: &Scene<'_>, history: Option<&CheckHistory>) -> Markup {
+    let count = recent_changes(scene, history);
+    html! { @if is_flapping(count) { " " (marked(Mark::Warning, &t!("flapped {count}x in 10m", count))) } }
+}

@@ -1,0 +1,69 @@
+//! The list of services.
+
+use agent_acl::Resource;
+use agent_store::command::CheckStatus;
+use agent_store::list::{ListOf, ListPage, ListRows, ListedService};
+use maud::{Markup, html};
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+
+use crate::elements::{self, Column, column, health, marked, text};
+use crate::failure::Failure;
+use crate::links::ListAddress;
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
+
+/// The data of the list.
+pub(super) const SHOWN: &[Resource] = &[Resource::Node, Resource::Service];
+
+const COLUMNS: &[Column] = &[
+    column("SERVICE", "service", "name"),
+    column("STATUS", "status", "tight"),
+    column("INSTANCES", "instances", "number tight"),
+    column("HEALTH", "critical", "tight"),
+    column("TAGS", "", "rank-1"),
+];
+
+pub(crate) async fn page(request: PageRequest) -> PageResult {
+    let address = request.list_address(&[]);
+    let page = request.reader.list(ListOf::Services, &address).await?;
+    if !matches!(page.rows, ListRows::Services(_)) {
+        return Err(Failure::WrongAnswer);
+    }
+    View::new("catalog", move |scene| Drawn { title: t!("Services").to_owned(), content: draw(scene, &address, &page) })
+        .reply()
+}
+
+fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
+    let ListRows::Services(rows) = &page.rows else { return Markup::default() };
+    html! {
+        div .title { h1 { (t!("Services")) } (health(page.counts)) }
+        (elements::filter(scene, SHOWN, address, page, "status=critical meta.rack=3"))
+        div .scroll { table {
+            (elements::table_head(COLUMNS, address, "status"))
+            tbody { @for row in rows { (service_row(scene, row)) } }
+        } }
+        @if rows.is_empty() { (elements::empty(scene, SHOWN, page.total, t!("no services"))) }
+        (elements::pager(address, page.matched))
+    }
+}
+
+fn service_row(scene: &Scene<'_>, row: &ListedService) -> Markup {
+    html! {
+        tr data-key=(row.name) {
+            th .name scope="row" { a href=(scene.links.service(&row.name)) { (text(&row.name)) } }
+            td .tight { (status(row.counts.worst())) }
+            td .number .tight { (format::count(row.counts.total().into())) }
+            td .tight { (health(row.counts)) }
+            td .rank-1 { @for tag in row.tags.iter().take(20) { span .tag { (text(tag)) } " " } }
+        }
+    }
+}
+
+pub(super) fn status(worst: Option<CheckStatus>) -> Markup {
+    match worst {
+        Some(CheckStatus::Critical) => marked(Mark::Failed, "critical"),
+        Some(CheckStatus::Warning) => marked(Mark::Warning, "warning"),
+        Some(CheckStatus::Passing) => marked(Mark::Good, "passing"),
+        None => marked(Mark::Quiet, "-"),
+    }
+}

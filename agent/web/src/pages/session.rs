@@ -1,0 +1,145 @@
+//! One session with its locks, and the dialog that ends it.
+
+use std::sync::Arc;
+
+use agent_store::command::SessionBehavior;
+use agent_store::list::{ListOf, ListPage, ListQuery, ListRows};
+use agent_store::query::{Query, Session};
+use agent_stream::Filter;
+use maud::{Markup, html};
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::event_text;
+use shared_cluster::locks::LockLog;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::Confirmation;
+use shared_events::{Body, Level, SessionEvent};
+use shared_text::{format, t};
+use uuid::Uuid;
+
+use super::{lock, sessions};
+use crate::change::{self, Outcome};
+use crate::elements::{marked, text};
+use crate::failure::Failure;
+use crate::links::{ListAddress, ROWS};
+use crate::notices::Notice;
+use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
+
+pub(super) async fn page(request: PageRequest) -> PageResult {
+    let id = request.subject().unwrap_or_default().to_owned();
+    let found = match Uuid::parse_str(&id) {
+        Ok(id) => lock::find_session(&request, id).await?,
+        Err(_) => None,
+    };
+    let Some(session) = found else { return Err(ended(&request, &id)) };
+    let of = ListQuery {
+        of: ListOf::Locks,
+        filter: format!("id={}", session.fields.id),
+        order: String::new(),
+        skip: 0,
+        rows_max: ROWS,
+    };
+    let locks = request.reader.rows(of).await?;
+    if request.action() == "end" {
+        return end(request, session, locks.matched).await;
+    }
+    let log = lock::log(&request);
+    View::new("sessions kv", move |scene| Drawn {
+        title: lock::name(&session),
+        content: draw(scene, &session, &locks, &log),
+    })
+    .reply()
+}
+
+/// The reason why there is no such session, if this agent has the event of its end.
+fn ended(request: &PageRequest, id: &str) -> Failure {
+    let filter = Filter { kinds: ["session"].into(), level: Level::Info, node: None, own_only: false };
+    let end = request.web.agent.events.newest(&filter).find(|event| {
+        request.reader.may_read(event)
+            && matches!(&event.body, Body::Session(SessionEvent::Ended { session, .. }) if session.session_id == id)
+    });
+    Failure::NotFound(request.say(|| match end.and_then(|event| event_text::line(&event.body)) {
+        Some((_, text)) => text,
+        None => t!("There is no session {id}: it may have ended.", id),
+    }))
+}
+
+fn draw(scene: &Scene<'_>, session: &Session, locks: &ListPage, log: &LockLog) -> Markup {
+    let fields = &session.fields;
+    let checks: Vec<&str> = fields.check_ids().collect();
+    let rows = if let ListRows::Locks(rows) = &locks.rows { rows.as_slice() } else { &[] };
+    let id = fields.id.to_string();
+    html! {
+        div .title {
+            h1 { (text(&lock::name(session))) }
+            div .actions { a href=(scene.links.page(&["sessions", &id, "end"])) aria-keyshortcuts="X" { (t!("End session")) } }
+        }
+        dl .facts {
+            dt { "ID" } dd .code { (id) }
+            dt { (t!("Node")) } dd { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
+            dt { "TTL" } dd { @if fields.ttl().is_none() { (t!("does not expire")) } @else { (sessions::ttl(session)) } }
+            dt { (t!("Lock delay")) } dd { (format::millis(millis(session))) }
+            dt { (t!("At its end")) } dd { (effect(session)) }
+            @if !checks.is_empty() { dt { (t!("Checks")) } dd { (text(&checks.join(", "))) } }
+        }
+        section .panel aria-labelledby="locks" {
+            header { h2 #locks { (t!("Locks")) } }
+            (sessions::locks_table(scene, &ListAddress::default(), locks.total, rows, log))
+            @if locks.matched as usize > rows.len() {
+                p .faint { (t!("{matched} of {total}", matched = rows.len(), total = locks.matched)) }
+            }
+        }
+    }
+}
+
+fn millis(session: &Session) -> u64 {
+    u64::try_from(session.fields.lock_delay.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The effect of the session's end on its keys.
+fn effect(session: &Session) -> &'static str {
+    match session.fields.behavior {
+        SessionBehavior::Release => t!("its keys are released"),
+        SessionBehavior::Delete => t!("its keys are deleted"),
+    }
+}
+
+/// Asks before the session is ended.
+async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageResult {
+    let id = session.fields.id;
+    let mut notice = None;
+    if let Submission::Genuine(fields) = &request.submission {
+        let outcome = match change::is_confirmed(&Confirmation::Yes, fields.text("confirm")) {
+            true => change::send(&request, &ChangeRequest::EndSession { id: id.to_string() }).await,
+            false => Outcome::unconfirmed(&request),
+        };
+        let text = match outcome {
+            Outcome::Done(_) => {
+                request.reader.settle(Query::Session { id }).await;
+                let text = request.say(|| t!("session ended: {name}", name = lock::name(&session)));
+                return Ok(request.done(&request.links.page(&["sessions"]), Notice { mark: Mark::Good, text }));
+            }
+            Outcome::Conflict => String::new(),
+            Outcome::Refused(text) => text,
+        };
+        notice = Some(Notice { mark: Mark::Failed, text });
+    }
+    let draw = move |scene: &Scene<'_>| {
+        let (name, back) = (lock::name(&session), scene.links.session(&id.to_string()));
+        let delay = format::millis(millis(&session));
+        let content = html! {
+            h1 { (t!("End session")) " " (text(&name)) }
+            form .dialog method="post" {
+                (scene.token.field())
+                p { (marked(Mark::Warning, t!("Its program loses its locks, maybe without noticing."))) }
+                p {
+                    (t!("Locks")) ": " (format::count(locks.into()))
+                    @if locks > 0 { "; " (effect(&session)) "; " (t!("locked again after {delay} at the earliest", delay)) }
+                }
+                (change::confirmation(&Confirmation::Yes))
+                (change::buttons(t!("End session"), &back))
+            }
+        };
+        Drawn { title: format!("{}: {name}", t!("End session")), content }
+    };
+    View { notice, ..View::new("sessions kv", draw) }.reply()
+}

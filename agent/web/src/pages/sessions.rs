@@ -1,0 +1,145 @@
+//! The list of sessions, and the list of locks.
+
+use agent_acl::Resource;
+use agent_store::list::{ListOf, ListPage, ListRows, ListedLock, ListedSession};
+use agent_store::query::Session;
+use maud::{Markup, html};
+use shared_cluster::locks::LockLog;
+use shared_text::{format, t};
+
+use super::lock;
+use crate::elements::{self, Age, Column, column, text};
+use crate::failure::Failure;
+use crate::links::ListAddress;
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
+
+/// The data of both lists.
+const SHOWN: &[Resource] = &[Resource::Session, Resource::Key];
+
+const SESSIONS: &[Column] = &[
+    column("SESSION", "session", "name"),
+    column("NODE", "node", "tight"),
+    column("TTL", "ttl", "number tight rank-1"),
+    column("LOCKS", "locks", "number tight"),
+    column("ID", "", "tight rank-3"),
+];
+
+const LOCKS: &[Column] = &[
+    column("KEY", "key", "name"),
+    column("SESSION", "session", ""),
+    column("NODE", "node", "tight rank-1"),
+    column("SINCE", "", "number tight"),
+];
+
+pub(super) async fn page(request: PageRequest) -> PageResult {
+    let address = request.list_address(&[]);
+    let page = request.reader.list(ListOf::Sessions, &address).await?;
+    if !matches!(page.rows, ListRows::Sessions(_)) {
+        return Err(Failure::WrongAnswer);
+    }
+    View::new("sessions kv", move |scene| Drawn {
+        title: t!("Sessions").to_owned(),
+        content: draw(scene, &address, &page),
+    })
+    .reply()
+}
+
+/// The links between the two lists.
+fn lists(scene: &Scene<'_>, here: &str) -> Markup {
+    html! {
+        nav .actions aria-label=(t!("Lists")) {
+            @for (path, title) in [("sessions", t!("Sessions")), ("locks", t!("Locks"))] {
+                a href=(scene.links.page(&[path])) aria-current=[(path == here).then_some("true")] { (title) }
+            }
+        }
+    }
+}
+
+fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
+    let ListRows::Sessions(rows) = &page.rows else { return Markup::default() };
+    html! {
+        div .title { h1 { (t!("Sessions")) } (lists(scene, "sessions")) }
+        (elements::filter(scene, SHOWN, address, page, "node=web-1 locks!=0"))
+        div .scroll { table {
+            (elements::table_head(SESSIONS, address, "session"))
+            tbody { @for row in rows { (session_row(scene, row)) } }
+        } }
+        @if rows.is_empty() { (elements::empty(scene, SHOWN, page.total, t!("no sessions"))) }
+        (elements::pager(address, page.matched))
+    }
+}
+
+fn session_row(scene: &Scene<'_>, row: &ListedSession) -> Markup {
+    let fields = &row.session.fields;
+    let id = fields.id.to_string();
+    html! {
+        tr data-key=(id) {
+            th .name scope="row" { a href=(scene.links.session(&id)) { (text(&lock::name(&row.session))) } }
+            td .tight { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
+            td .number .tight .rank-1 { (ttl(&row.session)) }
+            td .number .tight { (format::count(row.locks.into())) }
+            td .tight .rank-3 .code { (id) }
+        }
+    }
+}
+
+/// `-` for a session that does not expire.
+pub(super) fn ttl(session: &Session) -> String {
+    let ttl = &session.fields.ttl;
+    if session.fields.ttl().is_none() { "-".to_owned() } else { text(ttl).into_owned() }
+}
+
+pub(super) async fn locks(request: PageRequest) -> PageResult {
+    let address = request.list_address(&[]);
+    let page = request.reader.list(ListOf::Locks, &address).await?;
+    let ListRows::Locks(_) = page.rows else { return Err(Failure::WrongAnswer) };
+    let log = lock::log(&request);
+    View::new("sessions kv", move |scene| Drawn {
+        title: t!("Locks").to_owned(),
+        content: draw_locks(scene, &address, &page, &log),
+    })
+    .reply()
+}
+
+fn draw_locks(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, log: &LockLog) -> Markup {
+    let ListRows::Locks(rows) = &page.rows else { return Markup::default() };
+    html! {
+        div .title { h1 { (t!("Locks")) } (lists(scene, "locks")) }
+        (elements::filter(scene, SHOWN, address, page, "node=web-1"))
+        (locks_table(scene, address, page.total, rows, log))
+        (elements::pager(address, page.matched))
+    }
+}
+
+/// `total` counts the locks without the filter.
+pub(super) fn locks_table(
+    scene: &Scene<'_>,
+    address: &ListAddress,
+    total: u32,
+    rows: &[ListedLock],
+    log: &LockLog,
+) -> Markup {
+    html! {
+        div .scroll { table {
+            (elements::table_head(LOCKS, address, "key"))
+            tbody { @for row in rows { (lock_row(scene, row, log)) } }
+        } }
+        @if rows.is_empty() { (elements::empty(scene, SHOWN, total, t!("no locks"))) }
+    }
+}
+
+fn lock_row(scene: &Scene<'_>, row: &ListedLock, log: &LockLog) -> Markup {
+    let fields = &row.session.fields;
+    let id = fields.id.to_string();
+    html! {
+        tr data-key=(row.key) {
+            th .name scope="row" { a href=(scene.links.key(&row.key, Some("edit"))) { (text(&row.key)) } }
+            td { a href=(scene.links.session(&id)) { (text(&lock::name(&row.session))) } }
+            td .tight .rank-1 { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
+            td .number .tight {
+                @if let Some(since) = log.held_since(&row.key, &id) { (Age { since, now: scene.cluster.now }) }
+                @else { span .faint { "-" } }
+            }
+        }
+    }
+}

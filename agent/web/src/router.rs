@@ -1,0 +1,240 @@
+//! Finds the page of an address, checks the origin of forms, and adds the headers that protect the pages.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_http::ClientApi;
+use agent_runtime::clock;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::{
+    ACCEPT_LANGUAGE, ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION,
+    REFERRER_POLICY, SET_COOKIE, X_CONTENT_TYPE_OPTIONS,
+};
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use percent_encoding::percent_decode_str;
+use shared_cluster::mark::Mark;
+use shared_text::{Language, t, with_language};
+use tokio::time::timeout;
+
+use super::cluster::Cluster;
+use super::failure::Failure;
+use super::form::{self, Fields};
+use super::links::Links;
+use super::notices::Notice;
+use super::pages::{self, PAGES};
+use super::reader::{Reader, set_cookie};
+use super::request::{Drawn, PageRequest, Reply, Submission, View};
+use super::{Web, assets, document};
+
+/// No request to another host, no script or style in the page, no frame around it.
+const CONTENT_POLICY: HeaderValue = HeaderValue::from_static(
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; worker-src 'self'; \
+     form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+);
+/// The most bytes of a form: the largest value that Consul accepts by default, escaped.
+const FORM_BYTES_MAX: usize = 2 << 20;
+const FORM_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) async fn respond(web: Arc<Web>, request: Request, api: ClientApi) -> Response {
+    let mut response = route(web, request, api).await;
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_SECURITY_POLICY, CONTENT_POLICY);
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(REFERRER_POLICY, HeaderValue::from_static("same-origin"));
+    headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    response
+}
+
+async fn route(web: Arc<Web>, request: Request, api: ClientApi) -> Response {
+    let (parts, body) = request.into_parts();
+    let is_form = parts.method == Method::POST;
+    if !is_form && parts.method != Method::GET && parts.method != Method::HEAD {
+        let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "method not allowed");
+        response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD, POST"));
+        return response;
+    }
+    let Some(segments) = segments(&web.agent.path, parts.uri.path()) else {
+        return plain(StatusCode::NOT_FOUND, "not found");
+    };
+    match &segments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["live"] if !is_form => {
+            let reader = Reader::of(&web, &parts.headers).await;
+            return web
+                .live
+                .open(api.stop().clone(), reader.sees_servers() || reader.is_signed_in() && reader.is_known());
+        }
+        [assets::FOLDER, hash, name] if !is_form => {
+            return assets::find(hash, name).unwrap_or_else(|| plain(StatusCode::NOT_FOUND, "not found"));
+        }
+        _ => {}
+    }
+    let language = language(&parts.headers);
+    let submission = if !is_form {
+        Submission::None
+    } else if form::is_foreign(&parts.headers) {
+        let text = "The request comes from a page of another site, so nothing was changed. Behind a proxy, pass on the \
+                    browser's Host header.";
+        return plain(StatusCode::FORBIDDEN, text);
+    } else {
+        match timeout(FORM_TIMEOUT, axum::body::to_bytes(body, FORM_BYTES_MAX)).await {
+            Ok(Ok(body)) => Some(Fields::parse(&body)),
+            _ => None,
+        }
+        .map_or(Submission::None, |fields| match fields.has(&web.token) {
+            true => Submission::Genuine(fields),
+            false => Submission::Stale(fields),
+        })
+    };
+    if is_form && matches!(submission, Submission::None) {
+        return plain(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large or was not received: nothing was changed.");
+    }
+    let query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
+    let reader = Arc::new(Reader::of(&web, &parts.headers).await);
+    let path = web.agent.path.clone();
+    match answer(reader, api, segments, query, submission, language).await {
+        Answered::Page(response) => response,
+        Answered::SeeOther(to) => see_other(&to),
+        Answered::Token { to, secret } => {
+            let mut response = see_other(&to);
+            if let Ok(cookie) = HeaderValue::from_str(&set_cookie(&secret, &path, &parts.headers)) {
+                response.headers_mut().insert(SET_COOKIE, cookie);
+            }
+            response
+        }
+    }
+}
+
+enum Answered {
+    Page(Response),
+    SeeOther(String),
+    Token { to: String, secret: String },
+}
+
+/// Finds the page, runs it, and draws its document.
+async fn answer(
+    reader: Arc<Reader>,
+    api: ClientApi,
+    mut segments: Vec<String>,
+    query: Vec<(String, String)>,
+    submission: Submission,
+    language: Language,
+) -> Answered {
+    let web = Arc::clone(&reader.web);
+    web.live.begin_page();
+    let links = Links { root: web.agent.path.clone(), datacenter: web.agent.datacenter.clone() };
+    let cluster = Arc::new(Cluster::observe(&reader, clock::wall()));
+    let datacenter = segments.remove(0);
+    let page = segments.first().map_or("", String::as_str);
+    let entry = PAGES.iter().find(|entry| entry.path == page);
+    let is_stale = matches!(submission, Submission::Stale(_));
+    let is_answer = !matches!(submission, Submission::None);
+    let notice = query.iter().find(|(name, _)| name == "notice").and_then(|(_, number)| web.notices.find(number));
+    let tail = segments.into_iter().skip(1).collect();
+    let is_own = datacenter.is_empty() || datacenter == web.agent.datacenter;
+    let page = async {
+        match entry {
+            _ if !is_own => Err(pages::unknown_datacenter(&datacenter, &web.agent.datacenter, language)),
+            Some(entry) => {
+                let (web, links, cluster) = (Arc::clone(&web), links.clone(), Arc::clone(&cluster));
+                let reader = Arc::clone(&reader);
+                (entry.handler)(PageRequest { web, reader, api, links, cluster, language, tail, query, submission })
+                    .await
+            }
+            None => Err(pages::unknown_page(language)),
+        }
+    };
+    let (result, problems) = tokio::join!(page, reader.problem_counts());
+    let view = match result {
+        Ok(Reply::View(view)) => view,
+        Ok(Reply::SeeOther(to)) => return Answered::SeeOther(to),
+        Ok(Reply::Token { to, secret }) => return Answered::Token { to, secret },
+        Err(failure) => failed(failure),
+    };
+    let notice = if is_stale {
+        let text = with_language(language, || {
+            t!("Nothing was changed: this form is from before the agent's last start. Check it and send it again.")
+        });
+        Some(Notice { mark: Mark::Warning, text: text.to_owned() })
+    } else {
+        view.notice.clone().or(notice)
+    };
+    let status = view.status;
+    let (reader, links, cluster) = (&*reader, &links, &*cluster);
+    let head = document::Head { reader, links, cluster, page: entry, problems, notice, is_answer, language };
+    let mut response = Response::new(Body::from(document::draw(&head, view)));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+    Answered::Page(response)
+}
+
+/// The decoded segments of a path below the web view's own.
+fn segments(root: &str, path: &str) -> Option<Vec<String>> {
+    let rest = path.strip_prefix(root)?;
+    rest.split('/').map(|part| percent_decode_str(part).decode_utf8().ok().map(Into::into)).collect()
+}
+
+fn language(headers: &HeaderMap) -> Language {
+    let header = headers.get(ACCEPT_LANGUAGE).and_then(|value| value.to_str().ok());
+    header.map_or_else(Language::default, Language::accepted)
+}
+
+fn failed(failure: Failure) -> View {
+    let status = failure.status();
+    let draw = move |scene: &super::request::Scene<'_>| {
+        let (heading, text) = failure.words();
+        let content = maud::html! {
+            h1 { (heading) }
+            p { (super::elements::text(&text)) }
+            // Lists lack what the token may not read.
+            @if scene.reader.has_access_control() && status == StatusCode::NOT_FOUND {
+                p .faint { (t!("Or your token may not read it.")) }
+            }
+            @if status == StatusCode::FORBIDDEN {
+                p { a .button href=(scene.links.page(&["sign-in"])) { (t!("Sign in")) } }
+            }
+        };
+        Drawn { title: heading.to_owned(), content }
+    };
+    View { status, ..View::new("members raft catalog kv", draw) }
+}
+
+fn see_other(to: &str) -> Response {
+    let mut response = plain(StatusCode::SEE_OTHER, "");
+    if let Ok(to) = HeaderValue::from_str(to) {
+        response.headers_mut().insert(LOCATION, to);
+    }
+    response
+}
+
+fn plain(status: StatusCode, text: &'static str) -> Response {
+    let mut response = Response::new(Body::from(text));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(path: &str, expected: Option<&[&str]>) {
+        let found = segments("/ui/", path);
+        assert_eq!(
+            found.as_deref(),
+            expected.map(|parts| parts.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>()).as_deref(),
+            "{path}"
+        );
+    }
+
+    #[test]
+    fn paths_are_split_before_they_are_decoded() {
+        check("/ui/", Some(&[""]));
+        check("/ui/dc1/nodes/a%2Fb", Some(&["dc1", "nodes", "a/b"]));
+        check("/ui/dc1/kv/a//b/", Some(&["dc1", "kv", "a", "", "b", ""]));
+        check("/ui/%ff", None);
+        check("/%75i/", None);
+    }
+}

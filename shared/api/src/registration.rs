@@ -1,0 +1,19 @@
+//! Node metadata that tells whether the agent of a node has registered with the servers.
+
+/// The metadata that each agent has on its node. Consul: the value is empty without segments.
+pub const AGENT_METADATA: &str = "consul-network-segment";
+/// Selects the nodes without [`AGENT_METADATA`] in `/v1/catalog/nodes`.
+pub const UNREGISTERED: &str = r#""consul-network-segment" not in Meta"#;
+/// As `?node-meta` of `/v1/catalog/nodes`, selects these on Quorate's servers, and also restored nodes whose agent has
+/// not registered since. HashiCorp's clients pass it on. Consul: the prefix is reserved, so no agent has such metadata.
+pub const UNREGISTERED_META: &str = "consul-unregistered";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_filter_names_the_metadata() {
+        assert!(UNREGISTERED.contains(&format!("\"{AGENT_METADATA}\"")));
+    }
+}

@@ -1,0 +1,307 @@
+//! The settings of the HTTP client: the agent's address, token and certificates.
+//!
+//! Read from Consul's environment variables, such as `CONSUL_HTTP_ADDR` and `CONSUL_HTTP_TOKEN`. Command-line flags
+//! override them.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use shared_text::encoding;
+
+use super::Error;
+
+/// The default address of an agent's HTTP API.
+pub const ADDRESS_DEFAULT: &str = "127.0.0.1:8500";
+
+/// The most entries of a directory of CA certificates, with those of its subdirectories.
+const CA_ENTRIES_MAX: usize = 4_096;
+/// Larger files in its subdirectories are no certificates.
+const CA_BYTES_MAX: u64 = 4 << 20;
+
+/// The settings of a [`super::Client`]. Files are read when the client is built. `Debug` shows no secrets.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Settings {
+    /// `host:port`, optionally with `http://` or `https://` in front, or `unix:///path` for a Unix socket.
+    pub address: String,
+    /// Uses TLS even when the address has no scheme.
+    pub is_tls: bool,
+    pub is_verified: bool,
+    pub token: Option<String>,
+    /// Its content overrides `token`, unless it is empty.
+    pub token_file: Option<PathBuf>,
+    /// User and password for a proxy in front of the agent.
+    pub basic_auth: Option<(String, String)>,
+    pub ca_file: Option<PathBuf>,
+    /// A directory of certificates.
+    pub ca_path: Option<PathBuf>,
+    pub client_cert: Option<PathBuf>,
+    pub client_key: Option<PathBuf>,
+    /// The name in the agent's certificate, if it differs from the address.
+    pub tls_server_name: Option<String>,
+}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { address, is_tls, is_verified, .. } = self;
+        let mut settings = f.debug_struct("Settings");
+        settings.field("address", address).field("is_tls", is_tls).field("is_verified", is_verified);
+        settings.finish_non_exhaustive()
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            address: ADDRESS_DEFAULT.to_owned(),
+            is_tls: false,
+            is_verified: true,
+            token: None,
+            token_file: None,
+            basic_auth: None,
+            ca_file: None,
+            ca_path: None,
+            client_cert: None,
+            client_key: None,
+            tls_server_name: None,
+        }
+    }
+}
+
+impl Settings {
+    /// Reads the environment of the process.
+    pub fn from_environment() -> Self {
+        Self::from_lookup(|name| std::env::var(name).ok())
+    }
+
+    /// Reads the variables from `lookup`. Empty ones and invalid booleans are ignored.
+    pub fn from_lookup(lookup: impl Fn(&str) -> Option<String>) -> Self {
+        let text = |name: &str| lookup(name).filter(|value| !value.is_empty());
+        let switch = |name: &str| text(name).and_then(|value| to_bool(&value));
+        let path = |name: &str| text(name).map(PathBuf::from);
+        let default = Self::default();
+        Self {
+            address: text("CONSUL_HTTP_ADDR").unwrap_or(default.address),
+            is_tls: switch("CONSUL_HTTP_SSL").unwrap_or(default.is_tls),
+            is_verified: switch("CONSUL_HTTP_SSL_VERIFY").unwrap_or(default.is_verified),
+            token: text("CONSUL_HTTP_TOKEN"),
+            token_file: path("CONSUL_HTTP_TOKEN_FILE"),
+            basic_auth: text("CONSUL_HTTP_AUTH").map(|pair| match pair.split_once(':') {
+                Some((user, password)) => (user.to_owned(), password.to_owned()),
+                None => (pair, String::new()),
+            }),
+            ca_file: path("CONSUL_CACERT"),
+            ca_path: path("CONSUL_CAPATH"),
+            client_cert: path("CONSUL_CLIENT_CERT"),
+            client_key: path("CONSUL_CLIENT_KEY"),
+            tls_server_name: text("CONSUL_TLS_SERVER_NAME"),
+        }
+    }
+
+    /// The path of the agent's Unix socket, if the address is one.
+    pub(super) fn unix_socket(&self) -> Option<&str> {
+        self.address.strip_prefix("unix://").filter(|path| !path.is_empty())
+    }
+
+    /// The scheme and the authority: `http`, `127.0.0.1:8500`. Those for a Unix socket only fill the request's header.
+    pub(super) fn endpoint(&self) -> Result<(&'static str, String), Error> {
+        if self.unix_socket().is_some() {
+            return Ok(("http", "localhost".to_owned()));
+        }
+        let scheme = if self.is_tls { "https" } else { "http" };
+        let (scheme, authority) = match self.address.split_once("://") {
+            None => (scheme, self.address.as_str()),
+            Some(("http", authority)) => (scheme, authority),
+            Some(("https", authority)) => ("https", authority),
+            Some((other, _)) => return Err(Error::Scheme(other.to_owned())),
+        };
+        let authority = authority.trim_end_matches('/');
+        if authority.contains('/') {
+            let address = &self.address;
+            return Err(Error::Settings(format!("the address {address} has a path: give scheme, host and port alone")));
+        }
+        // An empty host is the local one, as in Go.
+        let is_port = authority.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok());
+        Ok((scheme, if is_port { format!("127.0.0.1{authority}") } else { authority.to_owned() }))
+    }
+
+    /// The host of `tls_server_name`. Consul: it may have a port.
+    pub(super) fn server_name(&self) -> Option<&str> {
+        let name = self.tls_server_name.as_deref()?;
+        let host = match name.rsplit_once(':') {
+            Some((host, _)) if !host.contains(':') || host.ends_with(']') => host,
+            _ => name,
+        };
+        Some(host.trim_matches(['[', ']']))
+    }
+
+    /// The token to send: from the token file if that has one.
+    pub(super) fn effective_token(&self) -> Result<Option<String>, Error> {
+        let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
+        let text = |content| encoding::decode(content).map_err(|fault| format!("{}: {fault}", path.display()));
+        let content = read(path).and_then(text);
+        let content = content.map_err(|cause| Error::File { what: "Error loading token file: ", cause })?;
+        let token = content.trim().to_owned();
+        Ok(if token.is_empty() { self.token.clone() } else { Some(token) })
+    }
+
+    /// Consul's prefix for errors of the CA file or path.
+    pub(super) fn authorities_error_prefix(&self) -> &'static str {
+        if self.ca_file.is_some() { "Error loading CA File: " } else { "Error loading CA Path: " }
+    }
+
+    /// The trusted certificates in PEM. Empty: use those of the host.
+    pub(super) fn authorities(&self) -> Result<Vec<(PathBuf, Vec<u8>)>, Error> {
+        let fault = |cause| Error::File { what: self.authorities_error_prefix(), cause };
+        if let Some(path) = &self.ca_file {
+            return Ok(vec![(path.clone(), read(path).map_err(fault)?)]);
+        }
+        let Some(directory) = &self.ca_path else { return Ok(Vec::new()) };
+        let paths = ca_files(directory).map_err(|e| fault(open_text(directory, &e)))?;
+        paths.into_iter().map(|path| Ok((path.clone(), read(&path).map_err(fault)?))).collect()
+    }
+
+    /// The client's certificate followed by its key, in PEM.
+    pub(super) fn identity(&self) -> Result<Option<Vec<u8>>, Error> {
+        match (&self.client_cert, &self.client_key) {
+            (None, None) => Ok(None),
+            (Some(cert), Some(key)) => {
+                let fault = |cause| Error::File { what: "", cause };
+                let mut pem = read(cert).map_err(fault)?;
+                pem.push(b'\n');
+                pem.extend(read(key).map_err(fault)?);
+                Ok(Some(pem))
+            }
+            _ => Err(Error::IncompleteClientCertificate),
+        }
+    }
+}
+
+/// The files of a directory of CA certificates, sorted. Of its subdirectories only files with certificates count:
+/// `/etc/ssl/certs` has a key store of Java there. Links to directories are not followed.
+pub fn ca_files(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let has_certificate = |path: &Path| {
+        path.metadata().is_ok_and(|file| file.len() <= CA_BYTES_MAX)
+            && std::fs::read(path).is_ok_and(|pem| memchr::memmem::find(&pem, b"-----BEGIN CERTIFICATE-----").is_some())
+    };
+    let mut open = vec![std::fs::read_dir(directory)?];
+    let mut files = Vec::new();
+    for _ in 0..CA_ENTRIES_MAX {
+        let Some(entries) = open.last_mut() else {
+            files.sort();
+            return Ok(files);
+        };
+        let Some(entry) = entries.next().transpose()? else {
+            open.pop();
+            continue;
+        };
+        let path = entry.path();
+        if entry.file_type()?.is_dir() {
+            // One that this user may not read, such as `private`, is not meant.
+            open.extend(std::fs::read_dir(&path).ok());
+        } else if path.is_file() && (open.len() == 1 || has_certificate(&path)) {
+            files.push(path);
+        }
+    }
+    Err(std::io::Error::other(format!("more than {CA_ENTRIES_MAX} files")))
+}
+
+fn to_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        _ => None,
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    let mut content = std::fs::read(path).map_err(|e| open_text(path, &e))?;
+    encoding::strip_mark(&mut content);
+    Ok(content)
+}
+
+/// The text of Go's file errors: `open PATH: no such file or directory`.
+pub fn open_text(path: &Path, error: &std::io::Error) -> String {
+    format!("open {}: {}", path.display(), super::error::system_text(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(pairs: &[(&str, &str)]) -> Settings {
+        Settings::from_lookup(|name| pairs.iter().find(|(n, _)| *n == name).map(|(_, v)| (*v).to_owned()))
+    }
+
+    #[track_caller]
+    fn check_endpoint(address: &str, is_tls: bool, expected: Result<(&'static str, &str), &str>) {
+        let settings = Settings { address: address.to_owned(), is_tls, ..Settings::default() };
+        let found = settings.endpoint().map_err(|e| e.to_string());
+        let expected = expected.map(|(scheme, at)| (scheme, at.to_owned())).map_err(str::to_owned);
+        assert_eq!(found, expected, "{address}");
+    }
+
+    #[test]
+    fn variables_override_the_defaults() {
+        assert_eq!(with(&[]), Settings::default());
+        assert_eq!(with(&[("CONSUL_HTTP_ADDR", ""), ("CONSUL_HTTP_SSL", "maybe")]), Settings::default());
+        let settings = with(&[
+            ("CONSUL_HTTP_ADDR", "a:1"),
+            ("CONSUL_HTTP_TOKEN", "t"),
+            ("CONSUL_HTTP_SSL", "true"),
+            ("CONSUL_HTTP_SSL_VERIFY", "0"),
+            ("CONSUL_HTTP_AUTH", "u:p:q"),
+            ("CONSUL_CACERT", "/ca"),
+        ]);
+        let expected = Settings {
+            address: "a:1".into(),
+            token: Some("t".into()),
+            is_tls: true,
+            is_verified: false,
+            basic_auth: Some(("u".into(), "p:q".into())),
+            ca_file: Some("/ca".into()),
+            ..Settings::default()
+        };
+        assert_eq!(settings, expected);
+    }
+
+    #[test]
+    fn the_scheme_of_an_address_is_optional() {
+        check_endpoint("h:1", false, Ok(("http", "h:1")));
+        check_endpoint("h:1", true, Ok(("https", "h:1")));
+        check_endpoint("http://h:1/", true, Ok(("https", "h:1")));
+        check_endpoint("https://[::1]:2", false, Ok(("https", "[::1]:2")));
+        check_endpoint(":8500", false, Ok(("http", "127.0.0.1:8500")));
+        check_endpoint(
+            "http://h:1/p/",
+            false,
+            Err("the address http://h:1/p/ has a path: give scheme, host and port alone"),
+        );
+        check_endpoint("ftp://h", false, Err("Unknown protocol scheme: ftp"));
+        check_endpoint("unix:///run/x", true, Ok(("http", "localhost")));
+        check_endpoint("unix://", false, Err("Unknown protocol scheme: unix"));
+    }
+
+    #[test]
+    fn the_server_name_may_have_a_port() {
+        for (given, host) in
+            [("a.b", "a.b"), ("a.b:8501", "a.b"), ("::1", "::1"), ("[::1]:8501", "::1"), ("[::1]", "::1")]
+        {
+            assert_eq!(with(&[("CONSUL_TLS_SERVER_NAME", given)]).server_name(), Some(host));
+        }
+    }
+
+    #[test]
+    fn a_token_file_overrides_the_token_unless_it_is_empty() {
+        let path = std::env::temp_dir().join(format!("token-{}", std::process::id()));
+        for (content, expected) in [(" secret\n", "secret"), ("\n", "given"), ("\u{feff}edited\r\n", "edited")] {
+            std::fs::write(&path, content).expect("a file");
+            let token_file = Some(path.clone());
+            let settings = Settings { token: Some("given".into()), token_file, ..Settings::default() };
+            assert_eq!(settings.effective_token().expect("readable"), Some(expected.to_owned()));
+        }
+        std::fs::remove_file(&path).expect("the file");
+        let missing = Settings { token_file: Some("/nope".into()), ..Settings::default() };
+        let text = missing.effective_token().expect_err("no such file").to_string();
+        assert_eq!(text, "Error loading token file: open /nope: no such file or directory");
+    }
+}

@@ -1,0 +1,329 @@
+//! Requests that change the cluster: as HTTP request and as shell command.
+//!
+//! Plain data. A dialog makes it, and each face sends it in its own way.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use shared_go::url;
+use shared_text::t;
+
+/// Addresses of one join. Their requests run at the same time.
+pub const JOIN_ADDRESSES_MAX: usize = 12;
+
+/// One call of Consul's API that changes the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChangeRequest {
+    Join {
+        address: String,
+        wan: bool,
+    },
+    /// Makes the receiving agent leave and stop.
+    Leave {
+        lose_quorum: bool,
+    },
+    ForceLeave {
+        node: String,
+        prune: bool,
+    },
+    /// Transfers the leadership to the voter with this Raft ID, or to the most up-to-date voter.
+    Transfer {
+        to: Option<String>,
+    },
+    /// Removes the server with this Raft ID from the Raft configuration.
+    RemovePeer {
+        id: String,
+    },
+    /// Sets maintenance mode on the receiving agent: of one service instance, or of the whole node.
+    Maintain {
+        service: Option<String>,
+        enable: bool,
+        reason: String,
+    },
+    /// Writes a key if its index is still `index`, or creates it if that is 0.
+    WriteKey {
+        key: String,
+        /// Left out of recordings.
+        #[serde(skip)]
+        value: String,
+        flags: u64,
+        index: u64,
+    },
+    /// Deletes a key if its index is still `index`.
+    DeleteKey {
+        key: String,
+        index: u64,
+    },
+    /// Deletes all keys with this prefix.
+    DeleteFolder {
+        prefix: String,
+    },
+    /// Ends a session, which releases or deletes its keys.
+    EndSession {
+        id: String,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    Put,
+    Post,
+    Delete,
+}
+
+impl fmt::Display for Method {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Put => "PUT",
+            Self::Post => "POST",
+            Self::Delete => "DELETE",
+        })
+    }
+}
+
+impl ChangeRequest {
+    pub fn method(&self) -> Method {
+        match self {
+            Self::Join { .. }
+            | Self::Leave { .. }
+            | Self::ForceLeave { .. }
+            | Self::Maintain { .. }
+            | Self::WriteKey { .. }
+            | Self::EndSession { .. } => Method::Put,
+            Self::Transfer { .. } => Method::Post,
+            Self::RemovePeer { .. } | Self::DeleteKey { .. } | Self::DeleteFolder { .. } => Method::Delete,
+        }
+    }
+
+    pub fn body(&self) -> &str {
+        if let Self::WriteKey { value, .. } = self { value } else { "" }
+    }
+
+    /// The unescaped path and the query parameters.
+    pub fn request(&self) -> (String, Vec<(&'static str, String)>) {
+        match self {
+            Self::Join { address, wan } => {
+                let wan = wan.then(|| ("wan", "1".to_owned()));
+                (format!("/v1/agent/join/{address}"), wan.into_iter().collect())
+            }
+            Self::Leave { lose_quorum } => {
+                let insists = lose_quorum.then(|| ("lose-quorum", "yes".to_owned()));
+                ("/v1/agent/leave".to_owned(), insists.into_iter().collect())
+            }
+            Self::ForceLeave { node, prune } => {
+                let prune = prune.then(|| ("prune", String::new()));
+                (format!("/v1/agent/force-leave/{node}"), prune.into_iter().collect())
+            }
+            Self::Transfer { to } => {
+                let to = to.clone().map(|id| ("id", id));
+                ("/v1/operator/raft/transfer-leader".to_owned(), to.into_iter().collect())
+            }
+            Self::RemovePeer { id } => ("/v1/operator/raft/peer".to_owned(), vec![("id", id.clone())]),
+            Self::Maintain { service, enable, reason } => {
+                let path = match service {
+                    Some(id) => format!("/v1/agent/service/maintenance/{id}"),
+                    None => "/v1/agent/maintenance".to_owned(),
+                };
+                let reason = Some(("reason", reason.clone())).filter(|(_, reason)| *enable && !reason.is_empty());
+                (path, std::iter::once(("enable", enable.to_string())).chain(reason).collect())
+            }
+            Self::WriteKey { key, flags, index, .. } => {
+                let flags = Some(("flags", flags.to_string())).filter(|_| *flags != 0);
+                (format!("/v1/kv/{key}"), std::iter::once(("cas", index.to_string())).chain(flags).collect())
+            }
+            Self::DeleteKey { key, index } => (format!("/v1/kv/{key}"), vec![("cas", index.to_string())]),
+            Self::DeleteFolder { prefix } => (format!("/v1/kv/{prefix}"), vec![("recurse", String::new())]),
+            Self::EndSession { id } => (format!("/v1/session/destroy/{id}"), Vec::new()),
+        }
+    }
+
+    /// The request line, such as `PUT /v1/agent/force-leave/srv-3?prune`.
+    pub fn line(&self) -> String {
+        let (path, parameters) = self.request();
+        let path = url::path(&path);
+        let pairs = parameters.iter().map(|(name, value)| match value.as_str() {
+            "" => (*name).to_owned(),
+            value => format!("{name}={}", url::query(value)),
+        });
+        let tail: Vec<String> = pairs.collect();
+        let method = self.method();
+        if tail.is_empty() { format!("{method} {path}") } else { format!("{method} {path}?{}", tail.join("&")) }
+    }
+
+    /// The equivalent shell command. `program` is `agent` or `consul`, `address` the agent's HTTP address.
+    pub fn shell(&self, program: &str, place: &str) -> String {
+        // Consul has no command for sessions.
+        if let Self::EndSession { id } = self {
+            return format!("curl -X PUT {}", quoted(&format!("http://{place}/v1/session/destroy/{id}")));
+        }
+        let place = format!("-http-addr={}", quoted(place));
+        match self {
+            Self::Join { address, wan } => {
+                let wan = if *wan { "-wan " } else { "" };
+                format!(
+                    "{program} join {place} {wan}{}",
+                    if address.is_empty() { String::new() } else { quoted(address) }
+                )
+            }
+            Self::Leave { lose_quorum: true } if program == "agent" => format!("{program} leave {place} -lose-quorum"),
+            Self::Leave { .. } => format!("{program} leave {place}"),
+            Self::ForceLeave { node, prune } => {
+                let prune = if *prune { "-prune " } else { "" };
+                format!("{program} force-leave {place} {prune}{}", quoted(node))
+            }
+            Self::Transfer { to } => {
+                let to = to.as_ref().map_or(String::new(), |id| format!(" -id={}", quoted(id)));
+                format!("{program} operator raft transfer-leader {place}{to}")
+            }
+            Self::RemovePeer { id } => format!("{program} operator raft remove-peer {place} -id={}", quoted(id)),
+            Self::Maintain { service, enable, reason } => {
+                let what = if *enable { "-enable" } else { "-disable" };
+                let service = service.as_ref().map_or(String::new(), |id| format!(" -service={}", quoted(id)));
+                let reason = match *enable && !reason.is_empty() {
+                    true => format!(" -reason={}", quoted(reason)),
+                    false => String::new(),
+                };
+                format!("{program} maint {what} {place}{service}{reason}")
+            }
+            Self::WriteKey { key, flags, index, .. } => {
+                let flags = if *flags == 0 { String::new() } else { format!("-flags={flags} ") };
+                format!("{program} kv put {place} -cas -modify-index={index} {flags}{} @FILE", quoted(key))
+            }
+            Self::DeleteKey { key, index } => {
+                format!("{program} kv delete {place} -cas -modify-index={index} {}", quoted(key))
+            }
+            Self::DeleteFolder { prefix } => format!("{program} kv delete {place} -recurse {}", quoted(prefix)),
+            Self::EndSession { .. } => String::new(),
+        }
+    }
+}
+
+/// Why a text is no list of addresses to join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JoinError {
+    /// This word is no address, such as a pasted URL.
+    Invalid(String),
+    TooMany,
+}
+
+impl JoinError {
+    /// The reason in the reader's language.
+    pub fn text(&self) -> String {
+        match self {
+            Self::Invalid(address) => t!("{address} is not a host or host:port", address),
+            Self::TooMany => t!("at most {count} addresses can be joined at once", count = JOIN_ADDRESSES_MAX),
+        }
+    }
+}
+
+/// Splits a text into the addresses to join, at blanks and commas. Consul's API takes one address in each request.
+pub fn join_addresses(text: &str) -> Result<Vec<&str>, JoinError> {
+    let mut addresses = Vec::new();
+    for address in text.split(|c: char| c.is_whitespace() || c == ',').filter(|word| !word.is_empty()) {
+        if address.contains(['/', '?', '#', '@']) {
+            return Err(JoinError::Invalid(address.to_owned()));
+        }
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+        if addresses.len() > JOIN_ADDRESSES_MAX {
+            return Err(JoinError::TooMany);
+        }
+    }
+    Ok(addresses)
+}
+
+/// Quotes a text for a POSIX shell where necessary.
+pub fn quoted(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
+    match !text.is_empty() && text.chars().all(is_plain) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', "'\\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(order: &ChangeRequest, line: &str, shell: &str) {
+        assert_eq!((order.line().as_str(), order.shell("agent", "h:1").as_str()), (line, shell));
+    }
+
+    #[test]
+    fn addresses_to_join_are_split_at_blanks_and_commas() {
+        assert_eq!(join_addresses(" a:1  [::1]:2,b, a:1\n"), Ok(vec!["a:1", "[::1]:2", "b"]));
+        assert_eq!(join_addresses(" , "), Ok(Vec::new()));
+        assert_eq!(join_addresses("a http://b"), Err(JoinError::Invalid("http://b".into())));
+        let many: String = (0..=JOIN_ADDRESSES_MAX).map(|at| format!("h{at} ")).collect();
+        assert_eq!(join_addresses(&many), Err(JoinError::TooMany));
+    }
+
+    #[test]
+    fn change_requests_have_a_request_line_and_a_shell_command() {
+        let (address, node) = ("10.0.0.2".to_owned(), "srv-3".to_owned());
+        check(
+            &ChangeRequest::Join { address: address.clone(), wan: false },
+            "PUT /v1/agent/join/10.0.0.2",
+            "agent join -http-addr=h:1 10.0.0.2",
+        );
+        check(
+            &ChangeRequest::Join { address, wan: true },
+            "PUT /v1/agent/join/10.0.0.2?wan=1",
+            "agent join -http-addr=h:1 -wan 10.0.0.2",
+        );
+        check(
+            &ChangeRequest::Join { address: "fe80::1%eth0;x?wan=1".into(), wan: false },
+            "PUT /v1/agent/join/fe80::1%25eth0;x%3Fwan=1",
+            "agent join -http-addr=h:1 'fe80::1%eth0;x?wan=1'",
+        );
+        check(&ChangeRequest::Leave { lose_quorum: false }, "PUT /v1/agent/leave", "agent leave -http-addr=h:1");
+        check(
+            &ChangeRequest::Leave { lose_quorum: true },
+            "PUT /v1/agent/leave?lose-quorum=yes",
+            "agent leave -http-addr=h:1 -lose-quorum",
+        );
+        check(
+            &ChangeRequest::ForceLeave { node, prune: true },
+            "PUT /v1/agent/force-leave/srv-3?prune",
+            "agent force-leave -http-addr=h:1 -prune srv-3",
+        );
+        check(
+            &ChangeRequest::Transfer { to: None },
+            "POST /v1/operator/raft/transfer-leader",
+            "agent operator raft transfer-leader -http-addr=h:1",
+        );
+        check(
+            &ChangeRequest::Transfer { to: Some("9a37".into()) },
+            "POST /v1/operator/raft/transfer-leader?id=9a37",
+            "agent operator raft transfer-leader -http-addr=h:1 -id=9a37",
+        );
+        check(
+            &ChangeRequest::RemovePeer { id: "9a37".into() },
+            "DELETE /v1/operator/raft/peer?id=9a37",
+            "agent operator raft remove-peer -http-addr=h:1 -id=9a37",
+        );
+        check(
+            &ChangeRequest::Maintain { service: Some("web 1".into()), enable: true, reason: "it's new".into() },
+            "PUT /v1/agent/service/maintenance/web%201?enable=true&reason=it%27s+new",
+            "agent maint -enable -http-addr=h:1 -service='web 1' -reason='it'\\''s new'",
+        );
+        check(
+            &ChangeRequest::Maintain { service: None, enable: false, reason: "unused".into() },
+            "PUT /v1/agent/maintenance?enable=false",
+            "agent maint -disable -http-addr=h:1",
+        );
+        let key = "config/my app".to_owned();
+        check(
+            &ChangeRequest::WriteKey { key: key.clone(), value: "secret".into(), flags: 42, index: 7 },
+            "PUT /v1/kv/config/my%20app?cas=7&flags=42",
+            "agent kv put -http-addr=h:1 -cas -modify-index=7 -flags=42 'config/my app' @FILE",
+        );
+        check(
+            &ChangeRequest::DeleteKey { key, index: 7 },
+            "DELETE /v1/kv/config/my%20app?cas=7",
+            "agent kv delete -http-addr=h:1 -cas -modify-index=7 'config/my app'",
+        );
+    }
+}

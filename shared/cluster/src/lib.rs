@@ -1,0 +1,31 @@
+//! The rules about a cluster, and their words, for every face that shows one: the console and the agent's pages.
+//!
+//! Reading order: [`raft`] has what the agents in reach observe, [`leadership`] decides from it who leads, and [`server`]
+//! has the row of each server. From the rows follow [`quorum`] (the verdict) and [`impact`] (the effect of losing or
+//! removing servers). [`election`] is the log of elections, [`attention`] the list of current problems, [`operation`]
+//! the confirmation that a change needs.
+//! [`locks`] tells who holds a lock or lost it, [`registration`] which agents have not registered with the servers.
+//! [`wording`] has the words, [`verdict_line`] the verdict as a sentence. All of them are pure: time and data are
+//! arguments.
+
+pub mod attention;
+pub mod change_request;
+pub mod consequences;
+pub mod election;
+pub mod election_text;
+pub mod event_text;
+pub mod health;
+pub mod impact;
+pub mod key_value;
+pub mod leadership;
+pub mod locks;
+pub mod mark;
+pub mod member;
+pub mod member_text;
+pub mod operation;
+pub mod quorum;
+pub mod raft;
+pub mod registration;
+pub mod server;
+pub mod verdict_line;
+pub mod wording;

@@ -1,0 +1,60 @@
+//! Severity or state of a row. Each face has a theme that maps a mark to a colour.
+
+use serde::{Deserialize, Serialize};
+use shared_events::{MemberStatus, Role};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Mark {
+    /// Good, alive, passing.
+    Good,
+    Leader,
+    /// Candidate, election.
+    Candidate,
+    /// Suspect, leaving.
+    Suspect,
+    Warning,
+    /// Failed, critical, no quorum.
+    Failed,
+    /// Left, learner: neither a problem nor part of the quorum.
+    Quiet,
+    /// Not observable from here.
+    Unknown,
+}
+
+impl Mark {
+    pub fn glyph(self) -> &'static str {
+        match self {
+            Self::Good => "●",
+            Self::Leader => "★",
+            Self::Candidate => "◆",
+            Self::Suspect => "◐",
+            Self::Warning => "▲",
+            Self::Failed => "✖",
+            Self::Quiet => "○",
+            Self::Unknown => "?",
+        }
+    }
+}
+
+impl From<MemberStatus> for Mark {
+    fn from(status: MemberStatus) -> Self {
+        match status {
+            MemberStatus::Alive => Self::Good,
+            MemberStatus::Suspect | MemberStatus::Leaving => Self::Suspect,
+            MemberStatus::Left => Self::Quiet,
+            MemberStatus::Failed => Self::Failed,
+        }
+    }
+}
+
+impl From<Role> for Mark {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::Leader => Self::Leader,
+            Role::Follower => Self::Good,
+            Role::Candidate => Self::Candidate,
+            Role::Learner => Self::Quiet,
+            Role::Shutdown => Self::Failed,
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Words and rules for gossip members.
+
+use shared_events::{MemberState, MemberStatus};
+
+/// Whether the pool counts on a member with this status.
+pub fn is_up(status: MemberStatus) -> bool {
+    matches!(status, MemberStatus::Alive | MemberStatus::Suspect)
+}
+
+/// Whether a member is a Consul server, as far as its role says.
+pub fn is_server(state: &MemberState) -> bool {
+    state.tags.get("role").is_some_and(|role| role == "consul")
+}
+
+/// `server`, `client`, or the value of an unknown `role` tag.
+pub fn kind(state: &MemberState) -> &str {
+    match state.tags.get("role").map(String::as_str) {
+        Some("consul") => "server",
+        Some("node") => "client",
+        Some(other) => other,
+        None => "?",
+    }
+}
+
+pub fn status_word(status: MemberStatus) -> &'static str {
+    match status {
+        MemberStatus::Alive => "alive",
+        MemberStatus::Suspect => "suspect",
+        MemberStatus::Leaving => "leaving",
+        MemberStatus::Left => "left",
+        MemberStatus::Failed => "failed",
+    }
+}

@@ -1,0 +1,125 @@
+//! Operations that change the cluster: the members to which they apply, and the confirmation that they need.
+
+use serde::{Deserialize, Serialize};
+use shared_events::MemberStatus;
+
+use super::impact::QuorumImpact;
+
+/// Operations that change the cluster. Each has its own dialog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OperationKind {
+    Join,
+    Leave,
+    ForceLeave,
+    Prune,
+    /// Transfers the Raft leadership to another server.
+    Transfer,
+    /// Removes a server from the Raft configuration.
+    RemovePeer,
+    /// Turns maintenance mode of a node or a service instance on or off.
+    Maintain,
+    /// Asks for the name of a new key, and then for its value in an editor.
+    CreateKey,
+    /// Edits the value of a key, and writes it if nobody else changed it meanwhile.
+    WriteKey,
+    DeleteKey,
+}
+
+impl OperationKind {
+    /// Whether the operation makes sense for a member with this status.
+    pub fn applies_to(self, status: MemberStatus) -> bool {
+        match self {
+            // Only a running agent can leave, or set its maintenance mode.
+            Self::Leave | Self::Maintain => matches!(status, MemberStatus::Alive | MemberStatus::Suspect),
+            Self::ForceLeave => matches!(status, MemberStatus::Failed | MemberStatus::Leaving),
+            Self::Prune => matches!(status, MemberStatus::Left | MemberStatus::Failed),
+            _ => true,
+        }
+    }
+}
+
+/// The input that unlocks an operation, weakest first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Confirmation {
+    /// Enter on the action button
+    Enter,
+    /// The key `y`
+    Yes,
+    /// These words, typed in full
+    Words(String),
+}
+
+/// Confirmation for operations that lose the quorum.
+pub const LOSE_QUORUM: &str = "lose quorum";
+
+/// The affected member, and the effect of its removal.
+#[derive(Clone, Copy, Debug)]
+pub struct Target<'a> {
+    pub name: &'a str,
+    pub is_server: bool,
+    /// `None` if the member is not in the Raft configuration.
+    pub impact: Option<&'a QuorumImpact>,
+    pub has_leader: bool,
+}
+
+impl Confirmation {
+    /// The confirmation that an operation needs.
+    pub fn required(kind: OperationKind, target: Target<'_>) -> Self {
+        match kind {
+            OperationKind::Join
+            | OperationKind::Transfer
+            | OperationKind::Maintain
+            | OperationKind::CreateKey
+            | OperationKind::WriteKey => return Self::Enter,
+            OperationKind::DeleteKey => return Self::Yes,
+            OperationKind::Leave | OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer => {}
+        }
+        let is_server = kind == OperationKind::RemovePeer || target.impact.is_some() || target.is_server;
+        // Without a leader, the configuration cannot change and the gossip change cannot be undone.
+        let is_fatal = target.impact.is_some_and(|impact| impact.is_lost || !target.has_leader);
+        match () {
+            () if is_fatal => Self::Words(LOSE_QUORUM.to_owned()),
+            () if is_server => Self::Words(target.name.to_owned()),
+            () => Self::Yes,
+        }
+    }
+
+    /// Place in the order of strength.
+    pub fn level(&self) -> u8 {
+        match self {
+            Self::Enter => 1,
+            Self::Yes => 2,
+            Self::Words(words) if words != LOSE_QUORUM => 3,
+            Self::Words(_) => 4,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::quorum::Quorum;
+
+    #[track_caller]
+    fn check(kind: OperationKind, is_server: bool, is_lost: Option<bool>, has_leader: bool, expected: u8) {
+        let quorum = Quorum { voters: 3, up: 3, ..Quorum::default() };
+        let impact =
+            |is_lost| QuorumImpact { now: quorum, after: quorum, later: None, is_lost, is_hidden: false, leads: false };
+        let impact = is_lost.map(impact);
+        let target = Target { name: "srv-1", is_server, impact: impact.as_ref(), has_leader };
+        assert_eq!(Confirmation::required(kind, target).level(), expected, "{kind:?}");
+    }
+
+    #[test]
+    fn the_confirmation_grows_with_the_damage() {
+        check(OperationKind::Join, false, None, true, 1);
+        check(OperationKind::Transfer, true, None, true, 1);
+        check(OperationKind::DeleteKey, false, None, false, 2);
+        check(OperationKind::ForceLeave, false, None, true, 2);
+        check(OperationKind::ForceLeave, true, None, true, 3);
+        check(OperationKind::Leave, true, Some(false), true, 3);
+        check(OperationKind::RemovePeer, false, None, true, 3);
+        check(OperationKind::Leave, true, Some(true), true, 4);
+        check(OperationKind::Leave, true, Some(false), false, 4);
+    }
+}

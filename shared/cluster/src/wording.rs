@@ -1,0 +1,166 @@
+//! Words and marks for values that several lists and views show.
+
+use std::borrow::Cow;
+
+use shared_events::VoteAnswer;
+use shared_text::{format, t};
+use shared_time::WallTime;
+
+use super::election::{OutageDuration, Outcome};
+use super::health::{self, Health};
+use super::impact::{CrashResult, Impact, Lost};
+use super::mark::Mark;
+use super::member::{is_up, status_word};
+use super::server::{Evidence, ServerRole, ServerRow};
+
+/// `1 voter`, `3 voters`
+pub fn voters(count: usize) -> String {
+    if count == 1 { t!("{count} voter", count) } else { t!("{count} voters", count) }
+}
+
+/// `1 server`, `3 servers`
+pub fn servers(count: usize) -> String {
+    if count == 1 { t!("{count} server", count) } else { t!("{count} servers", count) }
+}
+
+/// `waiting for 3 servers, 2 are here`
+pub fn forming(expected: usize, here: usize) -> String {
+    let expected = servers(expected);
+    match here {
+        1 => t!("waiting for {expected}, 1 is here", expected),
+        _ => t!("waiting for {expected}, {here} are here", expected, here),
+    }
+}
+
+/// The source of a server's role, with its age. `here` is the active agent.
+pub fn evidence(row: &ServerRow, here: &str, now: WallTime) -> String {
+    let age = |at: WallTime| format::age(now.micros_since(at));
+    match row.evidence {
+        Evidence::None => t!("nothing: it is out of reach").to_owned(),
+        Evidence::Itself(at) => t!("its own agent, {age} ago", age = age(at)),
+        Evidence::Followers => t!("its followers").to_owned(),
+        Evidence::Leader(at) => t!("the leader, {age} ago", age = age(at)),
+        Evidence::Refusal(at) => t!("its host, which has refused connections for {age}", age = age(at)),
+        Evidence::Gossip => t!("the gossip of {here}", here),
+    }
+}
+
+pub fn server_mark(row: &ServerRow) -> Mark {
+    match row.role {
+        ServerRole::Leader => Mark::Leader,
+        ServerRole::Follower => match row.status {
+            Some(status) => status.into(),
+            None => Mark::Good,
+        },
+        ServerRole::Candidate => Mark::Candidate,
+        ServerRole::Unconfirmed | ServerRole::NoLeader | ServerRole::CutOff => Mark::Warning,
+        ServerRole::Learner | ServerRole::NotInRaft => Mark::Quiet,
+        ServerRole::Silent => Mark::Failed,
+        ServerRole::Down => row.status.filter(|status| !is_up(*status)).map_or(Mark::Failed, Mark::from),
+        ServerRole::Unknown => Mark::Unknown,
+    }
+}
+
+pub fn role_word(row: &ServerRow) -> &'static str {
+    match row.role {
+        ServerRole::Leader => "leader",
+        ServerRole::Follower => "follower",
+        ServerRole::Candidate => "candidate",
+        ServerRole::Unconfirmed => "leader?",
+        ServerRole::Learner => "learner",
+        ServerRole::NoLeader => "no leader",
+        ServerRole::CutOff => "cut off",
+        ServerRole::Silent => "silent",
+        ServerRole::Down => row.status.filter(|status| !is_up(*status)).map_or("down", status_word),
+        ServerRole::NotInRaft => "no peer",
+        ServerRole::Unknown => "?",
+    }
+}
+
+pub fn vote_word(vote: Option<bool>) -> &'static str {
+    match vote {
+        Some(true) => "yes",
+        Some(false) => "no",
+        None => "?",
+    }
+}
+
+/// As [`health_mark`]. Maintenance is not a failure: an operator enabled it.
+pub fn check_mark(id: &str, health: Health) -> Mark {
+    if health::is_maintenance(id) { Mark::Suspect } else { health_mark(health) }
+}
+
+pub fn health_mark(health: Health) -> Mark {
+    match health {
+        Health::Critical => Mark::Failed,
+        Health::Warning => Mark::Warning,
+        Health::Passing => Mark::Good,
+        Health::Other => Mark::Unknown,
+    }
+}
+
+pub fn vote_answer_word(answer: Option<VoteAnswer>) -> &'static str {
+    match answer {
+        Some(VoteAnswer::Granted) => "yes",
+        Some(VoteAnswer::Refused) => "no",
+        Some(VoteAnswer::Silent) => "-",
+        None => "?",
+    }
+}
+
+pub fn outcome_word(outcome: Outcome) -> (&'static str, Mark) {
+    match outcome {
+        Outcome::Open => ("open", Mark::Candidate),
+        Outcome::Won => ("won", Mark::Leader),
+        Outcome::Lost => ("lost", Mark::Quiet),
+        Outcome::TimedOut => ("timed out", Mark::Warning),
+        Outcome::PreVote => ("pre-vote", Mark::Quiet),
+    }
+}
+
+/// A number, or `?` if it is unknown.
+pub fn number(value: Option<u64>) -> Cow<'static, str> {
+    value.map_or(Cow::Borrowed("?"), |value| format::count(value).into())
+}
+
+/// The time since the last contact; `-` for leaders and for servers that are down.
+pub fn contact(row: &ServerRow) -> Cow<'static, str> {
+    match (row.role, row.progress.contact_ms) {
+        // The last contact before a failure says nothing about now.
+        (ServerRole::Leader | ServerRole::Unconfirmed | ServerRole::Down, _) => "-".into(),
+        (_, Some(ms)) => format::millis(ms).into(),
+        (_, None) => "?".into(),
+    }
+}
+
+/// How long no write succeeded: `-` if there was no such time, `?` if its start was not seen.
+pub fn gap(gap: Option<OutageDuration>) -> Cow<'static, str> {
+    match gap {
+        Some(OutageDuration::Millis(ms)) => format::millis(ms).into(),
+        Some(OutageDuration::Unknown) => "?".into(),
+        None => "-".into(),
+    }
+}
+
+/// The name of the lost server, or the number of lost voters.
+pub fn lost(lost: &Lost) -> Cow<'_, str> {
+    match lost {
+        Lost::Server(name) => name.into(),
+        Lost::Voters(count) => t!("any {count} voters", count).into(),
+    }
+}
+
+/// The effect of a crash.
+pub fn consequence(impact: &Impact) -> (Mark, String) {
+    match impact.result {
+        CrashResult::QuorumHolds { spare } => {
+            let mark = if spare == 0 { Mark::Warning } else { Mark::Good };
+            let words = if impact.leader { t!("elects, {spare} spare", spare) } else { t!("ok, {spare} spare", spare) };
+            (mark, words)
+        }
+        CrashResult::NoQuorum => (Mark::Failed, t!("NO QUORUM").into()),
+        CrashResult::NoVote => (Mark::Quiet, t!("it has no vote").into()),
+        CrashResult::AlreadyDown => (Mark::Quiet, t!("is out already").into()),
+        CrashResult::Unknown => (Mark::Unknown, t!("unknown").into()),
+    }
+}

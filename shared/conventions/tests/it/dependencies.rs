@@ -1,0 +1,84 @@
+//! Checks the manifests: each dependency is used, and pure packages depend on nothing that has side effects.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use toml::Table;
+
+use super::project::texts;
+
+/// Packages without sockets, files, tasks, clocks or logs. They may depend on each other, but on no other of ours.
+const PURE: &[&str] = &[
+    "agent-acl",
+    "agent-archive",
+    "agent-filter",
+    "agent-hcl",
+    "agent-store",
+    "agent-swim",
+    "shared-api",
+    "shared-cluster",
+    "shared-events",
+    "shared-go",
+    "shared-text",
+    "shared-time",
+];
+const SIDE_EFFECTS: &[&str] = &["hyper", "metrics", "nix", "reqwest", "rustix", "socket2", "tokio", "tracing"];
+
+fn names(manifest: &Table, section: &str) -> Vec<String> {
+    manifest.get(section).and_then(|table| table.as_table()).into_iter().flat_map(Table::keys).cloned().collect()
+}
+
+/// Returns one message for each dependency that is unused, or that a pure package must not have.
+fn breaches(files: &[(String, String)]) -> Vec<String> {
+    let manifests = files.iter().filter(|(file, _)| !file.starts_with('.')).filter_map(|(file, text)| {
+        Some((file.strip_suffix("Cargo.toml")?, text.parse::<Table>().expect("a manifest")))
+    });
+    let mut manifests: BTreeMap<&str, Table> = manifests.collect();
+    let root = manifests.remove("").unwrap_or_default();
+    let (mut found, mut used) = (Vec::new(), BTreeSet::new());
+    for (folder, manifest) in &manifests {
+        let folders = ["src/", "tests/", "benches/"].map(|name| format!("{folder}{name}"));
+        let sources = files.iter().filter(|(file, _)| folders.iter().any(|folder| file.starts_with(folder)));
+        let is_used = |name: &str| {
+            let path = format!("{}::", name.replace('-', "_"));
+            let has_feature =
+                || manifest.get("features").is_some_and(|all| format!("{all:?}").contains(&format!("{name}/")));
+            sources.clone().any(|(_, text)| text.contains(&path)) || has_feature()
+        };
+        let all = [names(manifest, "dependencies"), names(manifest, "dev-dependencies")].concat();
+        let unused = all.iter().filter(|name| !is_used(name));
+        found.extend(unused.map(|name| format!("{folder}Cargo.toml: no source file uses `{name}`")));
+        used.extend(all);
+        if PURE.contains(&folder.trim_end_matches('/').replace('/', "-").as_str()) {
+            let is_ours = |name: &str| name.starts_with("agent-") || name.starts_with("shared-");
+            let is_impure = |name: &str| SIDE_EFFECTS.contains(&name) || (is_ours(name) && !PURE.contains(&name));
+            let impure = names(manifest, "dependencies").into_iter().filter(|name| is_impure(name));
+            found.extend(impure.map(|name| format!("{folder}Cargo.toml: a pure package depends on `{name}`")));
+        }
+    }
+    let offered = root.get("workspace").and_then(|table| table.as_table()).map(|table| names(table, "dependencies"));
+    let unused = offered.into_iter().flatten().filter(|name| !used.contains(name));
+    found.extend(unused.map(|name| format!("Cargo.toml: no member uses `{name}`")));
+    found
+}
+
+#[test]
+fn dependencies_are_used_and_keep_pure_packages_pure() {
+    let found = breaches(&texts());
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[test]
+fn unused_and_impure_dependencies_are_found() {
+    let files = [
+        ("Cargo.toml", "[workspace.dependencies]\ntokio = \"1\"\nrand = \"0.9\"\nold = \"1\""),
+        ("agent/store/Cargo.toml", "[dependencies]\ntokio.workspace = true\n[dev-dependencies]\nrand.workspace = true"),
+        ("agent/store/src/lib.rs", "use tokio::net;"),
+        ("agent/src/lib.rs", "use rand::Rng;"),
+    ];
+    let expected = [
+        "agent/store/Cargo.toml: no source file uses `rand`",
+        "agent/store/Cargo.toml: a pure package depends on `tokio`",
+        "Cargo.toml: no member uses `old`",
+    ];
+    assert_eq!(breaches(&files.map(|(path, text)| (path.to_owned(), text.to_owned()))), expected);
+}

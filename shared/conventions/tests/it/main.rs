@@ -1,0 +1,7 @@
+//! Checks the conventions of the workspace that neither the compiler nor clippy knows.
+
+mod dependencies;
+mod documents;
+mod project;
+mod tidy;
+mod translations;
