@@ -4,11 +4,14 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use agent_runtime::clock;
+use axum::body::Body;
 use axum::http::header::CONTENT_LENGTH;
 use axum::response::Response;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
+
+use super::large_json::Pieces;
 
 /// Bodies up to this size are copied behind the head, so that one write suffices.
 const INLINE_BODY_MAX: usize = 16 << 10;
@@ -18,12 +21,16 @@ pub(super) struct EncodedResponse {
     head: Bytes,
     /// The body, unless `head` contains it.
     body: Bytes,
+    /// The body of a response that is too large to keep. Each connection renders it, in chunks.
+    pub(super) pieces: Option<Pieces>,
     pub(super) keep_alive: bool,
 }
 
 impl EncodedResponse {
     pub(super) async fn new(response: Response, keep_alive: bool) -> io::Result<Arc<Self>> {
-        let (parts, body) = response.into_parts();
+        let (mut parts, body) = response.into_parts();
+        let pieces = parts.extensions.remove::<Pieces>();
+        let body = if pieces.is_some() { Body::empty() } else { body };
         // No size limit: the body is in memory already.
         let body = axum::body::to_bytes(body, usize::MAX).await.map_err(io::Error::other)?;
         let is_inline = body.len() <= INLINE_BODY_MAX;
@@ -38,7 +45,10 @@ impl EncodedResponse {
             head.extend_from_slice(b": ");
             head.extend_from_slice(value.as_bytes());
         }
-        write!(head, "\r\nContent-Length: {}\r\nDate: ", body.len())?;
+        match pieces {
+            Some(_) => head.extend_from_slice(b"\r\nTransfer-Encoding: chunked\r\nDate: "),
+            None => write!(head, "\r\nContent-Length: {}\r\nDate: ", body.len())?,
+        }
         write_date(&mut head);
         head.extend_from_slice(if keep_alive { b"\r\n\r\n" } else { b"\r\nConnection: close\r\n\r\n" });
         let body = if is_inline {
@@ -47,7 +57,13 @@ impl EncodedResponse {
         } else {
             body
         };
-        Ok(Arc::new(Self { head: head.into(), body, keep_alive }))
+        Ok(Arc::new(Self { head: head.into(), body, pieces, keep_alive }))
+    }
+
+    /// One chunk of a chunked body; an empty one ends it.
+    pub(super) fn chunk(bytes: &[u8]) -> Self {
+        let head = [format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat();
+        Self { head: head.into(), body: Bytes::new(), pieces: None, keep_alive: true }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -76,7 +92,7 @@ impl EncodedResponse {
 
     #[cfg(test)]
     pub(super) fn for_test(head: &'static str, body: &'static str) -> Arc<Self> {
-        Arc::new(Self { head: Bytes::from(head), body: Bytes::from(body), keep_alive: true })
+        Arc::new(Self { head: Bytes::from(head), body: Bytes::from(body), pieces: None, keep_alive: true })
     }
 }
 

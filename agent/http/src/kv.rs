@@ -1,5 +1,7 @@
 //! `/v1/kv/…`: reads, writes, locks and deletes keys.
 
+use std::sync::Arc;
+
 use agent_acl::{Access, Resource};
 use agent_store::command::{Command, KvCommand, LockFields, Outcome};
 use agent_store::query::{Answer, KvEntry, Query};
@@ -8,12 +10,11 @@ use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_O
 use axum::http::{HeaderValue, Method};
 use axum::response::Response;
 use bytes::Bytes;
-use futures_util::FutureExt;
 
 use super::error::{Error, ErrorResponse};
 use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
-use super::{convert, uuid_param};
+use super::{convert, large_json, uuid_param};
 
 pub(super) async fn kv(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
@@ -48,9 +49,8 @@ async fn list(request: &ApiRequest, params: ReadParams) -> Result<Response, Erro
     if entries.is_empty() {
         return Ok(response::not_found(meta));
     }
-    let pairs = || entries.iter().map(|entry| convert::kv_pair(entry)).collect::<Vec<_>>();
-    // Boxed, so that a blocking query takes no memory for this while it waits.
-    let mut response = response::json_of_keys(request, &entries, pairs).boxed().await?;
+    let pairs = |entries: &[Arc<KvEntry>]| entries.iter().map(|entry| convert::kv_pair(entry)).collect::<Vec<_>>();
+    let mut response = large_json::respond(request, entries, |entry| large_json::key_bytes(entry), pairs)?;
     meta.insert_into(response.headers_mut());
     Ok(response)
 }

@@ -36,6 +36,7 @@ mod http2_target;
 mod https;
 mod keyring;
 mod kv;
+mod large_json;
 mod memory_budget;
 mod mesh_definition;
 mod metrics;

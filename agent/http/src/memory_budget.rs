@@ -1,5 +1,6 @@
 //! Limits the memory that large requests and responses take together. Small ones never wait: the limit of connections
-//! bounds them. A large one waits for its turn, and gets status 429 if that takes too long.
+//! bounds them. A large request waits for its turn, and gets status 429 if that takes too long; a large response
+//! is rendered in pieces instead.
 //!
 //! Each stage has a budget of its own, so that a client that sends or reads slowly holds only its own bytes.
 
@@ -24,7 +25,7 @@ pub struct MemoryBudget {
     pub(super) receiving: Stage,
     /// Decoded bodies.
     pub(super) decoding: Stage,
-    /// Responses with keys, until they are sent.
+    /// Responses with keys that are rendered as a whole, until they are sent.
     pub(super) sending: Stage,
 }
 
@@ -32,31 +33,38 @@ pub(super) struct Stage {
     kib: Arc<Semaphore>,
     /// Amounts up to this are not counted.
     pub(super) small_bytes: usize,
-    /// Larger amounts count as this much, so that each gets its turn.
-    share_bytes_max: usize,
+    bytes_max: usize,
 }
 
 impl Default for MemoryBudget {
     fn default() -> Self {
         Self {
-            receiving: Stage::new(64 << 20, 16 << 10, 1),
-            decoding: Stage::new(128 << 20, 256 << 10, 1),
-            // It takes four clients that do not read to hold up the others.
-            sending: Stage::new(64 << 20, 256 << 10, 4),
+            receiving: Stage::new(64 << 20, 16 << 10),
+            decoding: Stage::new(128 << 20, 256 << 10),
+            sending: Stage::new(32 << 20, 256 << 10),
         }
     }
 }
 
 impl Stage {
-    fn new(bytes: usize, small_bytes: usize, shares_min: usize) -> Self {
-        Self { kib: Arc::new(Semaphore::new(bytes >> 10)), small_bytes, share_bytes_max: bytes / shares_min }
+    fn new(bytes_max: usize, small_bytes: usize) -> Self {
+        Self { kib: Arc::new(Semaphore::new(bytes_max >> 10)), small_bytes, bytes_max }
     }
 
+    /// None if the memory is not free now.
+    pub(super) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
+        if bytes <= self.small_bytes {
+            return Some(None);
+        }
+        Arc::clone(&self.kib).try_acquire_many_owned(u32::try_from(bytes >> 10).ok()?).ok().map(Some)
+    }
+
+    /// An amount above the whole budget counts as the budget, so that it gets its turn.
     pub(super) async fn reserve(&self, bytes: usize) -> Result<Reservation, Error> {
         if bytes <= self.small_bytes {
             return Ok(None);
         }
-        let kib = u32::try_from(bytes.min(self.share_bytes_max) >> 10).unwrap_or(u32::MAX);
+        let kib = u32::try_from(bytes.min(self.bytes_max) >> 10).unwrap_or(u32::MAX);
         let permit = timeout(WAIT_MAX, Arc::clone(&self.kib).acquire_many_owned(kib)).await;
         permit.ok().and_then(Result::ok).map(Some).ok_or_else(|| {
             metrics::counter!("quorate.http.refused_no_memory").increment(1);
@@ -77,9 +85,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn large_amounts_take_turns_and_small_ones_never_wait() {
-        let stage = Stage::new(4 << 20, 1 << 10, 2);
-        let first = stage.reserve(1 << 30).await.expect("a share");
-        let _second = stage.reserve(2 << 20).await.expect("a share");
+        let stage = Stage::new(4 << 20, 1 << 10);
+        assert!(stage.try_reserve(5 << 20).is_none());
+        let first = stage.reserve(1 << 30).await.expect("the whole budget");
+        assert!(stage.try_reserve(2 << 10).is_none() && stage.try_reserve(1 << 10).is_some());
         assert!(matches!(stage.reserve(1 << 10).await, Ok(None)));
         assert!(matches!(stage.reserve(2 << 10).await, Err(Error::NoMemory)));
         let (third, ()) = tokio::join!(stage.reserve(2 << 20), async { drop(first) });

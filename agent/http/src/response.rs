@@ -2,10 +2,8 @@
 //! handlers. Nothing here is specific to one endpoint.
 
 use std::io::Write;
-use std::sync::Arc;
 
 use agent_backend::Reply;
-use agent_store::query::KvEntry;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::{
     ACCEPT_ENCODING, ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue,
@@ -21,7 +19,6 @@ use shared_api::query;
 
 use super::error::{Error, ErrorResponse};
 use super::go_json::encode;
-use super::memory_budget::Reservation;
 use super::request::{ApiRequest, ConsistencyMode};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -32,8 +29,6 @@ const KNOWN_LEADER: HeaderName = HeaderName::from_static(query::KNOWN_LEADER);
 const LAST_CONTACT: HeaderName = HeaderName::from_static(query::LAST_CONTACT);
 const EFFECTIVE_CONSISTENCY: HeaderName = HeaderName::from_static(query::EFFECTIVE_CONSISTENCY);
 
-/// The JSON of a key without its name and value.
-const KV_PAIR_BYTES: usize = 128;
 /// Bodies up to this size fit into one packet anyway, and are sent as a stored block of gzip: to set up a compressor
 /// takes longer than the rest of the request. Every client written in Go asks for gzip.
 const STORED_BYTES_MAX: u16 = 1_024;
@@ -114,9 +109,7 @@ impl QueryMeta {
 
 /// A JSON response, indented for `?pretty` and in development mode.
 pub(super) fn json<T: Serialize + ?Sized>(request: &ApiRequest, value: &T) -> Result<Response, ErrorResponse> {
-    let mut response = Response::new(Body::from(encode::encode(value, request.is_pretty())?));
-    response.headers_mut().insert(CONTENT_TYPE, JSON);
-    Ok(response)
+    Ok(json_body(Body::from(encode::encode(value, request.is_pretty())?)))
 }
 
 pub(super) fn json_with_meta<T: Serialize + ?Sized>(
@@ -129,36 +122,15 @@ pub(super) fn json_with_meta<T: Serialize + ?Sized>(
     Ok(response)
 }
 
-/// A JSON response with the values of keys, which can be as large as the state. `render` runs when there is memory for
-/// them, and that stays reserved until the response is sent.
-pub(super) async fn json_of_keys<T: Serialize>(
-    request: &ApiRequest,
-    entries: &[Arc<KvEntry>],
-    render: impl FnOnce() -> T,
-) -> Result<Response, ErrorResponse> {
-    let bytes = entries.iter().map(|entry| KV_PAIR_BYTES + entry.key.len() + entry.value.len() / 3 * 4).sum();
-    let reserved = request.context.memory.sending.reserve(bytes).await?;
-    let json = encode::encode(&render(), request.is_pretty())?.into();
-    let mut response = Response::new(Body::from(Bytes::from_owner(Reserved { json, _memory: reserved })));
+pub(super) fn json_body(body: Body) -> Response {
+    let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, JSON);
-    Ok(response)
-}
-
-struct Reserved {
-    json: Bytes,
-    _memory: Reservation,
-}
-
-impl AsRef<[u8]> for Reserved {
-    fn as_ref(&self) -> &[u8] {
-        &self.json
-    }
+    response
 }
 
 /// A response with encoded JSON, which may be compressed.
 pub(super) fn json_bytes(meta: QueryMeta, body: Bytes, is_gzip: bool) -> Response {
-    let mut response = Response::new(Body::from(body));
-    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    let mut response = json_body(Body::from(body));
     if is_gzip {
         response.headers_mut().insert(CONTENT_ENCODING, GZIP);
     }

@@ -13,9 +13,9 @@ use shared_api::txn::TxnError;
 
 use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;
-use super::response::{self, QueryMeta};
+use super::response::QueryMeta;
 use super::txn_definition::{self, Transaction};
-use super::{convert, request};
+use super::{convert, large_json, request};
 
 /// An operation's result, under the name of its kind.
 #[derive(Serialize)]
@@ -53,11 +53,11 @@ pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorRespon
 async fn write(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
     request.check_datacenter()?;
     if !transaction.errors.is_empty() {
-        return respond(request, Err(transaction.errors), None).await;
+        return respond(request, Err(transaction.errors), None);
     }
     let (_, outcome) = request.backend.write(Command::Txn(transaction.operations)).await?;
     let Outcome::Txn(outcome) = outcome else { return Err(Error::WrongAnswerType.into()) };
-    respond(request, to_api(*outcome), None).await
+    respond(request, to_api(*outcome), None)
 }
 
 async fn query(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
@@ -73,7 +73,7 @@ async fn query(request: &ApiRequest, transaction: Transaction) -> Result<Respons
     let meta = QueryMeta::new(&reply).without_index();
     let Answer::Txn(outcome) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
     let outcome = if transaction.errors.is_empty() { to_api(outcome) } else { Err(transaction.errors) };
-    respond(request, outcome, Some(meta)).await
+    respond(request, outcome, Some(meta))
 }
 
 fn to_api(outcome: TxnOutcome) -> Result<Vec<TxnResult>, Vec<TxnError>> {
@@ -90,27 +90,24 @@ fn result(result: &TxnResult) -> OperationResult {
     }
 }
 
-async fn respond(
+fn respond(
     request: &ApiRequest,
     outcome: Result<Vec<TxnResult>, Vec<TxnError>>,
     meta: Option<QueryMeta>,
 ) -> Result<Response, ErrorResponse> {
     let status = if outcome.is_ok() { StatusCode::OK } else { StatusCode::CONFLICT };
     let (results, errors) = match outcome {
-        Ok(results) => (Some(results), None),
-        Err(errors) => (None, Some(errors)),
+        Ok(results) => (results, None),
+        Err(errors) => (Vec::new(), Some(errors)),
     };
-    let keys = results.iter().flatten().filter_map(|result| match result {
-        TxnResult::Kv(entry) => Some(entry),
-        _ => None,
-    });
-    let keys: Vec<_> = keys.cloned().collect();
-    let body = || TxnResponse {
-        results: results.as_ref().map(|results| results.iter().map(result).collect()),
-        errors,
+    let bytes_of =
+        |result: &TxnResult| if let TxnResult::Kv(entry) = result { large_json::key_bytes(entry) } else { 0 };
+    let document = move |results: &[TxnResult]| TxnResponse {
+        results: errors.is_none().then(|| results.iter().map(result).collect()),
+        errors: errors.clone(),
         meta: meta.map(|meta| meta.in_body("")),
     };
-    let mut response = response::json_of_keys(request, &keys, body).await?;
+    let mut response = large_json::respond(request, results, bytes_of, document)?;
     *response.status_mut() = status;
     if let Some(meta) = meta {
         meta.insert_into(response.headers_mut());

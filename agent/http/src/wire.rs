@@ -48,7 +48,22 @@ impl Wire {
     }
 
     /// Writes everything after the first `written` bytes.
-    pub(super) async fn write_rest(&mut self, response: &EncodedResponse, mut written: usize) -> io::Result<()> {
+    pub(super) async fn write_rest(&mut self, response: &EncodedResponse, written: usize) -> io::Result<()> {
+        self.write(response, written).await?;
+        let Some(pieces) = &response.pieces else { return Ok(()) };
+        // Boxed: few connections get here, and all would need the memory.
+        Box::pin(async {
+            for piece in pieces.render() {
+                let chunk = EncodedResponse::chunk(&piece?);
+                self.write(&chunk, 0).await?;
+                tokio::task::yield_now().await;
+            }
+            self.write(&EncodedResponse::chunk(&[]), 0).await
+        })
+        .await
+    }
+
+    async fn write(&mut self, response: &EncodedResponse, mut written: usize) -> io::Result<()> {
         match self {
             Self::Plain(stream) => {
                 while written < response.len() {

@@ -1,5 +1,7 @@
 //! The largest requests, alone and together, against a server with a memory limit.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -113,4 +115,25 @@ fn no_request_takes_a_server_over_its_memory_limit() {
     together("PUT /v1/agent/service/register", &filled(r#"{"Name":"s","Tags":["#, r#""t""#, "]}", 1_024), "", 32);
     together("GET /v1/kv/tree/?recurse", "", MASTER, 64);
     println!("from {idle} to {} MiB", agent.peak_memory_mib());
+}
+
+#[test]
+fn readers_that_pause_keep_no_other_from_a_large_response() {
+    let dir = scratch();
+    let agent = Agent::server(dir.path());
+    let value = "v".repeat(500_000);
+    (0..30).for_each(|at| assert_eq!(agent.put(&format!("/v1/kv/tree/{at}"), &value).status, 200));
+    let whole = agent.get("/v1/kv/tree/?recurse").body;
+    let pause = |_| {
+        let mut stream = TcpStream::connect(agent.http()).expect("connected");
+        stream.write_all(b"GET /v1/kv/tree/?recurse HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
+        stream.read_exact(&mut [0; 12]).expect("the response begins");
+        stream
+    };
+    let _paused: Vec<_> = (0..8).map(pause).collect();
+    // The second header passes the request from the fast path to hyper.
+    for header in ["", "TE: trailers\r\n"] {
+        let answer = http_request_with(&agent.http(), "GET /v1/kv/tree/?recurse", header, "", Duration::from_secs(120));
+        assert!(answer.is_ok_and(|answer| answer.status == 200 && answer.body == whole), "{header:?}");
+    }
 }
