@@ -9,8 +9,8 @@ use axum::http::Request;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::Context;
 use super::request_coalescing::Coalescer;
+use super::{Caller, Context};
 
 /// Maximum size of a request's head.
 pub(super) const HEAD_BYTES_MAX: usize = 256 * 1024;
@@ -51,6 +51,10 @@ pub(super) enum RequestKind {
 impl Client {
     pub(super) fn new(peer: SocketAddr, stop: CancellationToken) -> Self {
         Self { peer, cancel_waits: stop.child_token(), stop, request: AtomicU8::new(RequestKind::Read as u8) }
+    }
+
+    pub(super) fn caller(&self, context: &Arc<Context>) -> Caller {
+        Caller { context: Arc::clone(context), peer: self.peer, stop: self.cancel_waits.clone() }
     }
 
     /// Called at the start of each request.

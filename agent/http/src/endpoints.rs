@@ -1,4 +1,4 @@
-//! The table of HTTP endpoints. `router` finds a request's endpoint here; `fast_path` asks which ones it may serve.
+//! The table of HTTP endpoints. `router` makes its routes from it; `fast_path` looks up those that it may serve.
 
 use axum::http::Method;
 use axum::response::Response;
@@ -42,14 +42,23 @@ impl Endpoint {
         std::iter::once("OPTIONS").chain(methods).collect::<Vec<_>>().join(",")
     }
 
+    pub(super) fn is_prefix(&self) -> bool {
+        self.path.ends_with('/')
+    }
+
+    pub(super) fn matches(&self, path: &str) -> bool {
+        path.strip_prefix(self.path).is_some_and(|tail| tail.is_empty() || self.is_prefix())
+    }
+
     pub(super) fn has(&self, flag: Flag) -> bool {
         self.flags.contains(&flag)
     }
 }
 
-/// Whether `fast_path` may serve a request for this target.
-pub(super) fn allows_fast_path(target: &str) -> bool {
-    candidates(target).any(|(_, endpoint)| endpoint.has(Flag::FastPath) && target.starts_with(endpoint.path))
+/// The index of a path's endpoint, if `fast_path` may serve it.
+pub(super) fn for_fast_path(path: &str) -> Option<usize> {
+    let (at, endpoint) = candidates(path).find(|(_, endpoint)| endpoint.matches(path))?;
+    endpoint.has(Flag::FastPath).then_some(at)
 }
 
 /// The endpoints that may match a path, with their indexes in [`ENDPOINTS`]: those with the same two letters after

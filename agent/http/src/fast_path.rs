@@ -1,11 +1,12 @@
 //! Serves simple requests for replicated state without hyper, whose buffers take most of the memory of a waiting
 //! blocking query, and much of the time of a small write. [`Flag::FastPath`](super::endpoints::Flag) marks the endpoints.
 //!
-//! Any other request goes to hyper, with the bytes read so far, and the connection stays there. So this parser rejects
+//! Any other request goes to hyper, with the bytes read so far, and the connection stays there. So the fast path declines
 //! every form that it need not understand: bodies that did not arrive with their head, upgrades, folded or unusual
 //! headers.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -15,16 +16,19 @@ use axum::http::Method;
 use axum::http::header::{HOST, HeaderName, HeaderValue};
 use axum::response::Response;
 use futures_util::FutureExt;
+use httparse::Status;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::connection::{Client, Listener, RequestKind};
 use super::encoded_response::EncodedResponse;
 use super::request_coalescing::{Broadcast, CoalescedRequest, Completion, Delivery, Signal, Waiter};
 use super::wire::Wire;
-use super::{endpoints, router};
+use super::{endpoints, request_target, router};
 
 /// Longer request heads go to hyper.
 const HEAD_BYTES_MAX: usize = 8 << 10;
+/// Requests with more headers go to hyper.
+const HEADERS_MAX: usize = 64;
 
 const METHODS: [Method; 3] = [Method::GET, Method::PUT, Method::DELETE];
 
@@ -38,16 +42,15 @@ pub(super) async fn serve(wire: &mut Wire, client: &Client, listener: &Listener)
     let mut idle = std::pin::pin!(sleep(listener.head_timeout));
     loop {
         idle.as_mut().reset(Instant::now() + listener.head_timeout);
-        let (request, keep_alive, coalesced) =
+        let (endpoint, request, keep_alive, coalesced) =
             match read_head(wire, &mut buffer, idle.as_mut(), client, listener).await? {
-                Head::Simple { request, keep_alive, coalesced } => (request, keep_alive, coalesced),
+                Head::Simple { endpoint, request, keep_alive, coalesced } => (endpoint, request, keep_alive, coalesced),
                 Head::Other => return Ok(Some(buffer)),
                 Head::End => return Ok(None),
             };
         let shared_watch = coalesced.as_ref().map(CoalescedRequest::shared_watch);
         // Boxed, so that idle connections take no memory for it.
-        let (context, stop) = (Arc::clone(&listener.context), client.cancel_waits.clone());
-        let mut response = router::respond(context, *request, client.peer, stop, shared_watch).boxed();
+        let mut response = client.caller(&listener.context).respond_at(endpoint, *request, shared_watch).boxed();
         let outcome = outcome(response.as_mut(), coalesced.as_ref()).await;
         drop(response);
         let keep_alive = match outcome {
@@ -117,6 +120,8 @@ async fn next_signal(coalesced: Option<&CoalescedRequest>) -> Signal {
 
 enum Head {
     Simple {
+        /// Its index in the table.
+        endpoint: usize,
         request: Box<Request>,
         /// Whether the connection stays open after the response.
         keep_alive: bool,
@@ -138,18 +143,17 @@ async fn read_head(
     listener: &Listener,
 ) -> io::Result<Head> {
     loop {
-        if let Some(length) = head_len(buffer) {
-            let (head, rest) = buffer.split_at(length);
-            let Some(Simple { request, keep_alive, body_len }) = parse(head, rest) else { return Ok(Head::Other) };
-            let kind = RequestKind::of(&request);
-            client.set_request(kind);
-            let coalesced =
-                (kind == RequestKind::BlockingQuery).then(|| listener.coalescer.register(head, wire.socket()));
-            buffer.drain(..length + body_len);
-            return Ok(Head::Simple { request: Box::new(request), keep_alive, coalesced });
-        }
-        if buffer.len() > HEAD_BYTES_MAX || !may_be_simple(buffer) {
-            return Ok(Head::Other);
+        match parse(buffer) {
+            Some(Status::Complete(Simple { endpoint, request, keep_alive, head_len, body_len })) => {
+                let kind = RequestKind::of(&request);
+                client.set_request(kind);
+                let register = || listener.coalescer.register(&buffer[..head_len], wire.socket());
+                let coalesced = (kind == RequestKind::BlockingQuery).then(register);
+                buffer.drain(..head_len + body_len);
+                return Ok(Head::Simple { endpoint, request: Box::new(request), keep_alive, coalesced });
+            }
+            Some(Status::Partial) if buffer.len() <= HEAD_BYTES_MAX => {}
+            _ => return Ok(Head::Other),
         }
         tokio::select! {
             biased;
@@ -162,41 +166,36 @@ async fn read_head(
     }
 }
 
-/// Length of a complete head, including the empty line that ends it.
-fn head_len(buffer: &[u8]) -> Option<usize> {
-    buffer.windows(4).position(|end| end == b"\r\n\r\n").map(|at| at + 4)
-}
-
-/// Whether an incomplete head may become a simple request. Lines without a carriage return are left to hyper.
-fn may_be_simple(buffer: &[u8]) -> bool {
-    let starts_with = |method: &Method| method.as_str().bytes().chain(*b" /v1/").zip(buffer).all(|(a, b)| a == *b);
-    let is_bare_line_feed = |pair: &[u8]| pair[1] == b'\n' && pair[0] != b'\r';
-    METHODS.iter().any(starts_with) && !buffer.windows(2).any(is_bare_line_feed)
-}
-
 struct Simple {
+    endpoint: usize,
     request: Request,
     keep_alive: bool,
+    head_len: usize,
     body_len: usize,
 }
 
-/// Parses a head, and takes the body from the start of `rest`. None if the request needs hyper.
-fn parse(head: &[u8], rest: &[u8]) -> Option<Simple> {
-    let mut lines = std::str::from_utf8(head).ok()?.strip_suffix("\n\r\n")?.split('\n');
-    let (method, target) = lines.next()?.strip_suffix(" HTTP/1.1\r")?.split_once(' ')?;
-    let method = METHODS.into_iter().find(|known| known == method)?;
-    let is_valid = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'<' | b'>' | b'"' | b'`' | b'#');
-    if !target.bytes().all(is_valid) || !endpoints::allows_fast_path(target) {
+/// Parses the request at the start of `bytes`. None if it needs hyper.
+fn parse(bytes: &[u8]) -> Option<Status<Simple>> {
+    if bytes.is_empty() {
+        return Some(Status::Partial);
+    }
+    let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
+    let mut head = httparse::Request::new(&mut []);
+    let Status::Complete(head_len) = head.parse_with_uninit_headers(bytes, &mut headers).ok()? else {
+        return Some(Status::Partial);
+    };
+    let (method, target) = (METHODS.into_iter().find(|known| Some(known.as_str()) == head.method)?, head.path?);
+    let is_valid = |byte: u8| byte.is_ascii() && request_target::escape(byte).is_none();
+    if head.version != Some(1) || !target.starts_with('/') || !target.bytes().all(is_valid) {
         return None;
     }
     let mut request = Request::new(Body::empty());
     *request.uri_mut() = target.parse().ok()?;
     *request.method_mut() = method;
-    let (mut keep_alive, mut body) = (true, None);
-    for line in lines {
-        let (name, value) = line.strip_suffix('\r')?.split_once(':')?;
-        let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
-        let value = value.trim_matches([' ', '\t']);
+    let endpoint = endpoints::for_fast_path(request.uri().path())?;
+    let (rest, mut keep_alive, mut body) = (&bytes[head_len..], true, None);
+    for header in head.headers {
+        let (name, value) = (HeaderName::from_bytes(header.name.as_bytes()).ok()?, str::from_utf8(header.value).ok()?);
         match name.as_str() {
             "connection" if value.eq_ignore_ascii_case("close") => keep_alive = false,
             "connection" if value.eq_ignore_ascii_case("keep-alive") => {}
@@ -217,7 +216,8 @@ fn parse(head: &[u8], rest: &[u8]) -> Option<Simple> {
     if !body.is_empty() {
         *request.body_mut() = Body::from(body.to_vec());
     }
-    request.headers().contains_key(HOST).then_some(Simple { request, keep_alive, body_len: body.len() })
+    let has_host = request.headers().contains_key(HOST);
+    has_host.then_some(Status::Complete(Simple { endpoint, request, keep_alive, head_len, body_len: body.len() }))
 }
 
 #[cfg(test)]
@@ -225,8 +225,10 @@ mod tests {
     use super::*;
 
     fn parsed(text: &str) -> Option<Simple> {
-        let (head, rest) = text.as_bytes().split_at(head_len(text.as_bytes())?);
-        parse(head, rest)
+        match parse(text.as_bytes())? {
+            Status::Complete(simple) => Some(simple),
+            Status::Partial => None,
+        }
     }
 
     #[test]
@@ -266,6 +268,7 @@ mod tests {
         check(&get("Host: x\r\nAccept:\r\n"), Some((target, 2, true)));
         check(&get("Host: x\r\nConnection: Keep-Alive\r\n"), Some((target, 1, true)));
         check(&get("host:x\r\nconnection: close\r\n"), Some((target, 1, false)));
+        check(&get("Host: x\ny: z\r\n"), Some((target, 2, true)));
         check(&get("Host: x\r\n\r\nGET /"), Some((target, 1, true)));
         for rest in [
             "Host: x\r\nTransfer-Encoding: chunked\r\n",
@@ -273,7 +276,6 @@ mod tests {
             "Host: x\r\nConnection: upgrade\r\n",
             "Host : x\r\n",
             "Host: x\r\n folded\r\n",
-            "Host: x\ny: z\r\n",
             "no header\r\n",
             "Accept: x\r\n",
         ] {
@@ -291,12 +293,9 @@ mod tests {
         ] {
             check(&format!("{line}\r\nHost: x\r\n\r\n"), None);
         }
-        check("GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n", None);
-        assert!(may_be_simple(b"") && may_be_simple(b"GET /v") && may_be_simple(b"GET /v1/health/"));
-        assert!(!may_be_simple(b"PO") && !may_be_simple(b"GET /ui"));
-        assert!(
-            may_be_simple(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r")
-                && !may_be_simple(b"GET /v1/kv/a HTTP/1.1\nHost: x\n\n")
-        );
+        for start in ["", "GET /v", "GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n"] {
+            assert!(matches!(parse(start.as_bytes()), Some(Status::Partial)), "{start:?}");
+        }
+        assert!(parse(b"\x16\x03").is_none());
     }
 }

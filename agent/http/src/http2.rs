@@ -1,7 +1,6 @@
 //! HTTP/2 connections of the HTTPS port. `server` passes a connection here if its TLS handshake chose `h2`.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +20,11 @@ use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_util::codec::FramedRead;
 use tokio_util::io::StreamReader;
-use tokio_util::sync::CancellationToken;
 
 use super::connection::{Client, HEAD_BYTES_MAX, Listener, SHUTDOWN_TIMEOUT};
 use super::http2_target::{FRAME_BYTES_MAX, PathEscaper};
 use super::shared_stream::SharedStream;
-use super::{Context, response, router};
+use super::{Caller, response};
 
 /// Requests in progress on one connection, as in Go's server. Clients open another connection for more.
 const STREAMS_MAX: u32 = 250;
@@ -47,9 +45,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executo
 
 /// Answers the requests of one connection.
 struct Requests {
-    context: Arc<Context>,
-    peer: SocketAddr,
-    cancel_waits: CancellationToken,
+    caller: Caller,
     /// Limits the writes that the connection leaves behind by cancelling their requests.
     writes: Arc<Semaphore>,
     tasks: Tasks,
@@ -62,8 +58,7 @@ impl Service<Request<Incoming>> for Requests {
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let is_write = !request.method().is_safe();
-        let (context, request) = (Arc::clone(&self.context), with_host(request).map(Body::new));
-        let response = router::respond(context, request, self.peer, self.cancel_waits.clone(), None);
+        let response = self.caller.clone().respond(with_host(request).map(Body::new));
         if is_write {
             complete(response.boxed(), Arc::clone(&self.writes), self.tasks.clone()).map(Ok).boxed()
         } else {
@@ -76,9 +71,7 @@ pub(super) async fn serve(stream: TlsStream<SharedStream>, client: &Client, list
     let (read, write) = tokio::io::split(stream);
     let io = tokio::io::join(StreamReader::new(FramedRead::new(read, PathEscaper::default())), write);
     let service = Requests {
-        context: Arc::clone(&listener.context),
-        peer: client.peer,
-        cancel_waits: client.cancel_waits.clone(),
+        caller: client.caller(&listener.context),
         writes: Arc::new(Semaphore::new(STREAMS_MAX as usize)),
         tasks: tasks.clone(),
     };

@@ -64,7 +64,6 @@ pub mod unix_socket;
 mod unsupported;
 mod user_event;
 mod uuid_param;
-mod web_view;
 mod wire;
 
 use agent_backend::Backend;
@@ -87,9 +86,8 @@ pub use self::https::Https;
 pub use self::memory_budget::MemoryBudget;
 pub use self::metrics::push_gauges;
 pub use self::response_cache::ResponseCache;
-pub use self::router::respond;
+pub use self::router::{Caller, Routes, Ui};
 pub use self::server::{serve, serve_unix};
-pub use self::web_view::{ClientApi, Ui, WebView};
 
 /// Everything that handlers need from the agent. Immutable.
 pub struct Context {
@@ -139,8 +137,7 @@ pub struct Context {
     pub block_endpoints: Vec<String>,
     /// `http_config.allow_write_http_from`; empty: no restriction.
     pub allow_write_from: Vec<Network>,
-    /// None if it is disabled.
-    pub ui: Option<Ui>,
+    pub routes: Routes,
 }
 
 /// Commands to the agent, which the root executes.

@@ -90,7 +90,8 @@ impl Params {
     pub(super) fn encode(&self) -> String {
         let mut pairs: Vec<_> = self.0.iter().collect();
         pairs.sort_by(|a, b| a.0.cmp(&b.0));
-        let pairs: Vec<_> = pairs.iter().map(|(k, v)| format!("{}={}", escape(k), escape(v))).collect();
+        let pairs: Vec<_> =
+            pairs.iter().map(|(k, v)| format!("{}={}", shared_go::url::query(k), shared_go::url::query(v))).collect();
         pairs.join("&")
     }
 }
@@ -125,19 +126,6 @@ fn unescape_bytes(text: &str, plus_is_space: bool) -> Option<Result<String, Vec<
         }
     }
     Some(String::from_utf8(bytes).map_err(std::string::FromUtf8Error::into_bytes))
-}
-
-/// Go's `url.QueryEscape`.
-fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => out.push(char::from(byte)),
-            b' ' => out.push('+'),
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
 }
 
 /// Consul's consistency modes, with their names in the header `X-Consul-Effective-Consistency`.

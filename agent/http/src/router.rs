@@ -1,11 +1,12 @@
-//! Routes a request to its endpoint. `server` and `fast_path` call [`respond`] for each request, and so does the root for
-//! the agent's own watches.
+//! Routes a request to its endpoint or to the web view, by an axum router made from the table of endpoints. `fast_path`
+//! has found its endpoint in the table already.
 //!
 //! Behaves like Consul's wrapper around Go's HTTP mux: redirects to clean paths, method checks, OPTIONS, gzip, log
 //! lines.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
+use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
 use ::metrics::Histogram;
@@ -13,59 +14,102 @@ use agent_backend::SharedWatch;
 use agent_runtime::clock;
 use axum::extract::Request;
 use axum::http::header::{CONNECTION, EXPECT, HOST, HeaderMap, HeaderValue, TRANSFER_ENCODING};
-use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Version};
+use axum::middleware::{Next, from_fn};
 use axum::response::Response;
+use axum::routing::any;
+use axum::{Extension, Router};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use shared_go::network::Network;
-use shared_go::quote;
+use shared_go::{quote, url};
 use shared_time::Moment;
 use tokio_util::sync::CancellationToken;
+use tower_service::Service as _;
 
 use super::access::Needs;
 use super::endpoints::{ENDPOINTS, Endpoint, Flag, candidates};
 use super::error::Error;
 use super::request::{ApiRequest, Params, unescape_path};
-use super::web_view::ClientApi;
 use super::{Context, access, response};
 
-/// Result of routing a path.
-#[derive(Debug, PartialEq, Eq)]
-enum Route {
-    /// Index in [`ENDPOINTS`], and the rest of the path after the endpoint's prefix.
-    Endpoint(usize, String),
-    /// The clean path.
-    Redirect(String),
-    Root,
-    Unknown,
+/// The routes of the API and the web view.
+pub struct Routes {
+    router: Router,
+    /// The path of the web view, with a slash at both ends.
+    ui_path: Option<String>,
 }
 
-/// Routes a decoded path.
-fn route(path: &str) -> Route {
-    let clean = clean(path);
-    if clean != path {
-        // Go: one redirect both cleans the path and adds a missing slash at its end.
-        return match route(&clean) {
-            Route::Redirect(further) => Route::Redirect(further),
-            _ => Route::Redirect(clean.into_owned()),
-        };
-    }
-    if path == "/" {
-        return Route::Root;
-    }
-    for (at, endpoint) in candidates(path) {
-        let is_prefix = endpoint.path.ends_with('/');
-        match path.strip_prefix(endpoint.path) {
-            Some(tail) if is_prefix || tail.is_empty() => return Route::Endpoint(at, tail.to_owned()),
-            _ if is_prefix && endpoint.path.strip_suffix('/') == Some(path) => {
-                return Route::Redirect(endpoint.path.to_owned());
+/// The web view.
+pub struct Ui {
+    /// With a slash at both ends.
+    pub path: String,
+    /// Routes below that path. Their requests have a [`Caller`].
+    pub routes: Router,
+}
+
+/// The origin of a request. An extension of the requests that axum routes.
+#[derive(Clone)]
+pub struct Caller {
+    pub context: Arc<Context>,
+    pub peer: SocketAddr,
+    /// Ends blocking queries and streams.
+    pub stop: CancellationToken,
+}
+
+/// The decoded path of a request.
+#[derive(Clone)]
+struct DecodedPath(String);
+
+impl Routes {
+    pub fn new(ui: Option<Ui>) -> Self {
+        let not_found = async || response::status(StatusCode::NOT_FOUND);
+        let mut router = Router::new().route("/v1/", any(not_found)).route("/v1/{*unknown}", any(not_found));
+        for (at, endpoint) in ENDPOINTS.iter().enumerate() {
+            let handler = any(move |Extension(caller): Extension<Caller>, Extension(DecodedPath(path)), request| {
+                serve_endpoint(at, caller, request, path, None)
+            });
+            if endpoint.is_prefix() {
+                router = router.route(&format!("{}{{*tail}}", endpoint.path), handler.clone());
             }
-            _ => {}
+            router = router.route(endpoint.path, handler);
         }
+        let router = router.fallback(not_found);
+        let Some(Ui { path, routes }) = ui else {
+            return Self {
+                router: router.route("/", any(async || response::text(StatusCode::OK, "Consul Agent"))),
+                ui_path: None,
+            };
+        };
+        let mut router = router.merge(routes.layer(from_fn(compress)));
+        if let Some(bare) = path.strip_suffix('/').filter(|bare| !bare.is_empty()) {
+            let path = path.clone();
+            let to_ui = any(async move |method: Method| response::redirect(&method, &path));
+            router = router.route("/", to_ui.clone()).route(bare, to_ui);
+        }
+        Self { router, ui_path: Some(path) }
     }
-    Route::Unknown
+
+    /// Whether a decoded path belongs to the web view. Consul: with `/` as its path, the view has everything but the API.
+    fn is_ui(&self, path: &str) -> bool {
+        self.ui_path.as_ref().is_some_and(|ui| path.starts_with(ui)) && !path.starts_with("/v1/")
+    }
+}
+
+async fn compress(request: Request, next: Next) -> Response {
+    let gzip = response::accepts_gzip(request.headers());
+    response::finish(next.run(request).await, gzip).await
+}
+
+/// Where Go's mux redirects a decoded path to. One redirect both cleans the path and adds a missing slash at its end.
+fn redirect_target(path: &str) -> Option<String> {
+    let clean = clean(path);
+    let lacks_slash = |endpoint: &Endpoint| endpoint.path.strip_suffix('/') == Some(&clean);
+    match candidates(&clean).find(|(_, endpoint)| endpoint.matches(&clean) || lacks_slash(endpoint)) {
+        Some((_, endpoint)) if lacks_slash(endpoint) => Some(endpoint.path.to_owned()),
+        _ => (clean != path).then(|| clean.into_owned()),
+    }
 }
 
 /// Go's `path.Clean`, which here keeps a slash at the end.
@@ -90,94 +134,99 @@ fn clean(path: &str) -> Cow<'_, str> {
     out.into()
 }
 
-/// Escapes a path as Go does in a URL.
-fn escape_path(path: &str) -> String {
-    let mut out = String::with_capacity(path.len());
-    for byte in path.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' => out.push(char::from(byte)),
-            b'-' | b'_' | b'.' | b'~' | b'$' | b'&' | b'+' | b',' | b'/' | b':' | b';' | b'=' | b'@' => {
-                out.push(char::from(byte));
-            }
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
-}
-
 fn is_printable(path: &str) -> bool {
     path.chars().all(quote::is_printable)
 }
 
-/// Serves one request. `shared_watch` lets a blocking query share the watch of identical ones.
-pub async fn respond(
-    context: Arc<Context>,
-    request: Request,
-    peer: SocketAddr,
-    stop: CancellationToken,
-    shared_watch: Option<Arc<dyn SharedWatch>>,
-) -> Response {
-    let extra_headers = context.response_headers.clone();
-    let mut response = dispatch(context, request, peer, stop, shared_watch).await;
-    for (name, value) in extra_headers {
-        response.headers_mut().insert(name, value);
+impl Caller {
+    /// Serves one request.
+    pub async fn respond(self, mut request: Request) -> Response {
+        let context = Arc::clone(&self.context);
+        let response = match decode_path(&context, &request) {
+            ControlFlow::Continue(path) => {
+                // Go routes by the decoded path. The web view splits its own before it decodes the parts.
+                if path != request.uri().path() && !context.routes.is_ui(&path) {
+                    let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+                    *request.uri_mut() =
+                        format!("{}{query}", url::path(&path)).parse().unwrap_or_else(|_| request.uri().clone());
+                }
+                request.extensions_mut().insert(DecodedPath(path));
+                request.extensions_mut().insert(self);
+                let Ok(response) = context.routes.router.clone().call(request).await;
+                response
+            }
+            ControlFlow::Break(response) => response,
+        };
+        with_configured_headers(&context, response)
+    }
+
+    /// Serves a request for the endpoint with this index. `shared_watch` lets a blocking query share the watch of
+    /// identical ones.
+    pub(super) async fn respond_at(
+        self,
+        at: usize,
+        request: Request,
+        shared_watch: Option<Arc<dyn SharedWatch>>,
+    ) -> Response {
+        let context = Arc::clone(&self.context);
+        let path = match decode_path(&context, &request) {
+            ControlFlow::Continue(path) => path,
+            ControlFlow::Break(response) => return with_configured_headers(&context, response),
+        };
+        with_configured_headers(&context, serve_endpoint(at, self, request, path, shared_watch).await)
+    }
+
+    /// Serves a request that has no connection of its own. The restrictions of this caller's address apply.
+    pub fn call(&self, mut request: Request) -> BoxFuture<'static, Response> {
+        request.headers_mut().insert(HOST, HeaderValue::from_static("localhost"));
+        self.clone().respond(request).boxed()
+    }
+}
+
+fn with_configured_headers(context: &Context, mut response: Response) -> Response {
+    for (name, value) in &context.response_headers {
+        response.headers_mut().insert(name, value.clone());
     }
     response
 }
 
-/// The endpoints with the rights of a client, for the web view.
-fn client_api(context: &Arc<Context>, peer: SocketAddr, stop: CancellationToken) -> ClientApi {
-    let (context, waits) = (Arc::clone(context), stop.clone());
-    let call = move |request| -> BoxFuture<'static, Response> {
-        Box::pin(respond(Arc::clone(&context), request, peer, waits.clone(), None))
+/// Returns the decoded path, or the response that Go's server gives before any handler.
+fn decode_path(context: &Context, request: &Request) -> ControlFlow<Response, String> {
+    if let Some((status, text)) = reject_head(request.version(), request.headers()) {
+        let mut response = response::text(status, text);
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        return ControlFlow::Break(response);
+    }
+    if request.uri().path() == "*" {
+        let is_options = request.method() == Method::OPTIONS;
+        return ControlFlow::Break(response::status(if is_options { StatusCode::OK } else { StatusCode::BAD_REQUEST }));
+    }
+    let path = match unescape_path(request.uri().path()) {
+        Some(Ok(path)) => path,
+        Some(Err(_)) => return ControlFlow::Break(response::error(&Error::KeyNotText.into(), "")),
+        None => return ControlFlow::Break(response::text(StatusCode::BAD_REQUEST, "400 Bad Request")),
     };
-    ClientApi { call: Arc::new(call), stop }
+    if !context.unprintable_paths && !is_printable(&path) {
+        return ControlFlow::Break(response::status(StatusCode::BAD_REQUEST));
+    }
+    match redirect_target(&path).filter(|_| !context.routes.is_ui(&path)) {
+        Some(to) => {
+            let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+            ControlFlow::Break(response::redirect(request.method(), &format!("{}{query}", url::path(&to))))
+        }
+        None => ControlFlow::Continue(path),
+    }
 }
 
-async fn dispatch(
-    context: Arc<Context>,
+async fn serve_endpoint(
+    at: usize,
+    Caller { context, peer, stop }: Caller,
     request: Request,
-    peer: SocketAddr,
-    stop: CancellationToken,
+    path: String,
     shared_watch: Option<Arc<dyn SharedWatch>>,
 ) -> Response {
     let (parts, body) = request.into_parts();
-    if let Some((status, text)) = reject_head(parts.version, &parts.headers) {
-        let mut response = response::text(status, text);
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        return response;
-    }
-    if parts.uri.path() == "*" {
-        let is_options = parts.method == Method::OPTIONS;
-        return response::status(if is_options { StatusCode::OK } else { StatusCode::BAD_REQUEST });
-    }
-    let path = match unescape_path(parts.uri.path()) {
-        Some(Ok(path)) => path,
-        Some(Err(_)) => return response::error(&Error::KeyNotText.into(), ""),
-        None => return response::text(StatusCode::BAD_REQUEST, "400 Bad Request"),
-    };
-    if !context.unprintable_paths && !is_printable(&path) {
-        return response::status(StatusCode::BAD_REQUEST);
-    }
-    if let Some(ui) = context.ui.as_ref().filter(|ui| ui.has(&path)) {
-        let gzip = response::accepts_gzip(&parts.headers);
-        let api = client_api(&context, peer, stop);
-        return response::finish((ui.view)(Request::from_parts(parts, body), api).await, gzip).await;
-    }
-    let (at, tail) = match route(&path) {
-        Route::Endpoint(at, tail) => (at, tail),
-        Route::Redirect(to) => return redirect(&parts, &to),
-        Route::Root => {
-            return match &context.ui {
-                Some(ui) => response::redirect(&parts.method, &ui.path),
-                None => response::text(StatusCode::OK, "Consul Agent"),
-            };
-        }
-        Route::Unknown if context.ui.as_ref().is_some_and(|ui| format!("{path}/") == ui.path) => {
-            return response::redirect(&parts.method, &format!("{path}/"));
-        }
-        Route::Unknown => return response::status(StatusCode::NOT_FOUND),
-    };
+    let tail = path.strip_prefix(ENDPOINTS[at].path).unwrap_or_default().to_owned();
     let gzip = response::accepts_gzip(&parts.headers);
     let Some(params) = Params::parse(parts.uri.query().unwrap_or_default()) else {
         return response::finish(response::status(StatusCode::INTERNAL_SERVER_ERROR), gzip).await;
@@ -203,12 +252,6 @@ async fn dispatch(
     let response = call_endpoint(at, request, &path, &log).await;
     drop(log);
     response::finish(response, gzip).await
-}
-
-/// Redirects to a clean path, with the query of the request.
-fn redirect(parts: &Parts, to: &str) -> Response {
-    let query = parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    response::redirect(&parts.method, &format!("{}{query}", escape_path(to)))
 }
 
 /// Rejects request heads that Go's HTTP server rejects.
@@ -381,41 +424,32 @@ fn latency_histogram(endpoint: usize, method: usize) -> &'static Histogram {
 mod tests {
     use super::*;
 
-    #[track_caller]
-    fn check(path: &str, expected: &str) {
-        let shown = match route(path) {
-            Route::Endpoint(at, tail) => format!("{} [{tail}]", ENDPOINTS[at].path),
-            Route::Redirect(to) => format!("301 {to}"),
-            Route::Root => "root".to_owned(),
-            Route::Unknown => "404".to_owned(),
-        };
-        assert_eq!(shown, expected, "{path}");
-    }
-
     #[test]
-    fn paths_are_routed_as_by_gos_mux() {
-        check("/", "root");
-        check("/v1", "404");
-        check("/v1/", "404");
-        check("/v1/agent/self", "/v1/agent/self []");
-        check("/v1/agent/self/", "404");
-        check("//v1/agent/self", "301 /v1/agent/self");
-        check("/v1/../v1/status/leader", "301 /v1/status/leader");
-        check("/v1/kv", "301 /v1/kv/");
-        check("/v1/kv/", "/v1/kv/ []");
-        check("/v1/kv/a/b/", "/v1/kv/ [a/b/]");
-        check("/v1/kv//a", "301 /v1/kv/a");
-        check("/v1/kv/a/..", "301 /v1/kv/");
-        check("/v1/kv/.", "301 /v1/kv/");
-        check("/v1/catalog/node", "301 /v1/catalog/node/");
-        check("/v1/catalog/nodes", "/v1/catalog/nodes []");
-        check("/v1/catalog/node/x/y", "/v1/catalog/node/ [x/y]");
-        check("/../..", "301 /");
+    fn paths_are_redirected_as_by_gos_mux() {
+        for path in ["/", "/v1", "/v1/agent/self/", "/v1/kv/", "/v1/kv/a/b/", "/v1/catalog/nodes", "/v1/acl/token"] {
+            assert_eq!(redirect_target(path), None, "{path}");
+        }
+        for (path, to) in [
+            ("//v1/agent/self", "/v1/agent/self"),
+            ("/v1/../v1/status/leader", "/v1/status/leader"),
+            ("/v1/kv", "/v1/kv/"),
+            ("/v1/kv//a", "/v1/kv/a"),
+            ("/v1/kv/a/..", "/v1/kv/"),
+            ("/v1/kv/.", "/v1/kv/"),
+            ("/v1/catalog/node", "/v1/catalog/node/"),
+            ("/v1/acl/policy/name", "/v1/acl/policy/name/"),
+            ("/../..", "/"),
+        ] {
+            assert_eq!(redirect_target(path).as_deref(), Some(to), "{path}");
+        }
     }
 
     #[test]
     fn every_endpoint_is_found_by_its_path() {
-        ENDPOINTS.iter().for_each(|endpoint| check(endpoint.path, &format!("{} []", endpoint.path)));
+        for (at, endpoint) in ENDPOINTS.iter().enumerate() {
+            let found = candidates(endpoint.path).find(|(_, other)| other.matches(endpoint.path));
+            assert_eq!(found.map(|(at, _)| at), Some(at), "{}", endpoint.path);
+        }
     }
 
     #[test]

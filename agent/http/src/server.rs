@@ -28,7 +28,7 @@ use super::request_body::RequestBody;
 use super::request_target::TargetEscaper;
 use super::shared_stream::SharedStream;
 use super::wire::Wire;
-use super::{Context, fast_path, http2, router};
+use super::{Context, fast_path, http2};
 use crate::unix_socket::UnixSocket;
 
 /// How long a connection waits for the head of the next request. HTTP clients pool idle connections for minutes (OkHttp
@@ -223,15 +223,15 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
 
 async fn respond(request: hyper::Request<Incoming>, client: &Client, context: &Arc<Context>) -> Response {
     let (head, body) = request.into_parts();
-    let (context, waits) = (Arc::clone(context), client.cancel_waits.clone());
+    let caller = client.caller(context);
     if body.is_end_stream() {
         let request = hyper::Request::from_parts(head, Body::empty());
-        return router::respond(context, request, client.peer, waits, None).await;
+        return caller.respond(request).await;
     }
     let expects_continue = head.headers.contains_key(EXPECT);
     let body = RequestBody::new(body);
     let request = hyper::Request::from_parts(head, Body::new(body.clone()));
-    let mut response = router::respond(context, request, client.peer, waits, None).await;
+    let mut response = caller.respond(request).await;
     if !body.drain(expects_continue).await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }

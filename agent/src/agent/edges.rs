@@ -127,7 +127,7 @@ pub(super) fn start(
         response_headers: response_headers(config)?,
         block_endpoints: config.http.block_endpoints.clone(),
         allow_write_from: config.http.allow_write_http_from.clone(),
-        ui: web_view::open(config, backend, lan, local, bus, edges),
+        routes: agent_http::Routes::new(web_view::open(config, backend, lan, local, bus, edges)),
     });
     let addresses = start_http(start, (http, http_unix, https), &context, dns_at, edges)?;
     if context.telemetry.is_pushed() {

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use agent_runtime::tasks::Tasks;
 use agent_watch::{Api, Request, Response, Watches};
 use axum::body::{Body, to_bytes};
-use axum::http::header::HOST;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Request as HttpRequest};
+use axum::http::{HeaderMap, HeaderName, Request as HttpRequest};
 use futures_util::future::BoxFuture;
 use shared_api::query;
 use shared_go::url;
@@ -33,7 +32,10 @@ impl Api for InProcess {
                 Ok(request) => request,
                 Err(error) => return refused(error),
             };
-            let response = agent_http::respond(Arc::clone(&self.context), request, PEER, self.stop.clone(), None).await;
+            let response =
+                agent_http::Caller { context: Arc::clone(&self.context), peer: PEER, stop: self.stop.clone() }
+                    .call(request)
+                    .await;
             let (head, body) = response.into_parts();
             match to_bytes(body, usize::MAX).await {
                 Ok(body) => Response { status: head.status.as_u16(), index: index(&head.headers), body: body.into() },
@@ -47,7 +49,6 @@ fn to_http(request: &Request, token: Option<&str>) -> Result<HttpRequest<Body>, 
     let parameters = request.parameters.iter();
     let parameters: Vec<_> = parameters.map(|(name, value)| format!("{name}={}", url::query(value))).collect();
     let mut http = HttpRequest::get(format!("{}?{}", url::path(&request.path), parameters.join("&")));
-    http = http.header(HOST, HeaderValue::from_static("localhost"));
     if let Some(token) = token {
         http = http.header(HeaderName::from_static(query::TOKEN), token);
     }

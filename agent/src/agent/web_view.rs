@@ -34,7 +34,7 @@ pub(super) fn open(
         is_https,
         path: config.ui.content_path.clone(),
     };
-    config.ui.enabled.then(|| Ui { path: config.ui.content_path.clone(), view: agent_web::view(context) })
+    config.ui.enabled.then(|| Ui { path: config.ui.content_path.clone(), routes: agent_web::routes(context) })
 }
 
 /// The port on which others reach the pages, and whether it has TLS. One that only this host reaches counts last.

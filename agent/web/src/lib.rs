@@ -24,7 +24,6 @@ use std::sync::Arc;
 
 use agent_backend::Backend;
 use agent_gossip::Gossip;
-use agent_http::WebView;
 use agent_local::Local;
 use agent_runtime::tasks::Tasks;
 use agent_stream::Bus;
@@ -59,8 +58,8 @@ struct Web {
     notices: notices::Notices,
 }
 
-/// Creates the view that the HTTP server calls for the requests below its path.
-pub fn view(agent: Context) -> WebView {
+/// Creates the routes of the view, all below its path.
+pub fn routes(agent: Context) -> axum::Router {
     let live = live::Live::new(&agent);
     let web = Arc::new(Web {
         agent,
@@ -69,5 +68,5 @@ pub fn view(agent: Context) -> WebView {
         live,
         notices: notices::Notices::default(),
     });
-    Arc::new(move |request, api| Box::pin(router::respond(Arc::clone(&web), request, api)))
+    router::routes(web)
 }

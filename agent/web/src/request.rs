@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use agent_http::ClientApi;
+use agent_http::Caller;
 use axum::http::StatusCode;
 use maud::Markup;
 use shared_text::{Language, with_language};
@@ -20,7 +20,7 @@ pub(super) struct PageRequest {
     pub(super) web: Arc<Web>,
     pub(super) reader: Arc<Reader>,
     /// The endpoints of the HTTP API, with the rights of the client.
-    pub(super) api: ClientApi,
+    pub(super) api: Caller,
     pub(super) links: Links,
     pub(super) cluster: Arc<Cluster>,
     pub(super) language: Language,

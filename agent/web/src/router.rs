@@ -1,18 +1,22 @@
-//! Finds the page of an address, checks the origin of forms, and adds the headers that protect the pages.
+//! The routes of the web view: finds the page of an address, checks the origin of forms, and adds the headers that protect the pages.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_http::ClientApi;
+use agent_http::Caller;
 use agent_runtime::clock;
-use axum::body::Body;
-use axum::extract::Request;
+use axum::body::{Body, Bytes};
+use axum::extract::{DefaultBodyLimit, FromRequest as _, Path, Request, State};
+use axum::http::StatusCode;
 use axum::http::header::{
-    ACCEPT_LANGUAGE, ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION,
+    ACCEPT_LANGUAGE, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION,
     REFERRER_POLICY, SET_COOKIE, X_CONTENT_TYPE_OPTIONS,
 };
-use axum::http::{Method, StatusCode};
+use axum::http::request::Parts;
+use axum::middleware::map_response;
 use axum::response::Response;
+use axum::routing::get;
+use axum::{Extension, Router};
 use percent_encoding::percent_decode_str;
 use shared_cluster::mark::Mark;
 use shared_text::{Language, t, with_language};
@@ -37,8 +41,21 @@ const CONTENT_POLICY: HeaderValue = HeaderValue::from_static(
 const FORM_BYTES_MAX: usize = 2 << 20;
 const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) async fn respond(web: Arc<Web>, request: Request, api: ClientApi) -> Response {
-    let mut response = route(web, request, api).await;
+pub(super) fn routes(web: Arc<Web>) -> Router {
+    let root = &web.agent.path;
+    let pages = get(show).post(submit);
+    Router::new()
+        .route(&format!("{root}live"), get(live))
+        .route(&format!("{root}{}/{{hash}}/{{name}}", assets::FOLDER), get(asset))
+        .route(root, pages.clone())
+        .route(&format!("{root}{{*page}}"), pages)
+        .method_not_allowed_fallback(async || plain(StatusCode::METHOD_NOT_ALLOWED, "method not allowed"))
+        .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
+        .layer(map_response(protect))
+        .with_state(web)
+}
+
+async fn protect(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(CONTENT_SECURITY_POLICY, CONTENT_POLICY);
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -47,49 +64,43 @@ pub(super) async fn respond(web: Arc<Web>, request: Request, api: ClientApi) -> 
     response
 }
 
-async fn route(web: Arc<Web>, request: Request, api: ClientApi) -> Response {
-    let (parts, body) = request.into_parts();
-    let is_form = parts.method == Method::POST;
-    if !is_form && parts.method != Method::GET && parts.method != Method::HEAD {
-        let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "method not allowed");
-        response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD, POST"));
-        return response;
-    }
-    let Some(segments) = segments(&web.agent.path, parts.uri.path()) else {
-        return plain(StatusCode::NOT_FOUND, "not found");
-    };
-    match &segments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["live"] if !is_form => {
-            let reader = Reader::of(&web, &parts.headers).await;
-            return web
-                .live
-                .open(api.stop().clone(), reader.sees_servers() || reader.is_signed_in() && reader.is_known());
-        }
-        [assets::FOLDER, hash, name] if !is_form => {
-            return assets::find(hash, name).unwrap_or_else(|| plain(StatusCode::NOT_FOUND, "not found"));
-        }
-        _ => {}
-    }
-    let language = language(&parts.headers);
-    let submission = if !is_form {
-        Submission::None
-    } else if form::is_foreign(&parts.headers) {
+async fn live(State(web): State<Arc<Web>>, Extension(caller): Extension<Caller>, headers: HeaderMap) -> Response {
+    let reader = Reader::of(&web, &headers).await;
+    web.live.open(caller.stop, reader.sees_servers() || reader.is_signed_in() && reader.is_known())
+}
+
+async fn asset(Path((hash, name)): Path<(String, String)>) -> Response {
+    assets::find(&hash, &name).unwrap_or_else(|| plain(StatusCode::NOT_FOUND, "not found"))
+}
+
+async fn show(State(web): State<Arc<Web>>, Extension(caller): Extension<Caller>, parts: Parts) -> Response {
+    page(web, caller, parts, Submission::None).await
+}
+
+async fn submit(
+    State(web): State<Arc<Web>>,
+    Extension(caller): Extension<Caller>,
+    parts: Parts,
+    request: Request,
+) -> Response {
+    if form::is_foreign(&parts.headers) {
         let text = "The request comes from a page of another site, so nothing was changed. Behind a proxy, pass on the \
                     browser's Host header.";
         return plain(StatusCode::FORBIDDEN, text);
-    } else {
-        match timeout(FORM_TIMEOUT, axum::body::to_bytes(body, FORM_BYTES_MAX)).await {
-            Ok(Ok(body)) => Some(Fields::parse(&body)),
-            _ => None,
-        }
-        .map_or(Submission::None, |fields| match fields.has(&web.token) {
-            true => Submission::Genuine(fields),
-            false => Submission::Stale(fields),
-        })
-    };
-    if is_form && matches!(submission, Submission::None) {
-        return plain(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large or was not received: nothing was changed.");
     }
+    let Ok(Ok(body)) = timeout(FORM_TIMEOUT, Bytes::from_request(request, &())).await else {
+        return plain(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large or was not received: nothing was changed.");
+    };
+    let fields = Fields::parse(&body);
+    let submission = if fields.has(&web.token) { Submission::Genuine(fields) } else { Submission::Stale(fields) };
+    page(web, caller, parts, submission).await
+}
+
+async fn page(web: Arc<Web>, api: Caller, parts: Parts, submission: Submission) -> Response {
+    let Some(segments) = segments(&web.agent.path, parts.uri.path()) else {
+        return plain(StatusCode::NOT_FOUND, "not found");
+    };
+    let language = language(&parts.headers);
     let query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
     let reader = Arc::new(Reader::of(&web, &parts.headers).await);
     let path = web.agent.path.clone();
@@ -115,7 +126,7 @@ enum Answered {
 /// Finds the page, runs it, and draws its document.
 async fn answer(
     reader: Arc<Reader>,
-    api: ClientApi,
+    api: Caller,
     mut segments: Vec<String>,
     query: Vec<(String, String)>,
     submission: Submission,

@@ -19,8 +19,8 @@ use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
 
 use super::test_server::TestServer;
+use crate::Context;
 use crate::endpoints::ENDPOINTS;
-use crate::{Context, router};
 
 /// The answer to a token with too few rights.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -235,7 +235,8 @@ impl TestServer {
         let request = Request::builder().method(method).uri(uri).header("host", "x").header("x-consul-token", token);
         let request = request.body(Body::from(body.to_owned())).expect("a request");
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
-        let response = router::respond(Arc::clone(&self.context), request, peer, self.tasks.token(), None).await;
+        let response =
+            crate::Caller { context: Arc::clone(&self.context), peer, stop: self.tasks.token() }.respond(request).await;
         let is_stream = ["/v1/agent/events", "/v1/agent/monitor"].contains(&uri) && response.status().is_success();
         if is_stream {
             return String::new();

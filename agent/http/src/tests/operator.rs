@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
+use axum::http::Uri;
 use axum::response::Response;
+use axum::routing::get;
+use axum::{Extension, Router};
 use shared_api::operator::OperatorHealth;
 
 use super::test_server::TestServer;
-use crate::{Ui, WebView};
+use crate::{Caller, Routes, Ui};
 
 #[tokio::test]
 async fn autopilot_configuration_is_replaced_and_supports_cas() {
@@ -59,14 +62,13 @@ async fn unhealthy_cluster_returns_429_with_the_same_body() {
 #[tokio::test]
 async fn requests_below_its_path_go_to_the_web_view() {
     let mut server = TestServer::new().await;
-    let view: WebView = Arc::new(|request, api| {
-        Box::pin(async move {
-            let call = Request::builder().uri("/v1/status/leader").body(Body::empty()).expect("a request");
-            let leader = axum::body::to_bytes(api.call(call).await.into_body(), 100).await.expect("a body");
-            Response::new(Body::from(format!("{} {}", request.uri().path(), String::from_utf8_lossy(&leader))))
-        })
-    });
-    Arc::get_mut(&mut server.context).expect("nobody else has it").ui = Some(Ui { path: "/ui/".to_owned(), view });
+    let page = async |Extension(caller): Extension<Caller>, uri: Uri| {
+        let call = Request::builder().uri("/v1/status/leader").body(Body::empty()).expect("a request");
+        let leader = axum::body::to_bytes(caller.call(call).await.into_body(), 100).await.expect("a body");
+        Response::new(Body::from(format!("{} {}", uri.path(), String::from_utf8_lossy(&leader))))
+    };
+    let ui = Ui { path: "/ui/".to_owned(), routes: Router::new().route("/ui/{*page}", get(page)) };
+    Arc::get_mut(&mut server.context).expect("nobody else has it").routes = Routes::new(Some(ui));
     for path in ["/", "/?x=1", "/ui"] {
         let response = server.request(&format!("GET {path}")).await;
         let to = "<a href=\"/ui/\">Moved Permanently</a>.\n\n";
@@ -74,5 +76,18 @@ async fn requests_below_its_path_go_to_the_web_view() {
     }
     server.check("GET /ui/dc1//a%2Fb", 200, "/ui/dc1//a%2Fb \"127.0.0.1:8300\"").await;
     server.check("GET /nope", 404, "").await;
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn paths_are_routed_after_they_are_decoded() {
+    let server = TestServer::new().await;
+    server.check("GET /", 200, "Consul Agent").await;
+    for path in ["/v1", "/v1/", "/v1/agent/self/", "/v1/catalog/nodesx", "/v1/acl/nothing"] {
+        server.check(&format!("GET {path}"), 404, "").await;
+    }
+    server.check("GET /v1/%73tatus%2Fleader", 200, "\"127.0.0.1:8300\"").await;
+    server.check("PUT /v1/%6bv/a%3F%7Bb%7D/", 200, "true").await;
+    server.check("GET /v1/kv/?keys", 200, r#"["a?{b}/"]"#).await;
     server.shut_down().await;
 }

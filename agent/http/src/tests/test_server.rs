@@ -27,7 +27,7 @@ use serde_json::Value;
 use shared_events::{Level, Pool};
 use tokio::sync::mpsc;
 
-use crate::{Context, Control, MemoryBudget, ResponseCache, router};
+use crate::{Context, Control, MemoryBudget, ResponseCache};
 
 struct StubControl;
 
@@ -252,7 +252,7 @@ impl TestServer {
             response_headers: Vec::new(),
             block_endpoints: vec!["/v1/agent/reload".to_owned()],
             allow_write_from: Vec::new(),
-            ui: None,
+            routes: crate::Routes::new(None),
         };
         Self { context: Arc::new(context), watches, tasks }
     }
@@ -265,7 +265,8 @@ impl TestServer {
         }
         let request = request.body(Body::from(body.to_owned())).expect("a request");
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
-        let response = router::respond(Arc::clone(&self.context), request, peer, self.tasks.token(), None).await;
+        let response =
+            crate::Caller { context: Arc::clone(&self.context), peer, stop: self.tasks.token() }.respond(request).await;
         let (parts, body) = response.into_parts();
         let bytes = axum::body::to_bytes(body, 1 << 20).await.expect("a body");
         let body = String::from_utf8_lossy(&bytes).into_owned();
