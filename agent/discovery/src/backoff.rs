@@ -13,7 +13,7 @@ pub(super) enum NextAttempt {
 
 #[derive(Debug)]
 pub(super) struct Backoff {
-    pause: Duration,
+    failures: u32,
     pause_max: Duration,
     attempts: u32,
     attempts_max: u32,
@@ -23,18 +23,18 @@ impl Backoff {
     /// `attempts_max` 0: no limit. Attempts count only once the pause has grown to `pause_max`: a limit that was chosen
     /// for Consul's fixed interval is not used up by the short pauses.
     pub(super) fn new(pause_max: Duration, attempts_max: u32) -> Self {
-        Self { pause: FIRST_PAUSE, pause_max: pause_max.max(FIRST_PAUSE), attempts: 0, attempts_max }
+        Self { failures: 0, pause_max: pause_max.max(FIRST_PAUSE), attempts: 0, attempts_max }
     }
 
     pub(super) fn next(&mut self) -> NextAttempt {
-        let pause = self.pause.min(self.pause_max);
+        let pause = shared_time::backoff(FIRST_PAUSE, self.pause_max, self.failures);
         if pause == self.pause_max {
             self.attempts = self.attempts.saturating_add(1);
             if self.attempts_max > 0 && self.attempts >= self.attempts_max {
                 return NextAttempt::GiveUp;
             }
         }
-        self.pause = (self.pause * 2).min(self.pause_max);
+        self.failures = self.failures.saturating_add(1);
         NextAttempt::Pause(pause)
     }
 }

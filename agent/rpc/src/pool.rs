@@ -276,7 +276,7 @@ impl Pool {
                 Ok(connection) => Slot::Up(connection.clone()),
                 Err(why) => {
                     metrics::counter!("quorate.rpc.dials_failed").increment(1);
-                    let again_at = clock::now() + backoff(failures);
+                    let again_at = clock::now() + shared_time::backoff(BACKOFF, BACKOFF_MAX, failures);
                     Slot::Down { failures: failures.saturating_add(1), again_at, why: why.clone() }
                 }
             };
@@ -293,20 +293,4 @@ impl Pool {
 enum Lookup {
     Done(Dialled),
     Wait(watch::Receiver<Option<Dialled>>),
-}
-
-/// The backoff after a failure that follows `failures` others.
-fn backoff(failures: u32) -> Duration {
-    BACKOFF.saturating_mul(2_u32.saturating_pow(failures)).min(BACKOFF_MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn backoff_doubles_up_to_its_maximum() {
-        let backoffs: Vec<_> = [0, 1, 2, 4, 5, 90].into_iter().map(|n| backoff(n).as_millis()).collect();
-        assert_eq!(backoffs, [25, 50, 100, 400, 500, 500]);
-    }
 }

@@ -74,9 +74,9 @@ impl Progress {
     /// Consul: pauses 5, 20, 45 and 80 seconds, and then calls the handler even if nothing changed.
     pub fn fail(&mut self) -> Duration {
         self.index = 0;
-        let pause = PAUSE_MIN * 2_u32.pow(self.failures.min(6));
+        let pause = shared_time::backoff(PAUSE_MIN, PAUSE_MAX, self.failures);
         self.failures = self.failures.saturating_add(1);
-        pause.min(PAUSE_MAX)
+        pause
     }
 }
 

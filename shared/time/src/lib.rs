@@ -1,5 +1,6 @@
 //! Wall-clock time as events carry it: RFC 3339 in UTC with microseconds. Never reads a clock.
 
+mod backoff;
 mod moment;
 
 use std::fmt;
@@ -7,6 +8,7 @@ use std::fmt;
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+pub use self::backoff::backoff;
 pub use self::moment::Moment;
 
 /// Microseconds since the Unix epoch, serialized as `2026-11-21T01:46:00.000001Z`.

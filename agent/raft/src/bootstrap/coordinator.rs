@@ -105,7 +105,7 @@ impl BootstrapCoordinator {
     async fn run(self) {
         let (mut state, mut members) = (self.initializer.state(), self.members.clone());
         let (mut logged, mut complete) = (String::new(), None);
-        let mut retry_in = RETRY_INTERVAL_MIN;
+        let mut retries = 0_u32;
         while state.borrow_and_update().last_log == 0 {
             let alive = Arc::clone(&members.borrow_and_update());
             let text = match next_step(&self.own, &alive) {
@@ -131,12 +131,13 @@ impl BootstrapCoordinator {
             if text != logged {
                 tracing::info!(target: "agent.server", "bootstrap: {text}");
                 logged = text;
-                retry_in = RETRY_INTERVAL_MIN;
+                retries = 0;
             }
+            let pause = shared_time::backoff(RETRY_INTERVAL_MIN, RETRY_INTERVAL_MAX, retries);
             tokio::select! {
                 changed = members.changed() => if changed.is_err() { return },
                 changed = state.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(retry_in) => retry_in = (retry_in * 2).min(RETRY_INTERVAL_MAX),
+                () = tokio::time::sleep(pause) => retries = retries.saturating_add(1),
             }
         }
     }

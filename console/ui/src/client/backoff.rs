@@ -18,7 +18,7 @@ impl Backoff {
     /// Counts a failure and returns the pause before the next attempt: 50 to 100 % of the current step, which never
     /// exceeds `longest`.
     pub(super) fn failed(&mut self, rng: &mut impl Rng, longest: Duration) -> Duration {
-        let step = FIRST_PAUSE.saturating_mul(1 << self.failures.min(10)).min(longest);
+        let step = shared_time::backoff(FIRST_PAUSE, longest, self.failures);
         self.failures = self.failures.saturating_add(1);
         step.mul_f64(rng.random_range(0.5..=1.0))
     }
