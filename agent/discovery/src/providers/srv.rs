@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use hickory_proto::op::{Message, Query, ResponseCode};
+use hickory_proto::rr::rdata::SRV;
 use hickory_proto::rr::{Name, RData, RecordType};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -111,14 +112,21 @@ fn targets(response: &Message) -> Vec<String> {
         RData::SRV(srv) if !srv.target.is_root() => Some(srv),
         _ => None,
     });
-    records.map(|srv| format!("{}:{}", srv.target.to_ascii().trim_end_matches('.'), srv.port)).collect()
+    // The resolver of this host may not know the targets of another name server.
+    let address_of = |target: &Name| {
+        response.additionals.iter().filter(|record| record.name == *target).find_map(|record| record.data.ip_addr())
+    };
+    let target = |srv: &SRV| match address_of(&srv.target) {
+        Some(address) => SocketAddr::new(address, srv.port).to_string(),
+        None => format!("{}:{}", srv.target.to_ascii().trim_end_matches('.'), srv.port),
+    };
+    records.map(target).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use agent_config::JoinTarget;
     use hickory_proto::rr::Record;
-    use hickory_proto::rr::rdata::SRV;
     use tokio::net::TcpListener;
 
     use super::*;
@@ -137,10 +145,12 @@ mod tests {
         assert_eq!(name.to_ascii(), "_serf._tcp.example.com.");
         let mut response = Message::response(query.metadata.id, query.metadata.op_code);
         response.metadata.truncation = is_truncated;
-        for host in ["a.example.com.", "."].into_iter().filter(|_| !is_truncated) {
+        for host in ["a.example.com.", "b.example.com.", "."].into_iter().filter(|_| !is_truncated) {
             let srv = SRV::new(1, 1, 8301, Name::from_ascii(host).expect("a name"));
             response.add_answer(Record::from_rdata(name.clone(), 0, RData::SRV(srv)));
         }
+        let known = Name::from_ascii("b.example.com.").expect("a name");
+        response.add_additional(Record::from_rdata(known, 0, RData::A(Ipv4Addr::new(10, 0, 0, 2).into())));
         response.to_vec().expect("a response")
     }
 
@@ -170,7 +180,7 @@ mod tests {
             let environment = Environment::default();
             let context = Context::new(&entry, &environment);
             let found = tokio::select! { found = find(&context) => found, never = serve => never };
-            assert_eq!(found, Ok(vec!["a.example.com:8301".to_owned()]));
+            assert_eq!(found, Ok(vec!["a.example.com:8301".to_owned(), "10.0.0.2:8301".to_owned()]));
         }
     }
 }
