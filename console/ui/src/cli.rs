@@ -169,11 +169,15 @@ pub type Demo = fn(&Options) -> Result<()>;
 
 /// Runs the program and returns its exit code. Errors go to standard error.
 pub fn main(arguments: Vec<std::ffi::OsString>, demo: Option<Demo>) -> ExitCode {
+    crate::terminal::install_hooks();
     let arguments = arguments.into_iter().map(|argument| argument.to_string_lossy().into_owned()).collect();
     match run(arguments, demo) {
         Ok(code) => code,
         Err(error) => {
-            let _ = writeln!(std::io::stderr(), "console: {error:#}");
+            let _ = match std::env::var_os("RUST_LIB_BACKTRACE").filter(|value| value != "0") {
+                Some(_) => writeln!(std::io::stderr(), "console: {error:?}"),
+                None => writeln!(std::io::stderr(), "console: {error:#}"),
+            };
             ExitCode::FAILURE
         }
     }

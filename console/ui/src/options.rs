@@ -1,9 +1,11 @@
 //! Parses the command line's flags, in the notation of Consul's programs: `-x v`, `-x=v`, `--x`.
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
-use color_eyre::eyre::{Result, bail, eyre};
+use color_eyre::eyre::{Report, Result, bail, eyre};
 use shared_client::{ADDRESS_DEFAULT, Settings};
+use shared_go::flags;
 use shared_text::Language;
 
 use crate::model::Colors;
@@ -56,7 +58,7 @@ pub struct Flag {
     pub value: Option<&'static str>,
     /// One or two lines.
     pub help: &'static str,
-    /// Stores a value. Switches get `true` or `false`.
+    /// Stores a value. Switches get one of Go's booleans.
     set: fn(&mut Options, &str) -> Result<()>,
 }
 
@@ -77,7 +79,7 @@ const fn switch(name: &'static str, help: &'static str, set: fn(&mut Options, &s
 macro_rules! sets {
     ($field:ident) => {
         |options, value| {
-            options.$field = value == "true";
+            options.$field = flags::to_bool(value) == Some(true);
             Ok(())
         }
     };
@@ -198,32 +200,41 @@ pub const FLAGS: &[Flag] = &[
 /// Other names of flags, from Consul.
 const SYNONYMS: [(&str, &str); 2] = [("http-addr", "addr"), ("h", "help")];
 
+/// [`FLAGS`] and [`SYNONYMS`] for the parser.
+static GO_FLAGS: LazyLock<Vec<flags::Flag>> = LazyLock::new(|| {
+    let rows = FLAGS.iter().flat_map(|flag| {
+        let kind = if flag.value.is_some() { flags::Kind::String } else { flags::Kind::Bool };
+        let synonyms = SYNONYMS.iter().filter(|(_, known)| *known == flag.name).map(|(synonym, _)| *synonym);
+        synonyms.chain([flag.name]).map(move |name| flags::Flag::new(name, kind, flag.help))
+    });
+    rows.collect()
+});
+
+/// The console's texts, with the next step, for those of Go.
+fn reword(error: flags::Error) -> Report {
+    match error {
+        flags::Error::Undefined(name) => eyre!("unknown flag --{name}; see console --help"),
+        flags::Error::NeedsArgument(name) => eyre!("--{name} needs a value"),
+        flags::Error::BadBool { name, value, .. } => eyre!("--{name} must be true or false, not {value:?}"),
+        other => eyre!("{other}; see console --help"),
+    }
+}
+
 impl Options {
     pub fn parse(arguments: &[String]) -> Result<Self> {
         let mut options = Self::default();
-        let mut arguments = arguments.iter();
-        while let Some(argument) = arguments.next() {
-            let flag = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'));
-            let Some(flag) = flag.filter(|flag| !flag.is_empty()) else {
-                options.arguments.push(argument.clone());
-                continue;
-            };
-            let (name, inline) = match flag.split_once('=') {
-                Some((name, value)) => (name, Some(value)),
-                None => (flag, None),
-            };
-            let known = SYNONYMS.iter().find(|(synonym, _)| *synonym == name).map_or(name, |(_, known)| known);
-            let Some(flag) = FLAGS.iter().find(|flag| flag.name == known) else {
-                bail!("unknown flag --{name}; see console --help");
-            };
-            let value = match (flag.value, inline) {
-                (Some(_), Some(value)) => value,
-                (Some(_), None) => arguments.next().ok_or_else(|| eyre!("--{name} needs a value"))?,
-                (None, None | Some("true" | "1")) => "true",
-                (None, Some("false" | "0")) => "false",
-                (None, Some(other)) => bail!("--{name} must be true or false, not {other:?}"),
-            };
-            (flag.set)(&mut options, value).map_err(|why| eyre!("--{name} {why}"))?;
+        let mut rest = arguments.to_vec();
+        // Unlike Go's, these flags may follow the arguments.
+        while !rest.is_empty() {
+            let parsed = flags::parse(&[&GO_FLAGS], &rest).map_err(reword)?;
+            for (name, value) in parsed.in_order() {
+                let known = SYNONYMS.iter().find(|(synonym, _)| *synonym == name).map_or(name, |(_, known)| known);
+                let flag =
+                    FLAGS.iter().find(|flag| flag.name == known).expect("the parser's table is made from this one");
+                (flag.set)(&mut options, value).map_err(|why| eyre!("--{name} {why}"))?;
+            }
+            options.arguments.extend(parsed.rest().first().cloned());
+            rest = parsed.rest().iter().skip(1).cloned().collect();
         }
         if options.no_discover && options.send_token {
             bail!("--send-token is for the servers that --no-discover leaves out; remove one of the two");

@@ -140,7 +140,6 @@ pub struct Closed {
 /// Runs the screen until it is closed. Must be called on the main thread, outside of any tokio runtime.
 pub fn run(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
     terminal::check()?;
-    terminal::install_panic_hook();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .thread_name("console-client")

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use color_eyre::config::{HookBuilder, Theme};
 use color_eyre::eyre::{Result, WrapErr, bail};
 use crossterm::cursor::{Hide, MoveTo, Show};
 use crossterm::event::{DisableBracketedPaste, EnableBracketedPaste, KeyCode, KeyEvent, KeyModifiers};
@@ -349,9 +350,14 @@ pub fn has_panicked() -> bool {
     HAS_PANICKED.load(Ordering::SeqCst)
 }
 
-/// Makes panics restore the terminal, write a report and print its path.
-pub fn install_panic_hook() {
-    std::panic::set_hook(Box::new(|info| {
+/// Installs color-eyre's hooks. A panic first restores the terminal, then is printed and written to a file.
+pub fn install_hooks() {
+    let theme =
+        if io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none() { Theme::dark() } else { Theme::new() };
+    let (panic_hook, error_hook) = HookBuilder::default().theme(theme).display_env_section(false).into_hooks();
+    // Fails only if a hook is installed already.
+    let _ = error_hook.install();
+    std::panic::set_hook(Box::new(move |info| {
         let is_first = !HAS_PANICKED.swap(true, Ordering::SeqCst);
         restore();
         if !is_first {
@@ -362,11 +368,10 @@ pub fn install_panic_hook() {
         let report = format!("console {} failed at {now}\n{info}\n\n{trace}\n", env!("CARGO_PKG_VERSION"));
         let written = write_report(&report, now.micros() / 1_000_000);
         let mut err = io::stderr();
+        let _ = writeln!(err, "console: internal error\n{}", panic_hook.panic_report(info));
         let _ = match written {
-            Ok(path) => writeln!(err, "console: internal error: {info}\na report is in {}", path.display()),
-            Err(error) => {
-                writeln!(err, "console: internal error: {info}\nthe report could not be written: {error}\n{trace}")
-            }
+            Ok(path) => writeln!(err, "a report is in {}", path.display()),
+            Err(error) => writeln!(err, "the report could not be written: {error}\n{trace}"),
         };
     }));
 }
