@@ -21,7 +21,7 @@ pub enum IdentityError {
     OtherKey,
     #[error("an RSA key of {0} bits is insecure: make one of at least {RSA_BITS_MIN} bits")]
     ShortKey(usize),
-    #[error("the key is invalid or of an unsupported kind: use RSA, ECDSA with P-256 or P-384, or Ed25519")]
+    #[error("the key is invalid or of an unsupported kind: use RSA, ECDSA with P-256, P-384 or P-521, or Ed25519")]
     UnsupportedKey,
 }
 

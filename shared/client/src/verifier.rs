@@ -18,7 +18,7 @@ use rustls::{
     CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error, OtherError,
     RootCertStore, SignatureScheme,
 };
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 use super::x509::{Certificate, Position};
 
@@ -130,7 +130,26 @@ impl Verifier {
             .map(|inner| OriginalSignature { inner: *inner, originals: &originals })
             .collect();
         let algorithms: Vec<_> = algorithms.iter().map(|each| each as &dyn SignatureVerificationAlgorithm).collect();
-        parsed.verify_for_usage(&algorithms, &roots.roots, &copies, now, usage, None, None).map(drop).map_err(to_rustls)
+        let check_issuers = |path: &VerifiedPath<'_>| self.check_issuers(path);
+        let verified =
+            parsed.verify_for_usage(&algorithms, &roots.roots, &copies, now, usage, None, Some(&check_issuers));
+        verified.map(drop).map_err(to_rustls)
+    }
+
+    /// Checks what Go does and webpki does not: the key usage of intermediate CAs, and the constraints of the trusted one.
+    fn check_issuers(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
+        let anchor = path.anchor();
+        let is_anchor = |one: &Certificate<'_>| {
+            one.subject.ends_with(&anchor.subject) && one.public_key.ends_with(&anchor.subject_public_key_info)
+        };
+        let roots = self.trusted.iter().filter_map(|one| Certificate::parse(one)).filter(is_anchor);
+        let roots: Vec<_> = roots.filter(Certificate::is_ca).collect();
+        let intermediates: Vec<_> = path.intermediate_certificates().map(|one| one.der()).collect();
+        if roots.is_empty() || !intermediates.iter().all(|one| Certificate::parse(one).is_some_and(|one| one.is_ca())) {
+            return Err(webpki::Error::EndEntityUsedAsCa);
+        }
+        let is_permitted = roots.iter().any(|root| root.permits_intermediates(intermediates.len()));
+        is_permitted.then_some(()).ok_or(webpki::Error::PathLenConstraintViolated)
     }
 }
 
@@ -438,6 +457,25 @@ mod tests {
         assert_eq!(judge(made::CA, &chain(made::SERVER_ONLY), NOW), ["", "x509: certificate is for another use"]);
         let expected = "x509: certificate has a critical extension that is not supported";
         assert_eq!(judge(made::CA, &chain(made::UNKNOWN_CRITICAL), NOW), [expected; 2]);
+    }
+
+    /// Each file has a chain and then its trusted certificate.
+    #[test]
+    fn issuers_and_usages_are_judged_as_by_go() {
+        let no_ca = "x509: certificate is signed by a certificate that is no CA";
+        let too_long = "x509: certificate has more intermediate CAs than its CA permits";
+        let outside = "x509: certificate has a name outside the name constraints of its CA";
+        for (pem, expected) in [
+            (include_str!("../tests/certificates/chain-root-no-ca.pem"), no_ca),
+            (include_str!("../tests/certificates/chain-no-cert-sign.pem"), no_ca),
+            (include_str!("../tests/certificates/chain-root-path-length.pem"), too_long),
+            (include_str!("../tests/certificates/chain-any-usage.pem"), ""),
+            (include_str!("../tests/certificates/chain-uri-constraint.pem"), ""),
+            (include_str!("../tests/certificates/chain-dns-constraint.pem"), outside),
+        ] {
+            let (shown, trusted) = pem.split_at(pem.rfind("-----BEGIN").expect("a certificate"));
+            assert_eq!(judge(trusted, &chain(shown), NOW), [expected; 2], "{pem}");
+        }
     }
 
     #[test]

@@ -10,6 +10,8 @@ const OCTET_STRING: u8 = 0x04;
 const VERSION: u8 = 0xa0;
 const EXTENSIONS: u8 = 0xa3;
 const VERSION_3: &[u8] = &[VERSION, 0x03, 0x02, 0x01, 0x02];
+/// The tags of e-mail addresses and URIs among alternative names.
+const UNUSED_NAMES: [u8; 2] = [0x81, 0x86];
 const TRUE: &[u8] = &[0x01, 0x01, 0xff];
 
 /// Object identifiers, with tag and length.
@@ -17,6 +19,9 @@ const KEY_IDENTIFIER: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x0e];
 const KEY_USAGE: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x0f];
 const BASIC_CONSTRAINTS: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x13];
 const CERTIFICATE_POLICIES: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x20];
+const ALTERNATIVE_NAMES: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x11];
+const EXTENDED_KEY_USAGE: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x25];
+const ANY_USAGE: &[u8] = &[0x06, 0x04, 0x55, 0x1d, 0x25, 0x00];
 const RSA: &[u8] = &[0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01];
 /// `keyCertSign` in the first byte of the key usage.
 const SIGNS_CERTIFICATES: u8 = 0x04;
@@ -87,6 +92,15 @@ impl<'a> Certificate<'a> {
             && usage.is_none_or(|usage| usage & SIGNS_CERTIFICATES != 0)
     }
 
+    /// Whether a CA permits this many intermediate CAs below it.
+    pub(super) fn permits_intermediates(&self, count: usize) -> bool {
+        let constraints = self.extension(BASIC_CONSTRAINTS).and_then(|value| content(value, SEQUENCE));
+        match constraints.and_then(|fields| fields.strip_prefix(TRUE)) {
+            Some([0x02, 0x01, path_length]) => count <= usize::from(*path_length),
+            _ => true,
+        }
+    }
+
     pub fn key_identifier(&self) -> Option<&'a [u8]> {
         content(self.extension(KEY_IDENTIFIER)?, OCTET_STRING)
     }
@@ -110,12 +124,27 @@ impl<'a> Certificate<'a> {
         encode(SEQUENCE, &fields)
     }
 
-    /// A copy without what Go accepts and webpki refuses: a critical list of policies, which neither evaluates, and in
-    /// a leaf version 1 and the CA flag. The copy has the signature of the original.
+    /// A copy without what Go accepts and webpki refuses: a critical list of policies, which neither evaluates; an
+    /// extended key usage that permits any; in a leaf version 1 and the CA flag; and e-mail addresses and URIs, which
+    /// webpki cannot check against name constraints, and by which nobody is identified here. The copy has the signature
+    /// of the original.
     pub(super) fn for_webpki(&self, position: Position) -> Vec<u8> {
+        let list = |id| self.extension(id).and_then(|value| elements(content(value, SEQUENCE)?));
+        let is_used = |name: &&[u8]| name.first().is_some_and(|tag| !UNUSED_NAMES.contains(tag));
+        let names = list(ALTERNATIVE_NAMES).map(|names| names.into_iter().filter(is_used).collect::<Vec<_>>().concat());
+        let encoded_names = names.as_ref().map(|names| encode(SEQUENCE, names));
+        let permits_any = list(EXTENDED_KEY_USAGE).is_some_and(|usages| usages.contains(&ANY_USAGE));
         let mut copy = self.clone();
+        copy.extensions.retain(|extension| match extension.id {
+            EXTENDED_KEY_USAGE => !permits_any,
+            ALTERNATIVE_NAMES => names.as_ref().is_none_or(|names| !names.is_empty()),
+            _ => true,
+        });
         for extension in &mut copy.extensions {
             extension.is_critical &= extension.id != CERTIFICATE_POLICIES;
+            if let Some(names) = encoded_names.as_ref().filter(|_| extension.id == ALTERNATIVE_NAMES) {
+                extension.value = names;
+            }
         }
         if position == Position::Leaf {
             copy.version = VERSION_3;
