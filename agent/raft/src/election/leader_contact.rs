@@ -8,6 +8,8 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use shared_time::Moment;
 
+use crate::types::ServerId;
+
 /// The last contact, with the leader's term. Clones share one record.
 #[derive(Clone, Default)]
 pub(crate) struct LeaderContact {
@@ -16,8 +18,8 @@ pub(crate) struct LeaderContact {
 
 #[derive(Clone, Copy, Default)]
 struct Contact {
-    /// Term of the leader that is still alive, as far as known, and the time of its last message.
-    leader: Option<(u64, Moment)>,
+    /// Term and ID of the leader that is still alive, as far as known, and the time of its last message.
+    leader: Option<(u64, ServerId, Moment)>,
     /// The last time at which a leader could commit: its last message, or a quorum's answer to this server.
     latest: Option<Moment>,
 }
@@ -28,8 +30,8 @@ impl LeaderContact {
     }
 
     /// The leader of `term` sent something.
-    pub(crate) fn record(&self, term: u64, now: Moment) {
-        *self.lock() = Contact { leader: Some((term, now)), latest: Some(now) };
+    pub(crate) fn record(&self, term: u64, leader: ServerId, now: Moment) {
+        *self.lock() = Contact { leader: Some((term, leader, now)), latest: Some(now) };
     }
 
     /// This server leads, and a quorum answered it last at `at`.
@@ -50,7 +52,12 @@ impl LeaderContact {
 
     /// Time since the last contact with the leader of `term`.
     pub(crate) fn elapsed(&self, term: u64, now: Moment) -> Option<Duration> {
-        self.lock().leader.filter(|(last_term, _)| *last_term == term).map(|(_, at)| now.since(at))
+        self.lock().leader.filter(|(last_term, ..)| *last_term == term).map(|(.., at)| now.since(at))
+    }
+
+    /// Term and ID of a leader after `term` that has sent something.
+    pub(crate) fn later_leader(&self, term: u64) -> Option<(u64, ServerId)> {
+        self.lock().leader.filter(|(later, ..)| *later > term).map(|(term, id, _)| (term, id))
     }
 
     pub(crate) fn is_recent(&self, term: u64, now: Moment, within: Duration) -> bool {
@@ -67,11 +74,11 @@ mod tests {
         let (contact, second) = (LeaderContact::default(), Duration::from_secs(1));
         let at = Moment::from_micros;
         assert!(!contact.is_recent(3, at(0), second), "none since the start");
-        contact.record(3, at(10));
+        contact.record(3, ServerId(1), at(10));
         assert!(contact.is_recent(3, at(999_999), second));
         assert!(!contact.is_recent(4, at(11), second), "another term");
         assert!(!contact.is_recent(3, at(1_000_010), second), "silent");
-        contact.record(3, at(2_000_000));
+        contact.record(3, ServerId(1), at(2_000_000));
         contact.clear();
         assert!(!contact.is_recent(3, at(2_000_001), second), "gone");
         assert_eq!(contact.latest(), Some(at(2_000_000)), "kept for the length of the outage");

@@ -368,6 +368,12 @@ impl ObserverTask {
         }
         let old = self.observer.state();
         let mut new = state_of(&self.observer.own, &metrics);
+        let mut leader = metrics.current_leader;
+        // openraft shows a new term only once it is on disk. Requests are forwarded to its leader meanwhile.
+        if let Some((term, id)) = contact.later_leader(new.term).filter(|_| *self.context.is_disk_slow.borrow()) {
+            (new.role, new.term, new.leader_id, new.confirmed) = (Role::Follower, term, Some(id.to_string()), true);
+            leader = Some(id);
+        }
         let silence_max = 2 * self.observer.own.lease;
         if new.role != Role::Leader && !contact.is_recent(new.term, clock::now(), silence_max) {
             new.leader_id = None;
@@ -380,7 +386,7 @@ impl ObserverTask {
         if new.peers != old.peers {
             peers.set_configuration(&new.peers);
         }
-        let leader = metrics.current_leader.filter(|_| new.leader_id.is_some());
+        let leader = leader.filter(|_| new.leader_id.is_some());
         elections.observe_leader(new.term, leader);
         let now = clock::now();
         new.is_excluded = new.leader_id.is_none() && elections.is_excluded(now);

@@ -1,4 +1,5 @@
-//! Checks that a cluster is of use while a fault lasts: its leader accepts writes, and a lock delay ends.
+//! Checks that a cluster is of use while a fault lasts: all servers know the leader, it accepts writes,
+//! and a lock delay ends.
 
 use std::time::Duration;
 
@@ -9,12 +10,17 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::client::{RunningServers, leader};
+use crate::Raft;
 
 const LOCK_DELAY: Duration = Duration::from_secs(1);
 
 /// `number` makes the names unique. The error has the step that failed.
 pub(super) async fn run(running: &RunningServers, number: u64) -> Result<(), String> {
     let (name, raft) = (format!("probe/{number}"), leader(running).ok_or("no leader")?);
+    let knows_leader = |server: &Raft| server.state().borrow().leader_id == Some(raft.id().to_string());
+    if !running.lock().iter().flatten().all(knows_leader) {
+        return Err("a server does not know the leader".to_owned());
+    }
     let write = async |command: Command| match timeout(LOCK_DELAY, raft.write(command.clone())).await {
         Ok(Ok((_, Outcome::Done | Outcome::Cas(true)))) => Ok(()),
         other => Err(format!("{command:?} returned {other:?}")),

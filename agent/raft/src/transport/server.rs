@@ -152,7 +152,7 @@ impl Server {
         // Recorded before openraft's metrics show the leader. An earlier leader is answered with a later term.
         let term = request.vote.leader_id.term;
         if term >= self.reconfiguration.core.metrics().borrow_watched().current_term {
-            self.observed.contact.record(term, clock::now());
+            self.observed.contact.record(term, request.vote.leader_id.voted_for, clock::now());
         }
         // A heartbeat continues what this server acknowledged. Entries may also be sent to find where the logs diverge.
         let acknowledged = request.prev_log_id.filter(|_| request.entries.is_empty());
