@@ -23,7 +23,7 @@ pub enum DownPolicy {
     Allow,
     /// Also for tokens that it remembers, once their time is over.
     Deny,
-    /// Remembered tokens keep their rights until a server answers again.
+    /// Remembered tokens keep their permissions until a server answers again.
     ExtendCache,
     /// As `ExtendCache`. Also, a remembered token never waits for a server: it is asked in the background.
     AsyncCache,

@@ -62,7 +62,7 @@ fn init(call: &Call) -> Result<Output, Output> {
     let servers = call.flags.text("servers").parse().ok().filter(|count| (1..=SERVERS_MAX).contains(count));
     let servers: u32 = servers.ok_or_else(|| Output::failure(format!("-servers must be from 1 to {SERVERS_MAX}")))?;
     let validity = tls::validity(call)?;
-    let authority = pki::create_authority(None, Validity { days: AUTHORITY_DAYS, ..validity })
+    let authority = pki::create_ca(None, Validity { days: AUTHORITY_DAYS, ..validity })
         .map_err(|error| Output::failure(format!("Error creating the authority: {error}")))?;
     let plan = Plan {
         directory,

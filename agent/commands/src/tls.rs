@@ -63,7 +63,7 @@ const CA_CREATE: Command = Command {
         ),
     ],
     target: Target::Offline,
-    run: |call| Box::pin(async move { Output::from_result(create_authority(call)) }),
+    run: |call| Box::pin(async move { Output::from_result(create_ca(call)) }),
 };
 
 const CERT_CREATE: Command = Command {
@@ -118,7 +118,7 @@ pub(super) fn label<'a>(call: &'a Call, flag: &str) -> Result<&'a str, Output> {
     }
 }
 
-fn create_authority(call: &Call) -> Result<Output, Output> {
+fn create_ca(call: &Call) -> Result<Output, Output> {
     let (validity, domain) = (validity(call)?, label(call, "domain")?);
     let (certificate, key) = (format!("{domain}-agent-ca.pem"), format!("{domain}-agent-ca-key.pem"));
     for file in [&certificate, &key] {
@@ -130,7 +130,7 @@ fn create_authority(call: &Call) -> Result<Output, Output> {
         let further = call.flags.list("additional-name-constraint").iter().cloned();
         further.chain([domain.to_owned(), "localhost".to_owned()]).collect::<Vec<_>>()
     });
-    let pair = pki::create_authority(domains.as_deref(), validity)
+    let pair = pki::create_ca(domains.as_deref(), validity)
         .map_err(|error| Output::failure(format!("Error creating the authority: {error}")))?;
     save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::failure)?;
     Ok(Output::success(format!("==> Saved {certificate}\n==> Saved {key}\n")))

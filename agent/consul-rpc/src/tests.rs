@@ -40,7 +40,7 @@ impl Fixture {
     async fn new() -> Self {
         let server = Server::alone().await;
         let options = agent_gossip::Options {
-            seal: agent_gossip::seal::Seal::new(Vec::new(), true, true),
+            keyring: agent_gossip::keyring::Keyring::new(Vec::new(), true, true),
             coordinates: true,
             pool: Pool::Lan,
             name: "one".to_owned(),

@@ -1,5 +1,5 @@
 //! Logs messages that could not be decrypted, once a minute for each address and reason. A misconfigured member sends
-//! several a second, and any other host as many as it likes. `seal` counts them all.
+//! several a second, and any other host as many as it likes. `keyring` counts them all.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -9,8 +9,8 @@ use agent_runtime::clock;
 use parking_lot::Mutex;
 use shared_time::Moment;
 
+use super::keyring::DecryptError;
 use super::log_lines::{self, Scope};
-use super::seal::DecryptError;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Limit on lines in that time.

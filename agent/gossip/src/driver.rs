@@ -23,10 +23,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
 
 use super::decrypt_failures::DecryptFailureLog;
-use super::keys::Keyring;
+use super::keyring::Keyring;
+use super::keys::KeyOperations;
 use super::log_lines::{self, Scope};
 use super::request::{PendingReplies, PoolCoordinates, Request};
-use super::seal::Seal;
 use super::serf_events::{SerfEvent, SerfEventSender};
 use super::streams::{StreamContext, StreamEvent, listen, run_dial};
 use super::traffic::{LABELLED, Traffic};
@@ -43,8 +43,8 @@ pub(super) struct DriverParts {
     /// Output of [`Swim::new`].
     pub(super) initial_output: Output,
     pub(super) scope: Scope,
-    pub(super) seal: Arc<Seal>,
-    pub(super) keyring: Keyring,
+    pub(super) keyring: Arc<Keyring>,
+    pub(super) key_operations: KeyOperations,
     pub(super) serf_events: SerfEventSender,
     pub(super) udp: Datagrams,
     pub(super) listener: TcpListener,
@@ -57,8 +57,8 @@ pub(super) struct DriverParts {
 pub(super) struct Driver {
     swim: Swim,
     scope: Scope,
-    seal: Arc<Seal>,
     keyring: Arc<Keyring>,
+    key_operations: Arc<KeyOperations>,
     serf_events: SerfEventSender,
     udp: Datagrams,
     members: watch::Sender<Arc<Vec<MemberState>>>,
@@ -83,7 +83,7 @@ impl Driver {
         let decrypt_failures = Arc::new(DecryptFailureLog::new(parts.scope));
         let context = StreamContext {
             scope: parts.scope,
-            seal: Arc::clone(&parts.seal),
+            keyring: Arc::clone(&parts.keyring),
             traffic: traffic.clone(),
             decrypt_failures: Arc::clone(&decrypt_failures),
             events: stream_events.clone(),
@@ -92,8 +92,8 @@ impl Driver {
         let mut driver = Self {
             swim: parts.swim,
             scope: parts.scope,
-            seal: parts.seal,
-            keyring: Arc::new(parts.keyring),
+            keyring: parts.keyring,
+            key_operations: Arc::new(parts.key_operations),
             serf_events: parts.serf_events,
             udp: parts.udp,
             members: parts.members,
@@ -153,7 +153,7 @@ impl Driver {
                 metrics::counter!(LABELLED).increment(1);
                 continue;
             }
-            let opened = match self.seal.open_packet(&buffer[..length]) {
+            let opened = match self.keyring.open_packet(&buffer[..length]) {
                 Ok(opened) => opened,
                 Err(error) => {
                     self.decrypt_failures.packet(from, error);
@@ -196,19 +196,19 @@ impl Driver {
             if partition::is_blocked(to.ip()) {
                 continue;
             }
-            let sealed = self.seal.seal_packet(bytes);
+            let sealed = self.keyring.encrypt_packet(bytes);
             // A packet that cannot be sent counts as lost.
             if let Ok(sent) = self.udp.send_to(&sealed, to).await {
                 self.traffic.udp_sent.increment(sent as u64);
             }
         }
         for dial in out.dials.drain(..) {
-            let (events, seal, token) = (self.stream_events.clone(), Arc::clone(&self.seal), self.tasks.token());
+            let (events, keyring, token) = (self.stream_events.clone(), Arc::clone(&self.keyring), self.tasks.token());
             let traffic = self.traffic.clone();
             self.tasks.spawn("gossip-dial", async move {
                 tokio::select! {
                     () = token.cancelled() => {}
-                    () = run_dial(dial, &seal, &traffic, events) => {}
+                    () = run_dial(dial, &keyring, &traffic, events) => {}
                 }
             });
         }
@@ -267,9 +267,9 @@ impl Driver {
 
     /// Carries out a key query in a task of its own, because it writes the keyring file.
     fn change_keys(&self, action: KeyAction, key: Vec<u8>, reply: ReplyTo) {
-        let (keyring, events) = (Arc::clone(&self.keyring), self.stream_events.clone());
+        let (key_operations, events) = (Arc::clone(&self.key_operations), self.stream_events.clone());
         self.tasks.spawn("gossip-keys", async move {
-            let handled = tokio::task::spawn_blocking(move || keyring.handle(action, &key)).await;
+            let handled = tokio::task::spawn_blocking(move || key_operations.handle(action, &key)).await;
             // Fails only after a panic, which stops the agent.
             let Ok(answer) = handled else { return };
             // Fails only when the pool's task has ended.

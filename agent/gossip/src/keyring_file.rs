@@ -9,7 +9,7 @@ use agent_runtime::atomic_file;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::seal::{KEYS_MAX, Key};
+use super::keyring::{KEYS_MAX, Key};
 
 /// The file and the keys are unchanged in every case.
 #[derive(Debug, thiserror::Error)]

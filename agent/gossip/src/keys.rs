@@ -1,7 +1,7 @@
 //! The encryption keys of a running pool: changes this member's keyring when a key query asks for it, and sends such
 //! queries to all members.
 //!
-//! `seal` uses the keyring, `keyring_file` stores it, `swim::key_query` has the encoding.
+//! `keyring` uses the keyring, `keyring_file` stores it, `swim::key_query` has the encoding.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,8 +13,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 
+use super::keyring::{KEYS_MAX, Key, Keyring};
 use super::log_lines::{self, Scope};
-use super::seal::{KEYS_MAX, Key, Seal};
 use super::serf_events::QueryError;
 use super::{Gossip, QueryParams, keyring_file};
 
@@ -22,17 +22,17 @@ use super::{Gossip, QueryParams, keyring_file};
 const REPLY_BYTES_MAX: usize = 700;
 
 /// This member's keys in memory and on disk.
-pub(super) struct Keyring {
-    seal: Arc<Seal>,
+pub(super) struct KeyOperations {
+    keyring: Arc<Keyring>,
     file: Option<PathBuf>,
     scope: Scope,
     /// Held during a change, so that the file matches the keys in use.
     change_lock: Mutex<()>,
 }
 
-impl Keyring {
-    pub(super) fn new(seal: Arc<Seal>, file: Option<PathBuf>, scope: Scope) -> Self {
-        Self { seal, file, scope, change_lock: Mutex::new(()) }
+impl KeyOperations {
+    pub(super) fn new(keyring: Arc<Keyring>, file: Option<PathBuf>, scope: Scope) -> Self {
+        Self { keyring, file, scope, change_lock: Mutex::new(()) }
     }
 
     /// Carries out a key query and returns the response. Blocks on the disk.
@@ -41,12 +41,12 @@ impl Keyring {
         if action == KeyAction::List {
             return self.list();
         }
-        if !self.seal.is_on() {
+        if !self.keyring.is_on() {
             log_lines::key_query_failed(self.scope, NOTHING_TO_MODIFY);
             return failure(NOTHING_TO_MODIFY);
         }
         log_lines::key_query_received(self.scope, action);
-        let keys = self.seal.keys();
+        let keys = self.keyring.keys();
         let outcome = apply(&keys, action, key).and_then(|changed| match changed {
             Some(changed) => self.replace(changed),
             None => Ok(()),
@@ -68,12 +68,12 @@ impl Keyring {
                 format!("{error}{}", source.unwrap_or_default())
             })?;
         }
-        self.seal.replace(keys);
+        self.keyring.replace(keys);
         Ok(())
     }
 
     fn list(&self) -> KeyReply {
-        let keys = self.seal.keys();
+        let keys = self.keyring.keys();
         let Some(first) = keys.first() else {
             return failure("Keyring is empty (encryption not enabled)");
         };
@@ -238,13 +238,13 @@ mod tests {
     fn keyring_file_matches_the_keys_in_use() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("local.keyring");
-        let seal = Seal::new(ring(&[1]), true, true);
-        let keyring = Keyring::new(Arc::clone(&seal), Some(file.clone()), Scope::new(Pool::Lan, true));
-        assert!(keyring.handle(KeyAction::Install, &[2; 16]).succeeded);
-        assert!(keyring.handle(KeyAction::Use, &[2; 16]).succeeded);
-        assert_eq!(*seal.keys(), ring(&[2, 1]));
+        let keyring = Keyring::new(ring(&[1]), true, true);
+        let key_operations = KeyOperations::new(Arc::clone(&keyring), Some(file.clone()), Scope::new(Pool::Lan, true));
+        assert!(key_operations.handle(KeyAction::Install, &[2; 16]).succeeded);
+        assert!(key_operations.handle(KeyAction::Use, &[2; 16]).succeeded);
+        assert_eq!(*keyring.keys(), ring(&[2, 1]));
         assert_eq!(keyring_file::open(&file, None).expect("the file"), ring(&[2, 1]));
-        let listed = keyring.handle(KeyAction::List, &[]);
+        let listed = key_operations.handle(KeyAction::List, &[]);
         assert_eq!(listed.keys, ["AgICAgICAgICAgICAgICAg==", "AQEBAQEBAQEBAQEBAQEBAQ=="]);
         assert_eq!(listed.primary, listed.keys[0]);
     }
@@ -252,27 +252,29 @@ mod tests {
     #[test]
     fn failed_write_leaves_the_keys_unchanged() {
         let dir = tempfile::tempdir().expect("a directory");
-        let seal = Seal::new(ring(&[1]), true, true);
+        let keyring = Keyring::new(ring(&[1]), true, true);
         let in_the_way = dir.path().join("file");
         std::fs::write(&in_the_way, "x").expect("a file");
-        let keyring = Keyring::new(Arc::clone(&seal), Some(in_the_way.join("ring")), Scope::new(Pool::Lan, true));
-        let reply = keyring.handle(KeyAction::Install, &[2; 16]);
+        let key_operations =
+            KeyOperations::new(Arc::clone(&keyring), Some(in_the_way.join("ring")), Scope::new(Pool::Lan, true));
+        let reply = key_operations.handle(KeyAction::Install, &[2; 16]);
         assert!(!reply.succeeded && reply.message.starts_with("write keyring"), "{reply:?}");
-        assert_eq!(*seal.keys(), ring(&[1]));
+        assert_eq!(*keyring.keys(), ring(&[1]));
     }
 
     #[test]
     fn key_changes_without_encryption_are_refused() {
-        let keyring = Keyring::new(Seal::new(Vec::new(), true, true), None, Scope::new(Pool::Lan, true));
-        assert_eq!(keyring.handle(KeyAction::Install, &[2; 16]), failure(NOTHING_TO_MODIFY));
-        assert_eq!(keyring.handle(KeyAction::List, &[]), failure("Keyring is empty (encryption not enabled)"));
+        let key_operations =
+            KeyOperations::new(Keyring::new(Vec::new(), true, true), None, Scope::new(Pool::Lan, true));
+        assert_eq!(key_operations.handle(KeyAction::Install, &[2; 16]), failure(NOTHING_TO_MODIFY));
+        assert_eq!(key_operations.handle(KeyAction::List, &[]), failure("Keyring is empty (encryption not enabled)"));
     }
 
     #[test]
     fn long_key_list_is_truncated_with_a_message() {
         let keys = (0..16).map(|byte| Key::new(&[byte; 32]).expect("a key's size")).collect();
-        let keyring = Keyring::new(Seal::new(keys, true, true), None, Scope::new(Pool::Lan, true));
-        let reply = keyring.handle(KeyAction::List, &[]);
+        let key_operations = KeyOperations::new(Keyring::new(keys, true, true), None, Scope::new(Pool::Lan, true));
+        let reply = key_operations.handle(KeyAction::List, &[]);
         assert!(reply.to_bytes().len() <= REPLY_BYTES_MAX);
         let shown = reply.keys.len();
         assert_eq!(reply.message, format!("truncated key list response, showing first {shown} of 16 keys"));

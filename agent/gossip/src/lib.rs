@@ -1,21 +1,21 @@
 //! Runs `swim` on real sockets and clocks, with one task for each pool.
 //!
 //! [`Gossip`] is the handle for the rest of the agent. `driver` owns the state machine, `streams` and `tcp` serve TCP,
-//! `seal` encrypts, and `snapshot` remembers the members for a restart.
+//! `keyring` encrypts, and `snapshot` remembers the members for a restart.
 
 mod coordinates;
 mod decrypt_failures;
 mod driver;
+pub mod keyring;
 pub mod keyring_file;
+#[cfg(test)]
+mod keyring_tests;
 pub mod keys;
 mod log_lines;
 mod preflight;
 mod rejoin;
 mod request;
 mod resolve;
-pub mod seal;
-#[cfg(test)]
-mod seal_tests;
 mod serf_events;
 pub mod snapshot;
 pub mod snapshot_format;
@@ -40,13 +40,13 @@ use agent_swim::timing::Timing;
 use agent_swim::{ForceLeaveRefusal, Output, Stats, Swim};
 pub use coordinates::Distances;
 use driver::{Driver, DriverParts};
-use keys::Keyring;
+use keyring::Keyring;
+use keys::KeyOperations;
 use log_lines::Scope;
 use preflight::JoinError;
 use rand::{RngCore, TryRngCore};
 pub use rejoin::ForeignServerError;
 use request::Request;
-use seal::Seal;
 use serf_events::SerfEventSender;
 pub use serf_events::{FireError, NEW_LEADER, SerfEvent};
 use shared_events::{MemberEvent, MemberState, Pool};
@@ -76,7 +76,7 @@ pub struct Options {
     /// Affects the names of the loggers only.
     pub server: bool,
     /// Encryption keys; without any, messages are sent in plain text.
-    pub seal: Arc<Seal>,
+    pub keyring: Arc<Keyring>,
     /// Stores changed keys.
     pub keyring_file: Option<PathBuf>,
     /// Receives user events and queries. When it is full, they are dropped and counted.
@@ -141,7 +141,7 @@ pub struct Gossip {
     pool: Pool,
     scope: Scope,
     local: SocketAddr,
-    seal: Arc<Seal>,
+    keyring: Arc<Keyring>,
     requests: mpsc::Sender<Request>,
     members: watch::Receiver<Arc<Vec<MemberState>>>,
     stats: watch::Receiver<Stats>,
@@ -165,8 +165,8 @@ impl Gossip {
         let port = if options.advertise_port == 0 { bound.port() } else { options.advertise_port };
         let advertised = SocketAddr::new(options.advertise, port);
         let scope = Scope::new(options.pool, options.server);
-        let seal = Arc::clone(&options.seal);
-        if !seal.is_on() && log_lines::is_public(options.advertise) {
+        let keyring = Arc::clone(&options.keyring);
+        if !keyring.is_on() && log_lines::is_public(options.advertise) {
             log_lines::public_address(scope);
         }
         let snapshot = match &options.snapshot {
@@ -186,9 +186,9 @@ impl Gossip {
             swim,
             initial_output,
             scope,
-            keyring: Keyring::new(Arc::clone(&seal), options.keyring_file, scope),
+            key_operations: KeyOperations::new(Arc::clone(&keyring), options.keyring_file, scope),
             serf_events: SerfEventSender::new(scope, options.serf_events),
-            seal: Arc::clone(&seal),
+            keyring: Arc::clone(&keyring),
             udp,
             listener,
             members: members_sender,
@@ -202,7 +202,7 @@ impl Gossip {
             pool,
             scope,
             local,
-            seal,
+            keyring,
             requests: requests_sender,
             members,
             stats,
@@ -220,8 +220,8 @@ impl Gossip {
     }
 
     /// The encryption keys in use.
-    pub fn seal(&self) -> &Seal {
-        &self.seal
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
     }
 
     /// All listed members by name, including left and failed ones.
@@ -347,7 +347,7 @@ fn new_swim(options: &Options, advertised: SocketAddr, clocks: Clocks) -> (Swim,
         address: advertised,
         tags: options.tags.clone(),
         timing: options.timing.clone(),
-        seal_bytes: if options.seal.is_on() { seal::SEAL_OVERHEAD_BYTES } else { 0 },
+        encryption_bytes: if options.keyring.is_on() { keyring::ENCRYPTION_OVERHEAD_BYTES } else { 0 },
         coordinates: options.coordinates,
     };
     let mut output = Output::default();

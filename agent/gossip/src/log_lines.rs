@@ -7,7 +7,7 @@ use agent_swim::key_query::KeyAction;
 use agent_swim::{LogEvent, Notice};
 use shared_events::{MemberEvent, Pool};
 
-use super::seal::DecryptError;
+use super::keyring::DecryptError;
 use super::snapshot_format::PreviousNode;
 
 /// Selects the name of the logger.

@@ -45,8 +45,8 @@ impl Gossip {
     }
 
     async fn answers_at(&self, name: &str, to: SocketAddr) -> bool {
-        let ping = self.seal.seal_stream(Message::Ping(Ping { seq: 1, node: name, source: None }).to_bytes());
-        let answer = exchange(to, &ping, PING_TIMEOUT, &self.seal, &Traffic::new(self.pool)).await;
+        let ping = self.keyring.encrypt_stream(Message::Ping(Ping { seq: 1, node: name, source: None }).to_bytes());
+        let answer = exchange(to, &ping, PING_TIMEOUT, &self.keyring, &Traffic::new(self.pool)).await;
         answer.is_ok_and(|answer| {
             matches!(StreamMessage::read(&answer.bytes), Ok(StreamMessage::Bare(Message::Ack { .. })))
         })
@@ -60,9 +60,10 @@ impl Gossip {
         };
         let empty_state = stream::push_pull(false, std::iter::empty(), &[]);
         let traffic = Traffic::new(self.pool);
-        let received = exchange(to, &self.seal.seal_stream(empty_state), PREFLIGHT_TIMEOUT, &self.seal, &traffic)
-            .await
-            .map_err(|failure| JoinError::Unreachable(dial_text(to, &failure)))?;
+        let received =
+            exchange(to, &self.keyring.encrypt_stream(empty_state), PREFLIGHT_TIMEOUT, &self.keyring, &traffic)
+                .await
+                .map_err(|failure| JoinError::Unreachable(dial_text(to, &failure)))?;
         // Other responses are reported by the join itself.
         let Ok(StreamMessage::PushPull(theirs)) = StreamMessage::read(&received.bytes) else { return Ok(()) };
         let living = theirs.members.iter().filter(|(_, state)| matches!(state, State::Alive | State::Suspect));

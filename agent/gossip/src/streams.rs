@@ -16,9 +16,9 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::decrypt_failures::DecryptFailureLog;
+use super::keyring::Keyring;
 use super::log_lines::{self, Scope};
 use super::resolve::dial_text;
-use super::seal::Seal;
 use super::tcp::{Received, STREAM_TIMEOUT, StreamFailure, exchange, read_message, write_answer};
 use super::traffic::Traffic;
 
@@ -52,8 +52,8 @@ pub(super) enum StreamEvent {
 }
 
 /// Opens a stream, sends a message and waits for the answer.
-pub(super) async fn run_dial(dial: Dial, seal: &Seal, traffic: &Traffic, events: mpsc::Sender<StreamEvent>) {
-    let event = match exchange(dial.to, &seal.seal_stream(dial.bytes), dial.limit, seal, traffic).await {
+pub(super) async fn run_dial(dial: Dial, keyring: &Keyring, traffic: &Traffic, events: mpsc::Sender<StreamEvent>) {
+    let event = match exchange(dial.to, &keyring.encrypt_stream(dial.bytes), dial.limit, keyring, traffic).await {
         Ok(received) => StreamEvent::DialAnswered { dial: dial.id, received },
         Err(failure) => {
             let reason = dial_text(dial.to, &failure);
@@ -68,7 +68,7 @@ pub(super) async fn run_dial(dial: Dial, seal: &Seal, traffic: &Traffic, events:
 #[derive(Clone)]
 pub(super) struct StreamContext {
     pub(super) scope: Scope,
-    pub(super) seal: Arc<Seal>,
+    pub(super) keyring: Arc<Keyring>,
     pub(super) traffic: Traffic,
     pub(super) decrypt_failures: Arc<DecryptFailureLog>,
     pub(super) events: mpsc::Sender<StreamEvent>,
@@ -107,16 +107,16 @@ pub(super) async fn listen(listener: TcpListener, context: StreamContext, tasks:
 }
 
 async fn serve(mut stream: TcpStream, from: SocketAddr, id: StreamId, context: &StreamContext) {
-    let StreamContext { seal, traffic, events, .. } = context;
+    let StreamContext { keyring, traffic, events, .. } = context;
     partition::wait_until_unblocked(from.ip()).await;
-    let received = match read_message(&mut stream, seal, traffic, &traffic.large_requests).await {
+    let received = match read_message(&mut stream, keyring, traffic, &traffic.large_requests).await {
         Ok(received) => received,
         Err(failure) => {
             traffic.tcp_refused.increment(1);
             if let StreamFailure::Encryption(error) = failure {
                 context.decrypt_failures.stream(from, error);
                 // As in memberlist: whether the response is encrypted shows the peer what is wrong with its keys.
-                let answer = seal.seal_stream(error_message(&error.to_string()));
+                let answer = keyring.encrypt_stream(error_message(&error.to_string()));
                 let _ = write_answer(&mut stream, &answer, traffic).await;
             }
             // Close incomplete and malformed requests without a reply.
@@ -129,6 +129,6 @@ async fn serve(mut stream: TcpStream, from: SocketAddr, id: StreamId, context: &
     }
     if let Ok(bytes) = answer.await {
         // Fails when the peer has closed the stream.
-        let _ = write_answer(&mut stream, &seal.seal_stream(bytes), traffic).await;
+        let _ = write_answer(&mut stream, &keyring.encrypt_stream(bytes), traffic).await;
     }
 }

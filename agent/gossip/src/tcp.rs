@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::seal::{DecryptError, Seal};
+use super::keyring::{DecryptError, Keyring};
 use super::traffic::{LABELLED, Traffic};
 
 /// For receiving a message and sending the response. The same as memberlist's.
@@ -45,7 +45,7 @@ pub(super) async fn exchange(
     to: SocketAddr,
     bytes: &[u8],
     limit: Duration,
-    seal: &Seal,
+    keyring: &Keyring,
     traffic: &Traffic,
 ) -> Result<Received, StreamFailure> {
     let attempt = async {
@@ -56,7 +56,7 @@ pub(super) async fn exchange(
         traffic.tcp_connect.increment(1);
         stream.write_all(bytes).await.map_err(StreamFailure::Exchange)?;
         traffic.tcp_sent.increment(bytes.len() as u64);
-        read_message(&mut stream, seal, traffic, &traffic.large_responses).await
+        read_message(&mut stream, keyring, traffic, &traffic.large_responses).await
     };
     timeout(limit, attempt).await.unwrap_or(Err(StreamFailure::TimedOut))
 }
@@ -64,7 +64,7 @@ pub(super) async fn exchange(
 /// Reads a complete message, decrypts and decompresses it. A long one waits for one of the `permits`.
 pub(super) async fn read_message(
     stream: &mut TcpStream,
-    seal: &Seal,
+    keyring: &Keyring,
     traffic: &Traffic,
     permits: &Arc<Semaphore>,
 ) -> Result<Received, StreamFailure> {
@@ -85,7 +85,7 @@ pub(super) async fn read_message(
         }
         if scan.is_whole(&bytes).map_err(|_| invalid(INVALID_MESSAGE))? {
             traffic.tcp_received.increment(bytes.len() as u64);
-            let opened = seal.open_stream(bytes).map_err(StreamFailure::Encryption)?;
+            let opened = keyring.open_stream(bytes).map_err(StreamFailure::Encryption)?;
             if let Ok(decompressed) = decompress_within(&opened, LARGE_MESSAGE_BYTES) {
                 return Ok(Received { bytes: decompressed.unwrap_or(opened), _permit: large_permit });
             }

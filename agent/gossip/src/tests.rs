@@ -17,7 +17,7 @@ fn options(name: &str) -> Options {
         tags: BTreeMap::from([("role".to_owned(), "node".to_owned())]),
         timing: agent_swim::timing::Timing::lan().for_dev_mode(),
         server: true,
-        seal: Seal::new(Vec::new(), true, true),
+        keyring: Keyring::new(Vec::new(), true, true),
         keyring_file: None,
         serf_events: mpsc::channel(1).0,
         coordinates: true,
@@ -151,8 +151,8 @@ async fn join_error_tells_what_is_wrong_with_the_keys() {
     const PLAIN: &[u8] = &[];
     let tasks = Tasks::new();
     let open = async |name: &str, key: &[u8]| {
-        let keys = if key.is_empty() { vec![] } else { vec![seal::Key::new(key).expect("a key's size")] };
-        let options = Options { seal: Seal::new(keys, true, true), ..options(name) };
+        let keys = if key.is_empty() { vec![] } else { vec![keyring::Key::new(key).expect("a key's size")] };
+        let options = Options { keyring: Keyring::new(keys, true, true), ..options(name) };
         Gossip::open(options, &tasks, mpsc::channel(64).0).await.expect("free ports")
     };
     let cases: [(&[u8], &[u8], &str); 3] = [
@@ -164,7 +164,7 @@ async fn join_error_tells_what_is_wrong_with_the_keys() {
         let (one, two) = (open("one", ours).await, open("two", theirs).await);
         let joined = one.join(vec![two.local_address().to_string()]).await;
         assert_eq!(joined.errors, [format!("Failed to join 127.0.0.1: {reason}")]);
-        assert_eq!(two.seal().decrypt_failures(), 1, "{reason}");
+        assert_eq!(two.keyring().decrypt_failures(), 1, "{reason}");
     }
     assert!(tasks.end(Duration::from_secs(5)).await);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use agent_backend::{AccessControl, AccessSettings, Backend, RateLimit, ServerPool, Watches};
 use agent_config::{Config, JoinTarget};
-use agent_gossip::seal::{Key, Seal};
+use agent_gossip::keyring::{Key, Keyring};
 use agent_gossip::{Gossip, SerfEvent};
 use agent_http::unix_socket::{Permissions, UnixSocket};
 use agent_leader::{Autopilot, Duties};
@@ -271,7 +271,7 @@ async fn open_pool(
         (true, Some(bind), Some(advertise)) => (bind, advertise, format!("{}.{}", config.node_name, config.datacenter)),
         _ => (listen.serf_lan_bind, listen.serf_lan_advertise, config.node_name.clone()),
     };
-    let (seal, keyring_file) = open_seal(start, wan)?;
+    let (keyring, keyring_file) = open_keyring(start, wan)?;
     let admission = AdmissionPolicy {
         pool,
         name: name.clone(),
@@ -290,7 +290,7 @@ async fn open_pool(
         tags: tags(config, start.node_id, wan),
         timing: timing(config, wan),
         server: config.server,
-        seal,
+        keyring,
         keyring_file,
         serf_events,
         coordinates: !config.disable_coordinates,
@@ -335,7 +335,7 @@ fn timing(config: &Config, wan: bool) -> Timing {
 }
 
 /// The encryption keys of a pool: those of the keyring file if it exists, otherwise the configured key.
-fn open_seal(start: &StartContext, wan: bool) -> Result<(Arc<Seal>, Option<std::path::PathBuf>), StartError> {
+fn open_keyring(start: &StartContext, wan: bool) -> Result<(Arc<Keyring>, Option<std::path::PathBuf>), StartError> {
     let config = &start.config;
     let failed = |error: &dyn std::error::Error| {
         let source = error.source().map(|source| format!(": {source}")).unwrap_or_default();
@@ -359,7 +359,7 @@ fn open_seal(start: &StartContext, wan: bool) -> Result<(Arc<Seal>, Option<std::
         }
         None => given.into_iter().collect(),
     };
-    Ok((Seal::new(keys, config.encrypt_verify_incoming, config.encrypt_verify_outgoing), file))
+    Ok((Keyring::new(keys, config.encrypt_verify_incoming, config.encrypt_verify_outgoing), file))
 }
 
 fn start_workers(

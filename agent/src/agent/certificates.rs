@@ -5,8 +5,8 @@ use std::time::Duration;
 use agent_config::Config;
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
-use agent_tls::{Certificates, Flaw};
-use shared_events::{AgentEvent, CertificateEnd};
+use agent_tls::{Certificates, OwnCertificateError};
+use shared_events::{AgentEvent, CertificateExpiry};
 use tokio::sync::mpsc;
 
 /// The metric is updated this often. Consul does the same.
@@ -35,8 +35,8 @@ pub(super) fn watch(certificates: Certificates, tasks: &Tasks) {
 /// Why a server must not start: other servers would add it to the Raft configuration, and then never reach it.
 pub(super) fn server_refusal(config: &Config, certificates: &Certificates) -> Option<String> {
     let needs_name = config.server && !config.elects_itself() && config.tls.rpc.verify_server_hostname;
-    match (certificates.flaw(false), certificates.flaw(true)) {
-        (None, Some(Flaw { file, cause })) if needs_name => Some(format!(
+    match (certificates.check_own(false), certificates.check_own(true)) {
+        (None, Some(OwnCertificateError { file, cause })) if needs_name => Some(format!(
             "Failed to start Consul server: {file} is not a server's certificate: it {cause}; \
              use the folder of a server from `secure init`, or `tls cert create -server`"
         )),
@@ -46,12 +46,12 @@ pub(super) fn server_refusal(config: &Config, certificates: &Certificates) -> Op
 
 /// Reports new certificates, after the start and after each reload.
 pub(super) fn report(certificates: &Certificates, is_server: bool, events: &mpsc::Sender<AgentEvent>) {
-    if let Some(Flaw { file, cause }) = certificates.flaw(is_server) {
+    if let Some(OwnCertificateError { file, cause }) = certificates.check_own(is_server) {
         tracing::warn!(target: "agent.tls", file, "other agents will refuse this certificate: it {cause}");
     }
     measure(certificates);
     warn(certificates);
-    let all = certificates.expiries().into_iter().map(|one| CertificateEnd { file: one.file, until: one.until });
+    let all = certificates.expiries().into_iter().map(|one| CertificateExpiry { file: one.file, until: one.until });
     // A full queue drops the event; the metric and the log still have it.
     let _ = events.try_send(AgentEvent::Certificates { certificates: all.collect() });
 }

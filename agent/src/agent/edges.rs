@@ -115,7 +115,7 @@ pub(super) fn start(
         server: config.server,
         bootstrap: config.bootstrap,
         coordinates: !config.disable_coordinates,
-        encrypted: lan.seal().is_on(),
+        encrypted: lan.keyring().is_on(),
         version: agent_config::API_VERSION,
         revision: String::new(),
         debug_config: agent_config::debug_config(config, &start.node_id.to_string(), agent_config::API_VERSION),

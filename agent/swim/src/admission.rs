@@ -285,7 +285,7 @@ mod tests {
             address: ([10, 0, 0, 1], 8301).into(),
             tags: BTreeMap::new(),
             timing: super::super::timing::Timing::lan(),
-            seal_bytes: 0,
+            encryption_bytes: 0,
             coordinates: false,
         };
         let mut swim = Swim::new(config, START, 7, &mut Output::default());

@@ -118,7 +118,7 @@ impl Swim {
     }
 
     fn take_broadcasts(&mut self, carrier: Carrier, used: usize, parts: usize) -> Vec<Arc<[u8]>> {
-        let room = PACKET_BYTES_MAX.saturating_sub(self.config.seal_bytes + CRC_BYTES + COMPOUND_BYTES + used);
+        let room = PACKET_BYTES_MAX.saturating_sub(self.config.encryption_bytes + CRC_BYTES + COMPOUND_BYTES + used);
         let live_count = self.live_count().max(1);
         let limits = TransmitLimits::new(self.config.timing.transmit_limit(live_count));
         self.broadcasts.take(carrier, room, COMPOUND_PARTS_MAX - parts.min(COMPOUND_PARTS_MAX), limits)

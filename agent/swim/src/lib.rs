@@ -81,7 +81,7 @@ pub struct Config {
     pub tags: BTreeMap<String, String>,
     pub timing: Timing,
     /// Overhead of encryption on each packet.
-    pub seal_bytes: usize,
+    pub encryption_bytes: usize,
     /// Send our network coordinate in acks, and use those of others.
     pub coordinates: bool,
 }

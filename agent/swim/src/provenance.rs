@@ -111,7 +111,7 @@ mod tests {
             address: address(1),
             tags: BTreeMap::new(),
             timing: Timing::lan(),
-            seal_bytes: 0,
+            encryption_bytes: 0,
             coordinates: true,
         };
         let now = Moment::from_micros(1_000_000);

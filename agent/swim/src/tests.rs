@@ -47,7 +47,7 @@ impl Subject {
             address: address(1),
             tags: BTreeMap::new(),
             timing: Timing::lan(),
-            seal_bytes: 0,
+            encryption_bytes: 0,
             coordinates: true,
         };
         let now = Moment::from_micros(1_000_000);

@@ -147,7 +147,7 @@ impl Swim {
     /// Broadcasts a serf message, unless it is too long for a packet.
     pub(super) fn rebroadcast(&mut self, class: BroadcastClass, body: &[u8]) {
         let message = Message::User(body).to_bytes();
-        let around = self.config.seal_bytes + CRC_BYTES + COMPOUND_BYTES + COMPOUND_PART_BYTES;
+        let around = self.config.encryption_bytes + CRC_BYTES + COMPOUND_BYTES + COMPOUND_PART_BYTES;
         if message.len() + around <= PACKET_BYTES_MAX {
             self.broadcasts.push(class, None, message);
         } else {

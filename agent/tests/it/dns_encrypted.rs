@@ -22,7 +22,7 @@ web1.node.consul A; Agent-One.NODE.consul ANY; web.service.consul SRV; v1.web.se
 consul SOA; host.node.consul A; 1.0.0.10.in-addr.arpa PTR; www.example.com A; web1.node.consul A noedns; consul AXFR
 svcnode.service.consul A; web1.node.consul TXT";
 
-/// The certificate of a new authority for a server.
+/// The certificate of a new CA for a server.
 fn certificates() -> Certificates {
     let directory = tempfile::tempdir().unwrap();
     for line in ["tls ca create", "tls cert create -server"] {

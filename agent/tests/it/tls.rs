@@ -1,4 +1,4 @@
-//! TLS between processes: a living cluster that switches to it, certificates that a reload takes over, and the commands
+//! TLS between processes: a running cluster that switches to it, certificates that a reload takes over, and the commands
 //! that make certificates and use them.
 
 use std::path::Path;
@@ -25,7 +25,7 @@ fn succeeds(directory: &Path, line: &str, environment: &[(&str, &str)]) -> Strin
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Makes an authority with a certificate of each kind.
+/// Makes a CA with a certificate of each kind.
 fn make_certificates(directory: &Path) {
     succeeds(directory, "tls ca create", &[]);
     for kind in ["server", "client", "cli"] {
@@ -103,7 +103,7 @@ fn start_client(dir: &Path, name: &str, server: &Agent, more: &str) -> Agent {
 }
 
 #[test]
-fn a_living_cluster_switches_to_tls_server_by_server_without_a_failed_write() {
+fn a_running_cluster_switches_to_tls_server_by_server_without_a_failed_write() {
     let dir = scratch();
     make_certificates(dir.path());
     let config = dir.path().join("agents.hcl");

@@ -18,12 +18,12 @@ use shared_client::x509::valid_until;
 
 use super::identity::Identity;
 use super::settings::TlsInterface;
-use super::{Expiry, Flaw, LoadError, Purpose, authorities};
+use super::{Expiry, LoadError, OwnCertificateError, Purpose, ca_certificates};
 
 /// The files of one interface, with its rules.
 pub(super) struct Interface {
     pub(super) identity: Option<Identity>,
-    authorities: Vec<CertificateDer<'static>>,
+    cas: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
     rules: TlsInterface,
 }
@@ -33,34 +33,34 @@ impl Interface {
     pub(super) fn load(rules: &TlsInterface) -> Result<Self, LoadError> {
         let provider = Arc::new(provider(&rules.cipher_suites));
         let identity = Identity::load(rules)?;
-        let authorities = authorities::load(rules)?;
+        let cas = ca_certificates::load(rules)?;
         // Consul: the texts.
-        let missing = match (authorities.is_empty(), identity.is_none()) {
+        let missing = match (cas.is_empty(), identity.is_none()) {
             (true, _) if rules.verify_outgoing => "VerifyOutgoing set, and no CA certificate provided!",
             (true, _) if rules.verify_incoming => "VerifyIncoming set but no CA certificates were provided",
             (_, true) if rules.verify_incoming => {
                 "VerifyIncoming requires either a Cert and Key pair in the configuration file, or \
                  auto_encrypt/auto_config be enabled"
             }
-            _ => return Ok(Self { identity, authorities, provider, rules: rules.clone() }),
+            _ => return Ok(Self { identity, cas, provider, rules: rules.clone() }),
         };
         Err(LoadError(missing.to_owned()))
     }
 
-    /// The ends of the certificate and of the authorities. Of several authorities the last one counts: the others are
+    /// The ends of the certificate and of the CAs. Of several CAs the last one counts: the others are
     /// being replaced.
     pub(super) fn expiries(&self) -> impl Iterator<Item = Expiry> {
         let file = self.rules.ca_file.as_ref().or(self.rules.ca_path.as_ref()).map(|path| path.display().to_string());
-        let until = self.authorities.iter().filter_map(|certificate| valid_until(certificate)).max();
-        let authority = file.zip(until).map(|(file, until)| Expiry { file, until, is_ca: true });
-        self.identity.iter().filter_map(Identity::expiry).chain(authority)
+        let until = self.cas.iter().filter_map(|certificate| valid_until(certificate)).max();
+        let ca = file.zip(until).map(|(file, until)| Expiry { file, until, is_ca: true });
+        self.identity.iter().filter_map(Identity::expiry).chain(ca)
     }
 
     /// Verifies the certificate as another agent with these rules would.
-    pub(super) fn flaw(&self, server_name: &ServerName<'_>, is_server: bool) -> Option<Flaw> {
+    pub(super) fn check_own(&self, server_name: &ServerName<'_>, is_server: bool) -> Option<OwnCertificateError> {
         let identity = self.identity.as_ref().filter(|_| self.rules.verify_incoming || self.rules.verify_outgoing)?;
         let (certificate, intermediates) = identity.key.cert.split_first()?;
-        let verifier = Verifier::with_roots(self.authorities.iter().cloned());
+        let verifier = Verifier::with_roots(self.cas.iter().cloned());
         let verifier = if is_server && self.rules.verify_server_hostname { verifier } else { verifier.for_any_name() };
         let now = UnixTime::since_unix_epoch(Duration::from_micros(clock::wall().micros().unsigned_abs()));
         let Err(Error::InvalidCertificate(error)) =
@@ -72,7 +72,7 @@ impl Interface {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => None,
             // A client's certificate need not be one for servers.
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } if !is_server => None,
-            error => Some(Flaw { file: identity.file.clone(), cause: explain_certificate(&error) }),
+            error => Some(OwnCertificateError { file: identity.file.clone(), cause: explain_certificate(&error) }),
         }
     }
 
@@ -84,11 +84,8 @@ impl Interface {
     fn server(&self, protocols: &[&str], verifies: bool) -> Result<Option<Arc<ServerConfig>>, LoadError> {
         let Some(identity) = &self.identity else { return Ok(None) };
         let refused = |error: &dyn std::fmt::Display| LoadError(format!("TLS settings: {error}"));
-        let clients: Arc<dyn ClientCertVerifier> = if verifies {
-            Arc::new(Verifier::with_roots(self.authorities.iter().cloned()))
-        } else {
-            Arc::new(NoClientAuth)
-        };
+        let clients: Arc<dyn ClientCertVerifier> =
+            if verifies { Arc::new(Verifier::with_roots(self.cas.iter().cloned())) } else { Arc::new(NoClientAuth) };
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&self.versions())
             .map_err(|error| refused(&error))?
@@ -144,11 +141,11 @@ impl Servers {
 /// Whether connections to other agents use TLS.
 #[derive(Clone, Default)]
 pub enum Outgoing {
-    /// No authority is configured.
+    /// No CA is configured.
     #[default]
     Never,
     /// With the servers that announce it. Their certificates are not checked.
-    // Consul: so do agents that have an authority and no `verify_outgoing`.
+    // Consul: so do agents that have a CA and no `verify_outgoing`.
     IfAnnounced(RpcClient),
     Always(RpcClient),
 }
@@ -164,13 +161,13 @@ pub struct RpcClient {
 impl Outgoing {
     pub(super) fn new(rpc: &Interface, server_name: &str) -> Result<Self, LoadError> {
         let refused = |error: &dyn std::fmt::Display| LoadError(format!("TLS settings: {error}"));
-        if !rpc.rules.has_authority() {
+        if !rpc.rules.has_ca() {
             return Ok(Self::Never);
         }
         let verifier = match (rpc.rules.verify_outgoing, rpc.rules.verify_server_hostname) {
             (false, _) => Verifier::insecure(),
-            (true, true) => Verifier::with_roots(rpc.authorities.iter().cloned()),
-            (true, false) => Verifier::with_roots(rpc.authorities.iter().cloned()).for_any_name(),
+            (true, true) => Verifier::with_roots(rpc.cas.iter().cloned()),
+            (true, false) => Verifier::with_roots(rpc.cas.iter().cloned()).for_any_name(),
         };
         let builder = ClientConfig::builder_with_provider(Arc::clone(&rpc.provider))
             .with_protocol_versions(&rpc.versions())

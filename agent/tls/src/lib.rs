@@ -4,7 +4,7 @@
 //! A reload replaces the set. Callers take a configuration for each connection, so that open ones go on and new ones
 //! use the new certificates.
 
-mod authorities;
+mod ca_certificates;
 mod configs;
 pub mod handshake;
 mod identity;
@@ -67,7 +67,7 @@ struct Set {
     expiries: Vec<Expiry>,
     paths: Vec<PathBuf>,
     /// Why other agents would refuse this one as a client, and as a server.
-    flaws: [Option<Flaw>; 2],
+    own_errors: [Option<OwnCertificateError>; 2],
     outgoing: Outgoing,
     /// `verify_incoming` of the RPC port.
     demands_tls: bool,
@@ -86,7 +86,7 @@ pub struct Expiry {
 
 /// A certificate that loads, but that agents with the same settings would refuse.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Flaw {
+pub struct OwnCertificateError {
     /// The configured path of the certificate.
     pub file: String,
     /// Continues "the certificate …".
@@ -148,14 +148,14 @@ impl Certificates {
         self.current.load().paths.clone()
     }
 
-    /// When the certificates and their authorities end, each file once.
+    /// When the certificates and their CAs expire, each file once.
     pub fn expiries(&self) -> Vec<Expiry> {
         self.current.load().expiries.clone()
     }
 
     /// Why other agents would have refused the certificate when it was loaded, apart from its end.
-    pub fn flaw(&self, is_server: bool) -> Option<Flaw> {
-        self.current.load().flaws[usize::from(is_server)].clone()
+    pub fn check_own(&self, is_server: bool) -> Option<OwnCertificateError> {
+        self.current.load().own_errors[usize::from(is_server)].clone()
     }
 }
 
@@ -176,7 +176,7 @@ impl Set {
         Ok(Self {
             expiries,
             paths: paths.into_iter().flatten().flatten().cloned().collect(),
-            flaws: [false, true].map(|is_server| rpc.flaw(server_name.as_ref()?, is_server)),
+            own_errors: [false, true].map(|is_server| rpc.check_own(server_name.as_ref()?, is_server)),
             server_name: server_name.filter(|_| demands_name),
             servers: configs::Servers::new(&rpc, &https)?,
             outgoing: Outgoing::new(&rpc, &settings.server_name)?,

@@ -1,4 +1,4 @@
-//! Makes certificate authorities and the certificates that they sign, as Consul's command `tls` does.
+//! Makes CAs and the certificates that they sign, as Consul's command `tls` does.
 //!
 //! Keys are ECDSA P-256. The commands `tls` and `secure` write the results to files.
 
@@ -63,9 +63,9 @@ pub struct Validity {
 pub enum Error {
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    #[error("the certificate is not one of an authority")]
-    NoAuthority,
-    #[error("the authority's certificate has expired")]
+    #[error("the certificate is not one of a CA")]
+    NotCa,
+    #[error("the CA's certificate has expired")]
     Expired,
     #[error("the new certificate {}", explain_certificate(.0))]
     Unverifiable(rustls::CertificateError),
@@ -75,8 +75,8 @@ pub enum Error {
     Invalid(#[from] rcgen::Error),
 }
 
-/// Makes an authority. If `domains` are given, it can only sign certificates for names below them.
-pub fn create_authority(domains: Option<&[String]>, validity: Validity) -> Result<Pair, Error> {
+/// Makes a CA. If `domains` are given, it can only sign certificates for names below them.
+pub fn create_ca(domains: Option<&[String]>, validity: Validity) -> Result<Pair, Error> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = params(&format!("Consul Agent CA {}", uuid::Uuid::new_v4().simple()), validity);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -89,11 +89,11 @@ pub fn create_authority(domains: Option<&[String]>, validity: Validity) -> Resul
     Ok(Pair { certificate, key: key_pem(&key) })
 }
 
-/// Makes a certificate that the authority signs. `certificate` and `key` are the contents of its files.
+/// Makes a certificate that the CA signs. `certificate` and `key` are the contents of its files.
 pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validity) -> Result<Pair, Error> {
-    let authority = identity::load(certificate, key)?;
-    let issuer = authority.cert.first().and_then(|der| Certificate::parse(der));
-    let issuer = issuer.filter(Certificate::is_ca).ok_or(Error::NoAuthority)?;
+    let ca = identity::load(certificate, key)?;
+    let issuer = ca.cert.first().and_then(|der| Certificate::parse(der));
+    let issuer = issuer.filter(Certificate::is_ca).ok_or(Error::NotCa)?;
     if issuer.validity().is_some_and(|[_, until]| until < validity.now) {
         return Err(Error::Expired);
     }
@@ -114,10 +114,10 @@ pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validit
     }
     params.subject_alt_names.extend(addresses.into_iter().map(SanType::IpAddress));
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-    let signed = reissue(params.self_signed(&key)?.der(), &issuer, &*authority.key)?;
+    let signed = reissue(params.self_signed(&key)?.der(), &issuer, &*ca.key)?;
     // Finds names outside the name constraints of the CA.
     let now = UnixTime::since_unix_epoch(Duration::from_micros(validity.now.micros().unsigned_abs()));
-    match Verifier::with_roots(authority.cert.first().cloned()).verify_client_cert(&signed, &[], now) {
+    match Verifier::with_roots(ca.cert.first().cloned()).verify_client_cert(&signed, &[], now) {
         Ok(_) => Ok(Pair { certificate: pem("CERTIFICATE", &signed), key: key_pem(&key) }),
         Err(rustls::Error::InvalidCertificate(error)) => Err(Error::Unverifiable(error)),
         Err(error) => Err(Error::Signing(error)),
@@ -199,25 +199,25 @@ mod tests {
         Request { role, name: name.to_owned(), dns_names: Vec::new(), addresses: Vec::new() }
     }
 
-    fn verify(authority: &Pair, pair: &Pair, name: &str) -> bool {
+    fn verify(ca: &Pair, pair: &Pair, name: &str) -> bool {
         let read = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate");
         let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_100));
         let name = ServerName::try_from(name.to_owned()).expect("a name");
-        let verifier = Verifier::with_roots([read(&authority.certificate)]);
+        let verifier = Verifier::with_roots([read(&ca.certificate)]);
         verifier.verify_server_cert(&read(&pair.certificate), &[], &name, &[], now).is_ok()
     }
 
     #[test]
     fn a_signed_certificate_is_valid_for_its_names() {
-        let authority = create_authority(None, NOW).expect("an authority");
+        let ca = create_ca(None, NOW).expect("a CA");
         let mut wanted = request(Role::Server, "server.dc1.consul");
         wanted.dns_names.push("api.example.com".to_owned());
-        let (ca, key) = (authority.certificate.as_bytes(), authority.key.as_bytes());
-        let pair = sign(ca, key, &wanted, NOW).expect("signed");
+        let (ca_pem, key) = (ca.certificate.as_bytes(), ca.key.as_bytes());
+        let pair = sign(ca_pem, key, &wanted, NOW).expect("signed");
         for (name, expected) in
             [("server.dc1.consul", true), ("api.example.com", true), ("127.0.0.1", true), ("client.dc1.consul", false)]
         {
-            assert_eq!(verify(&authority, &pair, name), expected, "{name}");
+            assert_eq!(verify(&ca, &pair, name), expected, "{name}");
         }
         assert!(pair.key.starts_with("-----BEGIN EC PRIVATE KEY-----\n"));
         let der = CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("a certificate");
@@ -226,18 +226,17 @@ mod tests {
     }
 
     #[test]
-    fn a_constrained_authority_signs_for_its_domains_alone() {
-        let authority = create_authority(Some(&["consul".to_owned(), "localhost".to_owned()]), NOW).expect("made");
-        let sign =
-            |name| sign(authority.certificate.as_bytes(), authority.key.as_bytes(), &request(Role::Server, name), NOW);
-        assert!(verify(&authority, &sign("server.dc1.consul").expect("signed"), "server.dc1.consul"));
+    fn a_constrained_ca_signs_for_its_domains_alone() {
+        let ca = create_ca(Some(&["consul".to_owned(), "localhost".to_owned()]), NOW).expect("made");
+        let sign = |name| sign(ca.certificate.as_bytes(), ca.key.as_bytes(), &request(Role::Server, name), NOW);
+        assert!(verify(&ca, &sign("server.dc1.consul").expect("signed"), "server.dc1.consul"));
         let error = sign("server.dc1.example").expect_err("another domain").to_string();
         assert_eq!(error, "the new certificate has a name outside the name constraints of its CA");
     }
 
     #[test]
-    fn only_an_authority_with_its_key_can_sign() {
-        let (one, two) = (create_authority(None, NOW).expect("one"), create_authority(None, NOW).expect("two"));
+    fn only_a_ca_with_its_key_can_sign() {
+        let (one, two) = (create_ca(None, NOW).expect("one"), create_ca(None, NOW).expect("two"));
         let wanted = request(Role::Client, "client.dc1.consul");
         let check = |certificate: &str, key: &str, now: Validity, expected: &str| {
             let error = sign(certificate.as_bytes(), key.as_bytes(), &wanted, now).expect_err(expected);
@@ -247,17 +246,17 @@ mod tests {
         check("nothing", &one.key, NOW, "no certificate in PEM");
         check(&one.certificate, &one.certificate, NOW, "no private key in PEM");
         let later = Validity { now: WallTime::from_micros(1_900_000_000_000_000), days: 1 };
-        check(&one.certificate, &one.key, later, "the authority's certificate has expired");
+        check(&one.certificate, &one.key, later, "the CA's certificate has expired");
         let leaf = sign(one.certificate.as_bytes(), one.key.as_bytes(), &wanted, NOW).expect("signed");
-        check(&leaf.certificate, &leaf.key, NOW, "the certificate is not one of an authority");
+        check(&leaf.certificate, &leaf.key, NOW, "the certificate is not one of a CA");
     }
 
     #[test]
-    fn an_authority_may_have_an_rsa_key() {
+    fn a_ca_may_have_an_rsa_key() {
         let certificate = include_bytes!("../../../shared/client/tests/certificates/rsa.pem");
         let key = include_bytes!("../../../shared/client/tests/certificates/rsa-pkcs1.key");
         let signed = sign(certificate, key, &request(Role::Client, "client.dc1.consul"), NOW).expect("signed");
-        let authority = Pair { certificate: String::from_utf8_lossy(certificate).into_owned(), key: String::new() };
-        assert!(verify(&authority, &signed, "client.dc1.consul"));
+        let ca = Pair { certificate: String::from_utf8_lossy(certificate).into_owned(), key: String::new() };
+        assert!(verify(&ca, &signed, "client.dc1.consul"));
     }
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TlsInterface {
     pub ca_file: Option<PathBuf>,
-    /// A directory with certificates of authorities. `ca_file` overrides it.
+    /// A directory with certificates of CAs. `ca_file` overrides it.
     pub ca_path: Option<PathBuf>,
     pub cert_file: Option<PathBuf>,
     pub key_file: Option<PathBuf>,
@@ -37,8 +37,8 @@ pub struct Tls {
 }
 
 impl TlsInterface {
-    /// Whether certificates of an authority are configured.
-    pub fn has_authority(&self) -> bool {
+    /// Whether certificates of a CA are configured.
+    pub fn has_ca(&self) -> bool {
         self.ca_file.is_some() || self.ca_path.is_some()
     }
 }

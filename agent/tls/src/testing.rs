@@ -10,18 +10,18 @@ use crate::{Certificates, LoadError};
 
 const DAY_MICROS: i64 = 86_400_000_000;
 
-/// An authority, and files that its certificates are written to.
+/// A CA, and files that its certificates are written to.
 pub struct Files {
     pub directory: tempfile::TempDir,
-    pub authority: Pair,
+    pub ca: Pair,
 }
 
 impl Files {
     pub fn new() -> Self {
         let validity = Validity { now: agent_runtime::clock::wall(), days: 30 };
-        let authority = pki::create_authority(None, validity).expect("an authority");
-        let files = Self { directory: tempfile::tempdir().expect("a directory"), authority };
-        files.write("ca.pem", files.authority.certificate.as_bytes());
+        let ca = pki::create_ca(None, validity).expect("a CA");
+        let files = Self { directory: tempfile::tempdir().expect("a directory"), ca };
+        files.write("ca.pem", files.ca.certificate.as_bytes());
         files
     }
 
@@ -38,8 +38,8 @@ impl Files {
     pub fn sign(&self, name: &str, from_day: i64) -> Pair {
         let now = WallTime::from_micros(agent_runtime::clock::wall().micros() + from_day * DAY_MICROS);
         let request = Request { role: Role::Server, name: name.to_owned(), dns_names: vec![], addresses: vec![] };
-        let (ca, key) = (self.authority.certificate.as_bytes(), self.authority.key.as_bytes());
-        pki::sign(ca, key, &request, Validity { now, days: 10 }).expect("signed")
+        let (ca_pem, key) = (self.ca.certificate.as_bytes(), self.ca.key.as_bytes());
+        pki::sign(ca_pem, key, &request, Validity { now, days: 10 }).expect("signed")
     }
 
     /// The settings of an agent with a certificate for this name, without any verification.

@@ -84,7 +84,7 @@ fn editors_and_other_tools_may_have_written_the_files() {
     let pair = files.sign("server.dc1.consul", 0);
     let marked = |pem: &str| [b"\xef\xbb\xbf", pem.replace('\n', "\r\n").as_bytes()].concat();
     let interface = TlsInterface {
-        ca_file: Some(files.write("ca", &marked(&files.authority.certificate))),
+        ca_file: Some(files.write("ca", &marked(&files.ca.certificate))),
         cert_file: Some(files.write("cert", &marked(&pair.certificate))),
         key_file: Some(files.write("key", &marked(&format!("a comment\n{}", pair.key)))),
         ..TlsInterface::default()
@@ -107,14 +107,14 @@ fn editors_and_other_tools_may_have_written_the_files() {
 }
 
 #[test]
-fn a_directory_of_authorities_is_read_whole() {
+fn a_directory_of_cas_is_read_whole() {
     let files = Files::new();
-    let directory = files.path("authorities");
+    let directory = files.path("cas");
     std::fs::create_dir(&directory).expect("a directory");
     let good = TlsInterface { ca_file: None, ca_path: Some(directory.clone()), ..files.interface("a", 0) };
     check_refused(&good, "no file in this directory");
     std::fs::create_dir(directory.join("below")).expect("a directory");
-    std::fs::write(directory.join("below/one.pem"), &files.authority.certificate).expect("written");
+    std::fs::write(directory.join("below/one.pem"), &files.ca.certificate).expect("written");
     std::fs::write(directory.join("below/cacerts"), "a key store").expect("written");
     std::os::unix::fs::symlink(&directory, directory.join("loop")).expect("a link");
     open(&good).expect("loaded");
@@ -137,7 +137,7 @@ async fn handshake(server: &TlsInterface, client: &TlsInterface) -> Result<(), S
     let ask = async {
         let stream = TcpStream::connect(address).await.expect("connected");
         let (Outgoing::Always(client) | Outgoing::IfAnnounced(client)) = client.outgoing() else {
-            panic!("the client has an authority")
+            panic!("the client has a CA")
         };
         let connected = TlsConnector::from(client.config).connect(client.name, stream).await;
         let mut stream = connected.map_err(|error| handshake::explain(&error))?;
@@ -160,14 +160,14 @@ async fn a_failed_handshake_names_its_cause() {
         (server.clone(), named(client.clone()), ""),
         (incoming(server.clone()), named(client.clone()), ""),
         (others.interface("server.dc1.consul", 0), client.clone(), ""),
-        (others.interface("server.dc1.consul", 0), outgoing(client.clone()), "signed by another authority"),
+        (others.interface("server.dc1.consul", 0), outgoing(client.clone()), "signed by another CA"),
         (files.interface("server.dc1.consul", -20), outgoing(client.clone()), "has expired"),
         (files.interface("server.dc1.consul", 5), outgoing(client.clone()), "is not valid yet"),
         (files.interface("client.dc1.consul", 0), outgoing(client.clone()), ""),
         (files.interface("client.dc1.consul", 0), named(client.clone()), "127.0.0.1, not server.dc1.consul"),
         (without.clone(), outgoing(client.clone()), "it has no certificate for this port"),
         (incoming(server.clone()), without, "demands a client certificate"),
-        (incoming(server.clone()), TlsInterface { ca_file: client.ca_file, ..others.interface("a", 0) }, "authority"),
+        (incoming(server.clone()), TlsInterface { ca_file: client.ca_file, ..others.interface("a", 0) }, "CA"),
         (incoming(server), files.interface("client.dc1.consul", -20), "has expired"),
     ];
     for (at, (server, client, expected)) in cases.into_iter().enumerate() {
@@ -191,7 +191,7 @@ fn a_port_that_demands_certificates_resumes_no_session() {
 }
 
 #[test]
-fn the_end_of_the_authority_is_reported_too() {
+fn the_end_of_the_ca_is_reported_too() {
     let files = Files::new();
     let interface = files.interface("server.dc1.consul", 0);
     let found = open(&interface).expect("loaded").expiries().into_iter().map(|expiry| Some(expiry.file.into()));
@@ -204,15 +204,15 @@ fn an_agent_finds_why_others_would_refuse_its_certificate() {
     let check = |interface: TlsInterface, is_server, expected: Option<&str>| {
         let ca_file = Some(files.path("ca.pem"));
         let interface = TlsInterface { verify_outgoing: true, verify_server_hostname: true, ca_file, ..interface };
-        let flaw = open(&interface).expect("loaded").flaw(is_server).map(|flaw| flaw.cause);
-        assert_eq!(flaw.is_some(), expected.is_some(), "{flaw:?}");
-        assert!(flaw.as_deref().unwrap_or_default().contains(expected.unwrap_or_default()), "{flaw:?}");
+        let error = open(&interface).expect("loaded").check_own(is_server).map(|error| error.cause);
+        assert_eq!(error.is_some(), expected.is_some(), "{error:?}");
+        assert!(error.as_deref().unwrap_or_default().contains(expected.unwrap_or_default()), "{error:?}");
     };
     check(files.interface("server.dc1.consul", 0), true, None);
     check(files.interface("client.dc1.consul", 0), false, None);
     check(files.interface("client.dc1.consul", 0), true, Some("is valid for client.dc1.consul, "));
     check(files.interface("server.dc1.consul", 3), true, Some("is not valid yet"));
-    check(foreign.interface("client.dc1.consul", 0), false, Some("another authority"));
+    check(foreign.interface("client.dc1.consul", 0), false, Some("another CA"));
 }
 
 #[test]

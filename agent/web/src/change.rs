@@ -1,6 +1,6 @@
 //! Changes: the requests that dialogs send through the HTTP API, and the parts that dialogs share.
 //!
-//! The API checks the rights of the client, so that `allow_write_http_from` and `block_endpoints` hold here too.
+//! The API checks the permissions of the client, so that `allow_write_http_from` and `block_endpoints` hold here too.
 
 use axum::body::Body;
 use axum::extract::Request;

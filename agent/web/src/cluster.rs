@@ -13,7 +13,7 @@ use shared_cluster::quorum::{LostVoters, Verdict};
 use shared_cluster::raft::{Leader, ObservedRaft, Peer, Report};
 use shared_cluster::server::{self, LanMember, ServerRow};
 use shared_events::{
-    AgentEvent, Body, CertificateEnd, ElectionEvent, Event, Level, MemberState, MemberStatus, Protection, RaftEvent,
+    AgentEvent, Body, CertificateExpiry, ElectionEvent, Event, Level, MemberState, MemberStatus, Protection, RaftEvent,
     RaftState, ReplicationEvent,
 };
 use shared_time::WallTime;
@@ -34,7 +34,7 @@ pub(super) struct Cluster {
     pub(super) lost_voters: Option<LostVoters>,
     /// The protection of this agent, with its certificates.
     pub(super) protection: Option<Protection>,
-    pub(super) certificates: Vec<CertificateEnd>,
+    pub(super) certificates: Vec<CertificateExpiry>,
 }
 
 impl Cluster {
@@ -92,7 +92,7 @@ impl Cluster {
 }
 
 /// This agent's report about itself.
-fn protection(reader: &Reader) -> (Option<Protection>, Vec<CertificateEnd>) {
+fn protection(reader: &Reader) -> (Option<Protection>, Vec<CertificateExpiry>) {
     let (mut protection, mut certificates) = (None, Vec::new());
     let is_wanted = |key: &Key| reader.sees_servers() && matches!(key, Key::Protection | Key::Certificates);
     for event in reader.web.agent.events.state(is_wanted) {

@@ -1,7 +1,7 @@
 //! The web view: pages about the cluster that the agent draws itself, on the HTTP port below `ui_content_path`.
 //!
 //! [`pages`] is the table of pages and says how to add one. A page reads state through the backend, gossip and the
-//! event bus, and is drawn by a pure function. Changes go through the endpoints of the HTTP API, with the rights of the
+//! event bus, and is drawn by a pure function. Changes go through the endpoints of the HTTP API, with the permissions of the
 //! client. `assets` has the style sheet and the script that keeps pages current; everything works without the script.
 
 mod assets;
@@ -30,7 +30,7 @@ use agent_stream::Bus;
 
 /// Everything that pages need from the agent.
 pub struct Context {
-    /// With the rights of the agent. [`reader`] gives pages one with those of the reader.
+    /// With the permissions of the agent. [`reader`] gives pages one with those of the reader.
     pub backend: Backend,
     pub lan: Gossip,
     pub local: Local,

@@ -24,7 +24,7 @@ const TOKEN_BYTES_MAX: usize = 1_024;
 
 pub(super) struct Reader {
     pub(super) web: Arc<Web>,
-    /// With the rights of the token.
+    /// With the permissions of the token.
     pub(super) backend: Backend,
     /// Empty: the browser has no token.
     secret: String,

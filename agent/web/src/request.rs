@@ -19,7 +19,7 @@ use super::reader::Reader;
 pub(super) struct PageRequest {
     pub(super) web: Arc<Web>,
     pub(super) reader: Arc<Reader>,
-    /// The endpoints of the HTTP API, with the rights of the client.
+    /// The endpoints of the HTTP API, with the permissions of the client.
     pub(super) api: Caller,
     pub(super) links: Links,
     pub(super) cluster: Arc<Cluster>,

@@ -145,21 +145,21 @@ fn headers(token: Option<&str>) -> Result<HeaderMap, Error> {
 }
 
 fn tls(settings: &Settings, is_tls: bool) -> Result<rustls::ClientConfig, Error> {
-    let mut authorities = Vec::new();
-    for (path, pem) in settings.authorities()? {
+    let mut cas = Vec::new();
+    for (path, pem) in settings.ca_certificates()? {
         let found: Vec<_> = CertificateDer::pem_slice_iter(&pem).flatten().collect();
         if found.is_empty() {
-            return Err(Error::File { what: settings.authorities_error_prefix(), cause: no_pem(&path, pem) });
+            return Err(Error::File { what: settings.ca_error_prefix(), cause: no_pem(&path, pem) });
         }
-        authorities.extend(found);
+        cas.extend(found);
     }
     let identity = settings.identity()?;
     let trust = match (is_tls, settings.is_verified) {
         // Does not read the host's certificates for plain HTTP.
         (false, _) => Verifier::with_roots([]),
         (true, false) => Verifier::insecure(),
-        (true, true) if authorities.is_empty() => Verifier::system(),
-        (true, true) => Verifier::with_roots(authorities),
+        (true, true) if cas.is_empty() => Verifier::system(),
+        (true, true) => Verifier::with_roots(cas),
     };
     let trust = match settings.server_name().and_then(|name| name.parse::<IpAddr>().ok()) {
         Some(address) => trust.for_name(ServerName::from(address)),

@@ -145,13 +145,13 @@ impl Settings {
     }
 
     /// Consul's prefix for errors of the CA file or path.
-    pub(super) fn authorities_error_prefix(&self) -> &'static str {
+    pub(super) fn ca_error_prefix(&self) -> &'static str {
         if self.ca_file.is_some() { "Error loading CA File: " } else { "Error loading CA Path: " }
     }
 
     /// The trusted certificates in PEM. Empty: use those of the host.
-    pub(super) fn authorities(&self) -> Result<Vec<(PathBuf, Vec<u8>)>, Error> {
-        let fault = |cause| Error::File { what: self.authorities_error_prefix(), cause };
+    pub(super) fn ca_certificates(&self) -> Result<Vec<(PathBuf, Vec<u8>)>, Error> {
+        let fault = |cause| Error::File { what: self.ca_error_prefix(), cause };
         if let Some(path) = &self.ca_file {
             return Ok(vec![(path.clone(), read(path).map_err(fault)?)]);
         }

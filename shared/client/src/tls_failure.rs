@@ -8,9 +8,9 @@ pub fn explain_certificate(error: &CertificateError) -> String {
     match error {
         Cause::Expired | Cause::ExpiredContext { .. } => "has expired".to_owned(),
         Cause::NotValidYet | Cause::NotValidYetContext { .. } => "is not valid yet: compare the clocks".to_owned(),
-        Cause::UnknownIssuer => "is signed by another authority than those in ca_file".to_owned(),
+        Cause::UnknownIssuer => "is signed by another CA than those in ca_file".to_owned(),
         Cause::BadSignature => {
-            "is signed by another authority than those in ca_file, or uses an RSA key below 2,048 bits".to_owned()
+            "is signed by another CA than those in ca_file, or uses an RSA key below 2,048 bits".to_owned()
         }
         Cause::UnsupportedSignatureAlgorithmContext { .. } => {
             "is signed with an unsupported algorithm, such as SHA-1: sign it with SHA-256".to_owned()
@@ -54,7 +54,7 @@ pub fn explain_alert(alert: AlertDescription, own: &str) -> String {
         AlertDescription::CertificateRequired => "it demands a client certificate".to_owned(),
         AlertDescription::BadCertificate => format!("it does not accept {own}, or demands one"),
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            format!("it does not know the authority of {own}")
+            format!("it does not know the CA of {own}")
         }
         AlertDescription::CertificateExpired => format!("{own} has expired or is not valid yet"),
         AlertDescription::UnsupportedCertificate => format!("{own} is for another use"),
@@ -86,7 +86,7 @@ mod tests {
         );
         check(
             Error::AlertReceived(AlertDescription::UnknownCA),
-            "remote error: tls: it does not know the authority of the client certificate",
+            "remote error: tls: it does not know the CA of the client certificate",
         );
     }
 }

@@ -329,11 +329,11 @@ mod tests {
 
     /// Self-signed, with the CA flag.
     const AUTHORITY: &str = include_str!("../tests/certificates/authority.pem");
-    /// Issued by the authority, with the CA flag.
+    /// Issued by the CA, with the CA flag.
     const ISSUED: &str = include_str!("../tests/certificates/issued.pem");
     /// Issued by an unknown authority.
     const FOREIGN: &str = include_str!("../tests/certificates/foreign.pem");
-    /// Issued by the authority, with a SHA-1 signature.
+    /// Issued by the CA, with a SHA-1 signature.
     const OLD: &str = include_str!("../tests/certificates/sha1.pem");
     /// Within the validity of all certificates.
     const NOW: u64 = 1_900_000_000;

@@ -1,12 +1,12 @@
 //! Current problems for the "Needs attention" list, worst first.
 //!
-//! A face adds members, servers and checks in this order, then the problems that only it can have, such as lost
+//! A front end adds members, servers and checks in this order, then the problems that only it can have, such as lost
 //! events.
 
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use shared_events::{CertificateEnd, MemberState, MemberStatus, Protection};
+use shared_events::{CertificateExpiry, MemberState, MemberStatus, Protection};
 use shared_text::{format, t};
 use shared_time::WallTime;
 
@@ -143,15 +143,15 @@ impl Concerns {
         }
     }
 
-    /// Adds the certificates of an agent that have ended or end soon.
-    pub fn certificates(&mut self, certificates: &[CertificateEnd], now: WallTime) {
-        for CertificateEnd { file, until } in certificates {
+    /// Adds the certificates of an agent that have expired or expire soon.
+    pub fn certificates(&mut self, certificates: &[CertificateExpiry], now: WallTime) {
+        for CertificateExpiry { file, until } in certificates {
             let left = until.micros_since(now);
             if left == 0 {
-                let text = t!("it has ended: others refuse this agent");
+                let text = t!("it has expired: others refuse this agent");
                 self.push(Concern::new(Mark::Failed, "TLS", file, text, Some(*until)));
             } else if left < CERTIFICATE_WARNING_US {
-                let text = t!("it ends in {left}", left = format::age_whole(left));
+                let text = t!("it expires in {left}", left = format::age_whole(left));
                 self.push(Concern::new(Mark::Warning, "TLS", file, text, None));
             }
         }
@@ -326,13 +326,13 @@ mod tests {
     #[test]
     fn certificates_are_reported_thirty_days_before_their_end() {
         let day = 24 * 3_600 * 1_000_000;
-        let end = |file: &str, days: i64| CertificateEnd {
+        let end = |file: &str, days: i64| CertificateExpiry {
             file: file.to_owned(),
             until: WallTime::from_micros((100 + days) * day),
         };
         let mut concerns = Concerns::default();
         concerns.certificates(&[end("a", 40), end("b", 10), end("c", -10)], WallTime::from_micros(100 * day));
-        assert_eq!(found(concerns), ["TLS c: it has ended: others refuse this agent", "TLS b: it ends in 10d0h"]);
+        assert_eq!(found(concerns), ["TLS c: it has expired: others refuse this agent", "TLS b: it ends in 10d0h"]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Requests that change the cluster: as HTTP request and as shell command.
 //!
-//! Plain data. A dialog makes it, and each face sends it in its own way.
+//! Plain data. A dialog makes it, and each front end sends it in its own way.
 
 use std::fmt;
 

@@ -1,6 +1,6 @@
 //! The effects of an operation, in sentences, for the dialogs that ask before it.
 //!
-//! A face adds its own fields and buttons. The texts name the keys of the operations, which the faces share.
+//! A front end adds its own fields and buttons. The texts name the keys of the operations, which the front ends share.
 
 use shared_text::{format, t};
 

@@ -1,4 +1,4 @@
-//! The rules about a cluster, and their words, for every face that shows one: the console and the agent's pages.
+//! The rules about a cluster, and their words, for every front end that shows one: the console and the agent's pages.
 //!
 //! Reading order: [`raft`] has what the agents in reach observe, [`leadership`] decides from it who leads, and [`server`]
 //! has the row of each server. From the rows follow [`quorum`] (the verdict) and [`impact`] (the effect of losing or

@@ -1,4 +1,4 @@
-//! Severity or state of a row. Each face has a theme that maps a mark to a colour.
+//! Severity or state of a row. Each front end has a theme that maps a mark to a colour.
 
 use serde::{Deserialize, Serialize};
 use shared_events::{MemberStatus, Role};

@@ -177,13 +177,13 @@ pub enum AgentEvent {
     /// The configuration was reloaded.
     Reloaded,
     /// Snapshot: the certificates that the agent shows to others. Sent again after a reload.
-    Certificates { certificates: Vec<CertificateEnd> },
+    Certificates { certificates: Vec<CertificateExpiry> },
 }
 
-/// When a certificate ends.
+/// When a certificate expires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct CertificateEnd {
+pub struct CertificateExpiry {
     /// Its file, as the agent's configuration names it.
     pub file: String,
     pub until: WallTime,

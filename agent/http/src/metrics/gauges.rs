@@ -95,7 +95,7 @@ fn gossip_gauges(network: &str, pool: &Gossip) -> Vec<(Series, f64)> {
         ("quorate.gossip.members_rejected", counters.members_rejected),
         ("quorate.gossip.coordinates_rejected", counters.coordinates_rejected),
         ("quorate.gossip.coordinate_resets", stats.coordinate_resets),
-        ("quorate.gossip.not_opened", pool.seal().decrypt_failures()),
+        ("quorate.gossip.not_opened", pool.keyring().decrypt_failures()),
     ];
     let labels = BTreeMap::from([("network".to_owned(), network.to_owned())]);
     figures.map(|(name, value)| (Series { name: name.to_owned(), labels: labels.clone() }, value as f64)).to_vec()

@@ -122,7 +122,7 @@ pub(crate) const NODE_ID: &str = "d6854591-fadc-4995-86e6-d8d860d45511";
 async fn pool(name: &str, pool: Pool, serf_events: mpsc::Sender<SerfEvent>, tasks: &Tasks) -> Gossip {
     let (notices, _) = mpsc::channel(64);
     let options = agent_gossip::Options {
-        seal: agent_gossip::seal::Seal::new(Vec::new(), true, true),
+        keyring: agent_gossip::keyring::Keyring::new(Vec::new(), true, true),
         coordinates: true,
         pool,
         name: name.to_owned(),

@@ -1,19 +1,19 @@
 //! Runs random schedules, each from a seed.
 //!
 //! Each build runs the same seeds; `SIM_RUNS` runs that many random ones, `SIM_SEED` repeats one. A failure prints the seed, a shortened schedule and the command
-//! to repeat it. The judge is tested too: it must detect each intentional flaw.
+//! to repeat it. The judge is tested too: it must detect each intentional bug.
 
 use std::fmt::Write as _;
 
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use super::schedule::{Fault, Flaw, Schedule};
+use super::schedule::{Bug, Fault, Schedule};
 use super::world::{Counts, RunResult, live};
 
 /// Random schedules in each build. They take less than half a minute of one core, unoptimised.
 const RUNS: u64 = 6;
-/// Number of seeds within which a flaw must be detected.
+/// Number of seeds within which a bug must be detected.
 const SEEDS: u64 = 20;
 
 fn number(key: &str) -> Option<u64> {
@@ -36,12 +36,12 @@ pub(super) fn seeds(runs: u64) -> std::ops::Range<u64> {
 const SHORTER_MAX: usize = 24;
 
 /// Removes faults from a failing schedule as long as it still fails.
-fn shorten(schedule: &Schedule, flaw: Option<Flaw>) -> (Schedule, RunResult) {
-    let (mut shortest, mut run_result) = (schedule.clone(), live(schedule, flaw));
+fn shorten(schedule: &Schedule, bug: Option<Bug>) -> (Schedule, RunResult) {
+    let (mut shortest, mut run_result) = (schedule.clone(), live(schedule, bug));
     for at in (0..schedule.faults.len()).rev().take(SHORTER_MAX) {
         let mut shorter = shortest.clone();
         shorter.faults.remove(at);
-        let again = live(&shorter, flaw);
+        let again = live(&shorter, bug);
         if !again.violations.is_empty() {
             (shortest, run_result) = (shorter, again);
         }
@@ -49,9 +49,9 @@ fn shorten(schedule: &Schedule, flaw: Option<Flaw>) -> (Schedule, RunResult) {
     (shortest, run_result)
 }
 
-pub(super) fn report(schedule: &Schedule, flaw: Option<Flaw>) -> String {
+pub(super) fn report(schedule: &Schedule, bug: Option<Bug>) -> String {
     let seed = schedule.seed;
-    let (schedule, run_result) = shorten(schedule, flaw);
+    let (schedule, run_result) = shorten(schedule, bug);
     let mut text = format!("seed {seed}; the shortest schedule that still fails:\n{schedule}");
     let _ = writeln!(text, "  what happened:");
     run_result.log.iter().for_each(|line| writeln!(text, "    {line}").expect("memory"));
@@ -91,29 +91,29 @@ fn a_seed_runs_the_same_way_each_time() {
     }
 }
 
-/// Checks that the judge reports a flaw, and nothing without it.
+/// Checks that the judge reports a bug, and nothing without it.
 #[track_caller]
-fn check(flaw: Flaw, faults: Vec<(u64, Fault)>, expected: &str) {
-    let violations_of = |seed| live(&Schedule::of(seed, faults.clone()), Some(flaw)).violations;
+fn check(bug: Bug, faults: Vec<(u64, Fault)>, expected: &str) {
+    let violations_of = |seed| live(&Schedule::of(seed, faults.clone()), Some(bug)).violations;
     let caught = (0..SEEDS).find(|seed| violations_of(*seed).iter().any(|violation| violation.contains(expected)));
-    let seed = caught.unwrap_or_else(|| panic!("{flaw:?}: not caught in {SEEDS} runs"));
+    let seed = caught.unwrap_or_else(|| panic!("{bug:?}: not caught in {SEEDS} runs"));
     assert_eq!(live(&Schedule::of(seed, faults), None).violations, [""; 0]);
 }
 
 #[test]
 fn disks_that_lie_about_their_syncs_are_caught() {
     let everywhere = vec![(2_000, Fault::Power(vec![0, 1, 2], 0))];
-    check(Flaw::SyncsLie, everywhere, "does not start, although its disk has no fault");
+    check(Bug::SyncsLie, everywhere, "does not start, although its disk has no fault");
 }
 
 #[test]
 fn a_read_that_is_served_as_consistent_and_is_not_is_caught() {
     let cut_off = vec![(1_500, Fault::Split(vec![0])), (3_500, Fault::Heal)];
-    check(Flaw::ReadsWithoutBarrier, cut_off, "a consistent read of");
+    check(Bug::ReadsWithoutBarrier, cut_off, "a consistent read of");
 }
 
 #[test]
 fn servers_that_forget_are_caught() {
     let power = |at| (at, Fault::Power(vec![0, 1, 2], 0));
-    check(Flaw::OldDisk, vec![power(1_500), power(4_000)], "it went back");
+    check(Bug::OldDisk, vec![power(1_500), power(4_000)], "it went back");
 }

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::disk::held;
 use super::history::{Act, OpResult};
 use super::judge::Judge;
-use super::schedule::Flaw;
+use super::schedule::Bug;
 use crate::WriteError;
 use crate::node::Raft;
 
@@ -41,7 +41,7 @@ pub(crate) struct Client {
     pub(crate) rng: SmallRng,
     pub(crate) running: RunningServers,
     pub(crate) judge: Arc<Mutex<Judge>>,
-    pub(crate) flaw: Option<Flaw>,
+    pub(crate) bug: Option<Bug>,
     count: u64,
     /// The session with which it locks keys.
     session: Option<Uuid>,
@@ -53,10 +53,10 @@ impl Client {
         seed: u64,
         running: &RunningServers,
         judge: &Arc<Mutex<Judge>>,
-        flaw: Option<Flaw>,
+        bug: Option<Bug>,
     ) -> Self {
         let rng = SmallRng::seed_from_u64(seed);
-        Self { name, rng, running: Arc::clone(running), judge: Arc::clone(judge), flaw, count: 0, session: None }
+        Self { name, rng, running: Arc::clone(running), judge: Arc::clone(judge), bug, count: 0, session: None }
     }
 
     pub(crate) async fn run(mut self) {
@@ -142,7 +142,7 @@ impl Client {
 
     async fn read(&mut self, raft: &Raft, key: String) {
         let op = held(&self.judge).begin(&key, Act::Read);
-        let served = if self.flaw == Some(Flaw::ReadsWithoutBarrier) {
+        let served = if self.bug == Some(Bug::ReadsWithoutBarrier) {
             true
         } else {
             matches!(timeout(PATIENCE, raft.barrier()).await, Ok(Ok(())))

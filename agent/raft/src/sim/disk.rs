@@ -78,7 +78,7 @@ pub(crate) struct Faults {
     /// Operations until a write or a sync fails.
     pub(crate) write_fails_in: Option<u32>,
     pub(crate) sync_fails_in: Option<u32>,
-    /// Syncs report success without any effect: an intentional flaw.
+    /// Syncs report success without any effect: an intentional bug.
     pub(crate) lies: bool,
 }
 

@@ -15,9 +15,9 @@ pub(crate) const FOUNDERS: usize = 3;
 const SPAN_MS: u64 = 6_000;
 const FIRST_MS: u64 = 1_200;
 
-/// An intentional flaw that the judge must detect.
+/// An intentional bug that the judge must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flaw {
+pub(crate) enum Bug {
     /// Syncs report success without any effect.
     SyncsLie,
     /// Consistent reads are answered from local state.

@@ -24,7 +24,7 @@ use super::disk::{CrashDisk, Faults, held};
 use super::judge::Judge;
 use super::network::{Net, NetworkFaults};
 use super::operator::Operator;
-use super::schedule::{FOUNDERS, Fault, Flaw, MACHINES, Schedule};
+use super::schedule::{Bug, FOUNDERS, Fault, MACHINES, Schedule};
 use super::{probe, seams};
 use crate::bootstrap::agreement::Agreement;
 use crate::bootstrap::plan::{Founder, Founders};
@@ -94,26 +94,26 @@ pub(crate) struct World {
     pub(super) addresses: u8,
     /// The machines whose data directories were emptied.
     pub(super) is_emptied: [bool; MACHINES],
-    flaw: Option<Flaw>,
+    bug: Option<Bug>,
     log: Vec<String>,
 }
 
 /// Runs a schedule in virtual time and checks the result.
-pub(crate) fn live(schedule: &Schedule, flaw: Option<Flaw>) -> RunResult {
+pub(crate) fn live(schedule: &Schedule, bug: Option<Bug>) -> RunResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime of one thread").block_on(async {
         let (tasks, judge) = (Tasks::new(), Arc::default());
         let _here = seams::begin(schedule.seed, &tasks, &judge);
-        World::new(schedule.seed, flaw, tasks, judge).live(schedule).await
+        World::new(schedule.seed, bug, tasks, judge).live(schedule).await
     })
 }
 
 impl World {
-    fn new(seed: u64, flaw: Option<Flaw>, tasks: Tasks, judge: Arc<Mutex<Judge>>) -> Self {
+    fn new(seed: u64, bug: Option<Bug>, tasks: Tasks, judge: Arc<Mutex<Judge>>) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed ^ 0x5eed);
         let machine = |n: usize| {
             let disk = CrashDisk::new(rng.random());
-            disk.harm(|faults| faults.lies = flaw == Some(Flaw::SyncsLie));
+            disk.harm(|faults| faults.lies = bug == Some(Bug::SyncsLie));
             Machine {
                 name: format!("s{n}"),
                 id: Uuid::from_u128(n as u128 + 1),
@@ -133,13 +133,13 @@ impl World {
         let operator = Operator::new(&running, &tasks);
         let seen = watch::Sender::new(Arc::default());
         let (is_emptied, log) = ([false; MACHINES], Vec::new());
-        Self { machines, net, judge, tasks, running, operator, rng, seen, addresses: 0, is_emptied, flaw, log }
+        Self { machines, net, judge, tasks, running, operator, rng, seen, addresses: 0, is_emptied, bug, log }
     }
 
     async fn live(mut self, schedule: &Schedule) -> RunResult {
         let clients = self.tasks.child();
         for n in 0..CLIENTS {
-            let client = Client::new(format!("c{n}"), self.rng.random(), &self.running, &self.judge, self.flaw);
+            let client = Client::new(format!("c{n}"), self.rng.random(), &self.running, &self.judge, self.bug);
             let end = clients.token();
             clients.spawn("simulated client", async move {
                 end.run_until_cancelled(client.run()).await;
@@ -229,7 +229,7 @@ impl World {
         let machine = &mut self.machines[n];
         let old = Arc::clone(&machine.disk);
         machine.disk = if is_power { old.power_off() } else { old.hand_over() };
-        if is_power && self.flaw == Some(Flaw::OldDisk) {
+        if is_power && self.bug == Some(Bug::OldDisk) {
             let copy = machine.disk.crash(&mut self.rng);
             if let Some(old) = machine.old_disk.replace(copy) {
                 machine.disk = old;
@@ -424,7 +424,7 @@ impl World {
         self.net.weather(NetworkFaults::FAIR);
         for machine in &self.machines {
             seams::slow(&machine.name, None);
-            let lies = self.flaw == Some(Flaw::SyncsLie);
+            let lies = self.bug == Some(Bug::SyncsLie);
             machine.disk.harm(|faults| *faults = Faults { lies, ..Faults::default() });
         }
     }

@@ -170,7 +170,7 @@ impl Server {
     }
 
     /// Takes what the message says of earlier entries, and waits until there is space for its own. A leader that lost its
-    /// office because its disk is full learns in this way that its last writes are committed.
+    /// leadership because its disk is full learns in this way that its last writes are committed.
     async fn wait_for_space(
         &self,
         request: &AppendEntriesRequest<Config>,

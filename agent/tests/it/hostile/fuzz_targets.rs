@@ -17,7 +17,7 @@ use agent_archive::{StateReader, StateWriter};
 use agent_backend::{AccessControl, Backend, Options, ServerPool};
 use agent_dns::Context;
 use agent_gossip::Gossip;
-use agent_gossip::seal::{Key, Seal};
+use agent_gossip::keyring::{Key, Keyring};
 use agent_prepared_query::PreparedQueries;
 use agent_rpc::document;
 use agent_runtime::tasks::Tasks;
@@ -75,7 +75,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
         tags,
         timing,
         coordinates,
-        seal: Seal::new(Vec::new(), true, true),
+        keyring: Keyring::new(Vec::new(), true, true),
         bind: ([127, 0, 0, 1], 0).into(),
         advertise: [127, 0, 0, 1].into(),
         advertise_port: 0,
@@ -226,11 +226,11 @@ pub(crate) fn query(bytes: &[u8]) {
 pub(crate) fn sealed(bytes: &[u8]) {
     let keys = [16, 24, 32].map(|size| Key::new(&vec![7; size]).expect("a key's size"));
     for verify in [true, false] {
-        let seal = Seal::new(keys.to_vec(), verify, true);
-        let _ = seal.open_packet(bytes);
-        let _ = seal.open_stream(bytes.to_vec());
-        let packet = seal.seal_packet(bytes.to_vec());
-        assert_eq!(seal.open_packet(&packet).ok().flatten().as_deref(), Some(bytes));
+        let keyring = Keyring::new(keys.to_vec(), verify, true);
+        let _ = keyring.open_packet(bytes);
+        let _ = keyring.open_stream(bytes.to_vec());
+        let packet = keyring.encrypt_packet(bytes.to_vec());
+        assert_eq!(keyring.open_packet(&packet).ok().flatten().as_deref(), Some(bytes));
     }
 }
 
@@ -271,6 +271,6 @@ fn config() -> Config {
         tags: BTreeMap::from([("role".to_owned(), "node".to_owned())]),
         timing: Timing::lan(),
         coordinates: true,
-        seal_bytes: 0,
+        encryption_bytes: 0,
     }
 }

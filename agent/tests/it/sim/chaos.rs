@@ -85,7 +85,7 @@ fn same_seed_gives_the_same_run() {
 #[test]
 fn failure_report_has_a_shrunk_schedule() {
     let fails = |seed: &u64| Schedule::random(*seed).run(Some(InjectedBug::TakesOlderClaims), false).0.is_err();
-    let seed = (0..SEEDS).find(fails).expect("one seed shows the flaw");
+    let seed = (0..SEEDS).find(fails).expect("one seed shows the bug");
     let whole = Schedule::random(seed);
     let report = report(whole.clone(), Some(InjectedBug::TakesOlderClaims));
     println!("{report}");

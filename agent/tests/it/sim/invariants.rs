@@ -437,7 +437,7 @@ mod tests {
                 tags: BTreeMap::new(),
                 timing: Timing::lan(),
                 coordinates: false,
-                seal_bytes: 0,
+                encryption_bytes: 0,
             };
             let now = Moment::from_micros(1);
             let swim = Swim::new(config, now, 7, &mut Output::default());

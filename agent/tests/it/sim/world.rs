@@ -211,7 +211,7 @@ impl World {
             tags: tags(),
             timing: self.timing.clone(),
             coordinates: true,
-            seal_bytes: 0,
+            encryption_bytes: 0,
         }
     }
 

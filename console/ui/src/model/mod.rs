@@ -49,7 +49,7 @@ use shared_cluster::impact::Impact;
 use shared_cluster::mark::Mark;
 use shared_cluster::quorum::Verdict;
 use shared_cluster::server::ServerRow;
-use shared_events::{CertificateEnd, Event, Pool, Protection};
+use shared_events::{CertificateExpiry, Event, Pool, Protection};
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing, RetryJoin};
@@ -147,7 +147,7 @@ pub struct Agent {
     #[serde(default)]
     pub protection: Option<Protection>,
     #[serde(default)]
-    pub certificates: Vec<CertificateEnd>,
+    pub certificates: Vec<CertificateExpiry>,
     #[serde(default)]
     pub retry_join: RetryJoin,
     /// The lists of which this agent says that ACLs hide rows.

@@ -15,7 +15,7 @@ impl DialogView<'_> {
     /// `from srv-1, which leads term 41 for 3h12m`
     pub(super) fn current_leader(&self) -> String {
         let raft = &self.scene.model.raft;
-        // The request names the leader that was in office then.
+        // The request names the leader of that moment.
         if self.dialog.operation_id.is_some() {
             return t!("from {leader}", leader = self.dialog.subject);
         }

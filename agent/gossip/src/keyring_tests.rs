@@ -10,7 +10,7 @@ use agent_swim::packet::unpack;
 use agent_swim::stream::{self, StreamMessage};
 use base64::Engine;
 
-use super::seal::{Key, Seal};
+use super::keyring::{Key, Keyring};
 
 const CAPTURED: &str = include_str!("golden/serf-0.9.4-sealed.txt");
 
@@ -25,15 +25,15 @@ fn sealed(on: &str) -> Vec<Vec<u8>> {
     lines(on).map(bytes).collect()
 }
 
-fn seal() -> Arc<Seal> {
+fn keyring() -> Arc<Keyring> {
     let text = lines("key").next().expect("the pool's key");
     let bytes = base64::engine::general_purpose::STANDARD.decode(text).expect("a key");
-    Seal::new(vec![Key::new(&bytes).expect("a key's size")], true, true)
+    Keyring::new(vec![Key::new(&bytes).expect("a key's size")], true, true)
 }
 
 /// The messages of an encrypted packet.
 fn opened(packet: &[u8]) -> Vec<Vec<u8>> {
-    let plain = seal().open_packet(packet).expect("sealed with this key").expect("sealed");
+    let plain = keyring().open_packet(packet).expect("sealed with this key").expect("sealed");
     let mut parts = Vec::new();
     unpack(&plain, &mut |bare| parts.push(bare.to_vec())).expect("a packet");
     parts
@@ -48,8 +48,8 @@ fn captured_packets_decrypt_and_keep_their_length() {
             assert_eq!(message.to_bytes(), part);
             queries += usize::from(part.windows(6).any(|six| six == b"_serf_"));
         }
-        let plain = seal().open_packet(&packet).expect("sealed with this key").expect("sealed");
-        assert_eq!(seal().seal_packet(plain).len(), packet.len());
+        let plain = keyring().open_packet(&packet).expect("sealed with this key").expect("sealed");
+        assert_eq!(keyring().encrypt_packet(plain).len(), packet.len());
     }
     assert!(queries >= 3, "the queries that manage keys are among them");
 }
@@ -59,10 +59,10 @@ fn captured_streams_decrypt_to_a_push_pull() {
     let streams = sealed("tcp");
     assert_eq!(streams.len(), 3);
     for sent in streams {
-        let plain = seal().open_stream(sent.clone()).expect("sealed with this key");
+        let plain = keyring().open_stream(sent.clone()).expect("sealed with this key");
         let state = stream::decompress_message(plain.clone()).expect("a stream");
         assert!(matches!(StreamMessage::read(&state), Ok(StreamMessage::PushPull(_))));
-        assert_eq!(seal().seal_stream(plain).len(), sent.len());
+        assert_eq!(keyring().encrypt_stream(plain).len(), sent.len());
     }
 }
 

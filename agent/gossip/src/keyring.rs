@@ -1,6 +1,6 @@
 //! Gossip encryption: AES-GCM with a keyring. The first key encrypts, and all keys are tried to decrypt.
 //!
-//! `driver` seals and opens packets, `tcp` and `streams` do so with streams. Messages that cannot be decrypted are
+//! `driver` encrypts and decrypts packets, `tcp` and `streams` do so with streams. Messages that cannot be decrypted are
 //! counted and never reach the state machine.
 
 use std::fmt;
@@ -18,7 +18,7 @@ use rand::TryRngCore;
 use rand::rngs::OsRng;
 
 /// Overhead of encryption: version, nonce and tag.
-pub(super) const SEAL_OVERHEAD_BYTES: usize = 1 + NONCE_BYTES + TAG_BYTES;
+pub(super) const ENCRYPTION_OVERHEAD_BYTES: usize = 1 + NONCE_BYTES + TAG_BYTES;
 const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 /// Type byte and length of an encrypted stream message.
@@ -113,14 +113,14 @@ pub enum DecryptError {
 
 /// Encrypts and decrypts the messages of one pool. Without keys, messages pass unchanged.
 #[derive(Debug)]
-pub struct Seal {
+pub struct Keyring {
     ring: ArcSwap<Vec<Key>>,
     verify_incoming: bool,
     verify_outgoing: bool,
     decrypt_failures: AtomicU64,
 }
 
-impl Seal {
+impl Keyring {
     /// The first key encrypts. `verify_*` are Consul's `encrypt_verify_*`: false while a pool migrates to encryption,
     /// so that plain messages pass.
     pub fn new(keys: Vec<Key>, verify_incoming: bool, verify_outgoing: bool) -> Arc<Self> {
@@ -149,7 +149,7 @@ impl Seal {
         self.decrypt_failures.load(Ordering::Relaxed)
     }
 
-    pub fn seal_packet(&self, plain: Vec<u8>) -> Vec<u8> {
+    pub fn encrypt_packet(&self, plain: Vec<u8>) -> Vec<u8> {
         if !self.verify_outgoing {
             return plain;
         }
@@ -174,13 +174,13 @@ impl Seal {
         }
     }
 
-    pub fn seal_stream(&self, plain: Vec<u8>) -> Vec<u8> {
+    pub fn encrypt_stream(&self, plain: Vec<u8>) -> Vec<u8> {
         let ring = self.ring.load();
         let key = match ring.first() {
             Some(key) if self.verify_outgoing && !plain.is_empty() => key,
             _ => return plain,
         };
-        let length = u32::try_from(plain.len() + SEAL_OVERHEAD_BYTES).unwrap_or(u32::MAX).to_be_bytes();
+        let length = u32::try_from(plain.len() + ENCRYPTION_OVERHEAD_BYTES).unwrap_or(u32::MAX).to_be_bytes();
         let mut out = vec![kind::ENCRYPT];
         out.extend(length);
         let body = encrypt(key, &plain, &out).unwrap_or_default();
@@ -191,8 +191,8 @@ impl Seal {
     /// Decrypts a complete stream message. Plain messages pass where they are allowed.
     pub fn open_stream(&self, bytes: Vec<u8>) -> Result<Vec<u8>, DecryptError> {
         let ring = self.ring.load();
-        let is_sealed = bytes.first() == Some(&kind::ENCRYPT);
-        if !is_sealed {
+        let is_encrypted = bytes.first() == Some(&kind::ENCRYPT);
+        if !is_encrypted {
             let is_wanted = ring.is_empty() || !self.verify_incoming;
             return if is_wanted { Ok(bytes) } else { Err(self.count_failure(DecryptError::NotEncrypted)) };
         }
@@ -241,41 +241,41 @@ fn decrypt(ring: &[Key], bytes: &[u8], additional: &[u8]) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn seal(keys: &[&[u8]], verify: bool) -> Arc<Seal> {
-        Seal::new(keys.iter().map(|key| Key::new(key).expect("a key's size")).collect(), verify, true)
+    fn keyring(keys: &[&[u8]], verify: bool) -> Arc<Keyring> {
+        Keyring::new(keys.iter().map(|key| Key::new(key).expect("a key's size")).collect(), verify, true)
     }
 
     #[test]
     fn any_key_of_the_keyring_decrypts() {
         for size in [16, 24, 32] {
             let (ours, theirs) = (vec![7; size], vec![9; size]);
-            let sender = seal(&[&ours], true);
-            let receiver = seal(&[&theirs, &ours], true);
-            let packet = sender.seal_packet(b"hello".to_vec());
-            assert_eq!(packet.len(), 5 + SEAL_OVERHEAD_BYTES);
+            let sender = keyring(&[&ours], true);
+            let receiver = keyring(&[&theirs, &ours], true);
+            let packet = sender.encrypt_packet(b"hello".to_vec());
+            assert_eq!(packet.len(), 5 + ENCRYPTION_OVERHEAD_BYTES);
             assert_eq!(receiver.open_packet(&packet), Ok(Some(b"hello".to_vec())));
-            let stream = sender.seal_stream(b"state".to_vec());
+            let stream = sender.encrypt_stream(b"state".to_vec());
             assert_eq!(receiver.open_stream(stream), Ok(b"state".to_vec()));
         }
     }
 
     #[test]
     fn plain_foreign_and_changed_messages_are_refused_and_counted() {
-        let receiver = seal(&[&[1; 16]], true);
+        let receiver = keyring(&[&[1; 16]], true);
         assert_eq!(receiver.open_packet(b"plain"), Err(DecryptError::NoMatchingKey));
         assert_eq!(receiver.open_stream(b"plain".to_vec()), Err(DecryptError::NotEncrypted));
-        let foreign = seal(&[&[2; 16]], true);
-        assert_eq!(receiver.open_packet(&foreign.seal_packet(b"x".to_vec())), Err(DecryptError::NoMatchingKey));
-        assert_eq!(receiver.open_stream(foreign.seal_stream(b"x".to_vec())), Err(DecryptError::NoMatchingKey));
-        assert_eq!(seal(&[], true).open_stream(foreign.seal_stream(b"x".to_vec())), Err(DecryptError::NoKeys));
-        let own = seal(&[&[1; 16]], true);
-        let whole = own.seal_packet(b"x".to_vec());
+        let foreign = keyring(&[&[2; 16]], true);
+        assert_eq!(receiver.open_packet(&foreign.encrypt_packet(b"x".to_vec())), Err(DecryptError::NoMatchingKey));
+        assert_eq!(receiver.open_stream(foreign.encrypt_stream(b"x".to_vec())), Err(DecryptError::NoMatchingKey));
+        assert_eq!(keyring(&[], true).open_stream(foreign.encrypt_stream(b"x".to_vec())), Err(DecryptError::NoKeys));
+        let own = keyring(&[&[1; 16]], true);
+        let whole = own.encrypt_packet(b"x".to_vec());
         for at in 0..whole.len() {
             let mut changed = whole.clone();
             changed[at] ^= 1;
             assert_ne!(receiver.open_packet(&changed), Ok(Some(b"x".to_vec())), "byte {at}");
         }
-        let mut stream = own.seal_stream(b"x".to_vec());
+        let mut stream = own.encrypt_stream(b"x".to_vec());
         stream[4] ^= 1;
         assert_eq!(receiver.open_stream(stream), Err(DecryptError::NoMatchingKey), "its length is sealed too");
         assert!(receiver.decrypt_failures() >= 4);
@@ -283,7 +283,7 @@ mod tests {
 
     #[test]
     fn plain_messages_pass_without_verify_incoming() {
-        let moving = seal(&[&[1; 16]], false);
+        let moving = keyring(&[&[1; 16]], false);
         assert_eq!(moving.open_packet(b"plain"), Ok(None));
         assert_eq!(moving.open_stream(b"plain".to_vec()), Ok(b"plain".to_vec()));
     }

@@ -1,4 +1,4 @@
-//! The certificates of trusted authorities, read from `ca_file` or the directory `ca_path`.
+//! The certificates of trusted CAs, read from `ca_file` or the directory `ca_path`.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ use rustls::pki_types::pem::PemObject;
 use super::settings::TlsInterface;
 use super::{LoadError, missing, read};
 
-/// Returns no certificates if no authority is configured.
+/// Returns no certificates if no CA is configured.
 pub(super) fn load(from: &TlsInterface) -> Result<Vec<CertificateDer<'static>>, LoadError> {
     let files = match (&from.ca_file, &from.ca_path) {
         (None, None) => return Ok(Vec::new()),
