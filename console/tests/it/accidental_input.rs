@@ -1,11 +1,12 @@
 //! Pasted text, and text typed into the wrong window, must not change a cluster.
 
-use console_ui::change_request::{AddressProbe, ChangeRequest, ProbeResult};
+use console_ui::change_request::{AddressProbe, ProbeResult};
 use console_ui::keymap;
 use console_ui::model::Model;
 use console_ui::msg::{Action, Effect, Msg};
 use console_ui::update::update;
 use crossterm::event::{KeyCode, KeyEvent};
+use shared_cluster::change_request::ChangeRequest;
 use shared_events::{Body, MemberEvent, MemberStatus};
 
 use crate::fixture::{self, Scenario};

@@ -1,9 +1,10 @@
 //! The Keys screen: folders, values, and changes that never overwrite those of somebody else.
 
-use console_ui::change_request::{ChangeRequest, Response};
+use console_ui::change_request::Response;
 use console_ui::msg::{Effect, KeyWatch, Msg};
 use console_ui::polled::{Polled, SessionEntry};
 use shared_api::kv::KvPair;
+use shared_cluster::change_request::ChangeRequest;
 use shared_events::{Body, LockEvent, SessionEnd, SessionEvent, SessionIdentity};
 
 use crate::fixture::{self, Scenario, t};

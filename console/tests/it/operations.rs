@@ -1,10 +1,11 @@
 //! Operations on members: the confirmation dialog, the request, and how its result is followed.
 
-use console_ui::change_request::{AddressProbe, ChangeRequest, OpenPort, ProbeResult, Response};
+use console_ui::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState, Destination, Identity};
 use console_ui::msg::{Effect, Msg};
 use console_ui::polled::Polled;
 use serde_json::json;
+use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::operation::Confirmation;
 use shared_events::*;
 

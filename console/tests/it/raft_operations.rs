@@ -1,12 +1,13 @@
 //! Operations on Raft: leadership transfer, removal of a peer and recovery; and leaders without a quorum.
 
-use console_ui::change_request::{ChangeRequest, Response};
+use console_ui::change_request::Response;
 use console_ui::connection::{AgentId, Destination};
 use console_ui::keymap::{self, Group, TABLE};
 use console_ui::model::timeline::Phase;
 use console_ui::msg::{Action, DialogKey, Effect, Msg};
 use console_ui::update::update;
 use crossterm::event::KeyEvent;
+use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::operation::Confirmation;
 use shared_events::*;
 

@@ -1,10 +1,11 @@
 //! The Services screen: counts, requests, status history and maintenance.
 
-use console_ui::change_request::{AddressProbe, ChangeRequest, ProbeResult, Response};
+use console_ui::change_request::{AddressProbe, ProbeResult, Response};
 use console_ui::connection::{Destination, Identity};
 use console_ui::msg::{CatalogWatch, Effect, Msg, NodeAgent, PollError, ServerKind, Source};
 use console_ui::polled::Polled;
 use console_ui::update::refresh_derived;
+use shared_cluster::change_request::ChangeRequest;
 use shared_events::*;
 
 use crate::fixture::{self, AGENT, Scenario, checks, entry, instances, member, service_check, t, web};

@@ -3,7 +3,6 @@
 //! Plain data. `update::dialog` creates the requests and `client` sends them.
 
 use serde::{Deserialize, Serialize};
-pub use shared_cluster::change_request::{ChangeRequest, Method, quoted};
 
 use crate::connection::{ConnectionError, Identity};
 

@@ -6,11 +6,12 @@
 //! outside carries its arrival time (`at`): `update` reads no clock.
 
 use serde::{Deserialize, Serialize};
+use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::operation::OperationKind;
 use shared_events::{Event, Level};
 use shared_time::WallTime;
 
-use crate::change_request::{AddressProbe, ChangeRequest, ProbeResult, Response};
+use crate::change_request::{AddressProbe, ProbeResult, Response};
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination};
 use crate::polled::Polled;
 

@@ -332,7 +332,7 @@ mod tests {
         };
         let mut concerns = Concerns::default();
         concerns.certificates(&[end("a", 40), end("b", 10), end("c", -10)], WallTime::from_micros(100 * day));
-        assert_eq!(found(concerns), ["TLS c: it has expired: others refuse this agent", "TLS b: it ends in 10d0h"]);
+        assert_eq!(found(concerns), ["TLS c: it has expired: others refuse this agent", "TLS b: it expires in 10d0h"]);
     }
 
     #[test]

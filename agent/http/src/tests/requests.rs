@@ -93,7 +93,7 @@ async fn method_is_checked_first() {
         assert_eq!(response.header("vary"), "Accept-Encoding");
     };
     check("PUT /v1/agent/self", 405, "OPTIONS,GET", "method PUT not allowed").await;
-    check("HEAD /v1/agent/self", 405, "OPTIONS,GET", "method HEAD not allowed").await;
+    check("HEAD /v1/agent/self", 405, "OPTIONS,GET", "").await;
     check("BREW /v1/kv/a", 405, "OPTIONS,GET,PUT,DELETE", "method BREW not allowed").await;
     check("GET /v1/agent/leave", 405, "OPTIONS,PUT", "method GET not allowed").await;
     check("OPTIONS /v1/kv/a", 200, "OPTIONS,GET,PUT,DELETE", "").await;

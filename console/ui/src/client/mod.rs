@@ -32,7 +32,6 @@ use std::time::Duration;
 
 use active_agent::ActiveAgent;
 use agent_session::AgentSession;
-pub use agent_session::REQUEST_TIMEOUT;
 use backoff::Backoff;
 use detect::DetectedAgent;
 pub use discovery::find as find_servers;
@@ -45,6 +44,7 @@ use shared_events::Level;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+pub use self::agent_session::REQUEST_TIMEOUT;
 use crate::clock;
 use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
 use crate::msg::{CatalogWatch, Effect, Msg, Source};

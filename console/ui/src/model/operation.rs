@@ -5,13 +5,12 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
+use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_events::MemberStatus;
 use shared_text::t;
 use shared_time::WallTime;
-
-use crate::change_request::ChangeRequest;
 
 /// Operations kept. The oldest are dropped first.
 const KEPT_MAX: usize = 32;

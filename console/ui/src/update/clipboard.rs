@@ -1,8 +1,9 @@
 //! Text for the clipboard: `y` copies the selected row, `Y` an equivalent shell command, or a report about an
 //! election.
 
+use shared_cluster::change_request::quoted;
+
 use super::panes;
-use crate::change_request::quoted;
 use crate::connection::AgentKind;
 use crate::model::panes::Pane;
 use crate::model::{Model, dialog, post_mortem};

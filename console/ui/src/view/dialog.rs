@@ -4,7 +4,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_cluster::change_request::join_addresses;
+use shared_cluster::change_request::{ChangeRequest, join_addresses, quoted};
 use shared_cluster::consequences::{self, Lead, Sentence};
 use shared_cluster::impact::QuorumImpact;
 use shared_cluster::mark::Mark;
@@ -16,7 +16,7 @@ use shared_text::{format, t};
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};
-use crate::change_request::{ChangeRequest, OpenPort, ProbeResult, quoted};
+use crate::change_request::{OpenPort, ProbeResult};
 use crate::connection::AgentKind;
 use crate::model::dialog::{Dialog, Field, agent_address, gossip_address};
 use crate::model::members::Member;

@@ -384,7 +384,7 @@ async fn delete(request: PageRequest, kind: Kind, item: Item) -> PageResult {
     let draw = move |scene: &Scene<'_>| {
         let effect = match kind {
             Kind::Token => t!("Programs that use this token lose their access at once."),
-            Kind::Policy | Kind::Role => t!("Tokens that have it lose these rights at once."),
+            Kind::Policy | Kind::Role => t!("Tokens that have it lose these permissions at once."),
         };
         let content = html! {
             h1 { (t!("Delete")) " " (text(&item.name)) }

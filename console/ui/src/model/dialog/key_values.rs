@@ -1,12 +1,12 @@
 //! Dialogs that create, write and delete keys. All of them check the key's index, so that nobody overwrites the change
 //! of somebody else.
 
+use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::key_value::name_error;
 use shared_cluster::operation::OperationKind;
 use shared_text::{format, t};
 
 use super::Dialog;
-use crate::change_request::ChangeRequest;
 use crate::model::Model;
 use crate::model::key_values::{Draft, VALUE_MAX};
 

@@ -7,7 +7,7 @@ pub mod raft_servers;
 
 use maintenance::ServiceInstance;
 use serde::{Deserialize, Serialize};
-use shared_cluster::change_request::join_addresses;
+use shared_cluster::change_request::{ChangeRequest, join_addresses};
 use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::member::status_word;
 use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
@@ -18,7 +18,7 @@ use shared_time::WallTime;
 use super::Model;
 use super::operation::Operation;
 use super::panes::Pane;
-use crate::change_request::{AddressProbe, ChangeRequest, ProbeResult};
+use crate::change_request::{AddressProbe, ProbeResult};
 use crate::connection::{Destination, Identity};
 use crate::msg::Screen;
 

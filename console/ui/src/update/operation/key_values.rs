@@ -1,9 +1,10 @@
 //! Ends of key changes. The response says whether the key was changed.
 
+use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_text::t;
 
-use crate::change_request::{ChangeRequest, Response};
+use crate::change_request::Response;
 use crate::model::Model;
 use crate::model::operation::Operation;
 

@@ -1,10 +1,10 @@
 //! Progress of a change of maintenance mode.
 
+use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
 use super::FOLLOW_US;
-use crate::change_request::ChangeRequest;
 use crate::model::Model;
 use crate::model::operation::Operation;
 

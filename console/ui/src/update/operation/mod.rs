@@ -7,6 +7,7 @@ mod key_values;
 mod maintenance;
 mod raft_servers;
 
+use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
@@ -14,7 +15,7 @@ use shared_events::{Level, MemberStatus, Pool};
 use shared_text::{format, t};
 use shared_time::WallTime;
 
-use crate::change_request::{ChangeRequest, Response};
+use crate::change_request::Response;
 use crate::connection::{ConnectionState, Destination};
 use crate::model::Model;
 use crate::model::dialog::{self, Dialog};

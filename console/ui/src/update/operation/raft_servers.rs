@@ -1,5 +1,6 @@
 //! Progress of leadership transfers and peer removals.
 
+use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::election::{Election, OutageDuration, Outcome};
 use shared_cluster::mark::Mark;
 use shared_cluster::quorum::Quorum;
@@ -7,7 +8,6 @@ use shared_events::{MemberStatus, Pool};
 use shared_text::{format, t};
 
 use super::{FOLLOW_US, asked, leader};
-use crate::change_request::ChangeRequest;
 use crate::model::Model;
 use crate::model::dialog::raft_servers::find;
 use crate::model::operation::Operation;

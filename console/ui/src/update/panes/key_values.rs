@@ -1,7 +1,8 @@
 //! Key handling of the Keys screen's panes.
 
+use shared_cluster::change_request::quoted;
+
 use super::PaneHandler;
-use crate::change_request::quoted;
 use crate::model::Model;
 use crate::model::panes::{self, Layout};
 use crate::msg::{Motion, Screen};

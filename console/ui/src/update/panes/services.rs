@@ -1,7 +1,8 @@
 //! Key handling of the Services screen's panes.
 
+use shared_cluster::change_request::quoted;
+
 use super::PaneHandler;
-use crate::change_request::quoted;
 use crate::model::Model;
 use crate::model::list::SelectionMode;
 use crate::model::panes::{self, Layout};
