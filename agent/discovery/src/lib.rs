@@ -16,6 +16,19 @@ use self::backoff::{Backoff, NextAttempt};
 use self::providers::Finder;
 pub use self::rejoin::rejoin;
 
+/// Why this agent did not join its pool, in Consul's words. Each of them stops the agent.
+#[derive(Debug, thiserror::Error)]
+pub enum JoinError {
+    /// No address of `start_join` answered.
+    #[error("{}", .0.error_text().unwrap_or_default())]
+    NoContact(JoinOutcome),
+    /// The pool has a server that this one cannot run beside.
+    #[error("{}", .0.foreign_server.as_deref().unwrap_or_default())]
+    ForeignServer(JoinOutcome),
+    #[error("agent: max join {cluster} retry exhausted, exiting")]
+    AttemptsExhausted { cluster: &'static str },
+}
+
 /// Settings of `retry_join` for one pool.
 #[derive(Clone, Debug)]
 pub struct RetryJoin {
@@ -27,11 +40,11 @@ pub struct RetryJoin {
     pub attempts_max: u32,
 }
 
-/// Joins `addresses` once. Returns how many answered, or Consul's error text when none did.
-pub async fn start_join(gossip: &Gossip, addresses: Vec<String>) -> Result<usize, String> {
+/// Joins `addresses` once. Returns how many answered.
+pub async fn start_join(gossip: &Gossip, addresses: Vec<String>) -> Result<usize, JoinError> {
     let joined = gossip.join(addresses).await;
     match joined.contacted {
-        0 => Err(joined.error_text().unwrap_or_default()),
+        0 => Err(JoinError::NoContact(joined)),
         contacted => {
             tracing::info!(target: "agent", agent_count = contacted, "Join completed. Initial agents synced with");
             Ok(contacted)
@@ -46,14 +59,14 @@ impl RetryJoin {
         tasks.spawn("retry join", async move {
             if let Some(Err(error)) = token.run_until_cancelled(self.run(&gossip)).await {
                 tracing::error!(target: "agent", error = %error, "Retry join failed");
-                failing.fail(error);
+                failing.fail(error.to_string());
             }
         });
     }
 
     /// Returns when an address has answered and another member is known. Neither is enough: this agent may be in its own
     /// list, and a member that joined it may not know the pool either.
-    async fn run(self, gossip: &Gossip) -> Result<(), String> {
+    async fn run(self, gossip: &Gossip) -> Result<(), JoinError> {
         let cluster = cluster(self.pool);
         tracing::info!(
             target: "agent", cluster, discovery_methods = JoinTarget::provider_names(),
@@ -68,8 +81,8 @@ impl RetryJoin {
             let addresses = finder.addresses(cluster).await;
             let has_no_addresses = addresses.is_empty();
             let joined = if has_no_addresses { JoinOutcome::default() } else { gossip.join(addresses).await };
-            if let Some(foreign_server) = joined.foreign_server {
-                return Err(foreign_server);
+            if joined.foreign_server.is_some() {
+                return Err(JoinError::ForeignServer(joined));
             }
             if joined.contacted > 0 && !completed {
                 completed = true;
@@ -83,7 +96,7 @@ impl RetryJoin {
             }
             match backoff.next() {
                 NextAttempt::GiveUp if gossip.has_live_peers() => return Ok(()),
-                NextAttempt::GiveUp => return Err(format!("agent: max join {cluster} retry exhausted, exiting")),
+                NextAttempt::GiveUp => return Err(JoinError::AttemptsExhausted { cluster }),
                 NextAttempt::Pause(pause) => {
                     // Warn once only: for a while the list may contain only this server.
                     if joined.contacted == 0 && !is_warned {

@@ -240,7 +240,10 @@ async fn open_raft(
     };
     let raft = Raft::prepare(options, pool, engines, notices, on_applied).await;
     raft.map(Some).map_err(|error| {
-        StartError(format!("Failed to start Consul server: Failed to start Raft: {}", error_chain(&error)))
+        StartError(format!(
+            "Failed to start Consul server: Failed to start Raft: {}",
+            shared_text::error::chain(&error)
+        ))
     })
 }
 
@@ -585,16 +588,4 @@ fn running_event(start: &StartContext) -> AgentEvent {
         address: start.config.advertise_addr.to_string(),
         started: clock::wall(),
     }
-}
-
-/// Formats an error and its sources on one line.
-pub(super) fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }

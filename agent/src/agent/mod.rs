@@ -37,7 +37,7 @@ use agent_tls::settings::Tls;
 use shared_events::{AgentEvent, Pool};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use self::build::{Running, StartError, build, error_chain};
+use self::build::{Running, StartError, build};
 use self::shutdown::Cause;
 use self::start_context::StartContext;
 use self::systemd::Systemd;
@@ -70,7 +70,10 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         .map_err(|error| format!("==> failed to initialize telemetry: {error}"))?;
     let mut data = None;
     if let Some(path) = &config.data_dir {
-        data = Some(DataDir::open(path, config.node_id).map_err(|error| format!("==> {}", error_chain(&error)))?);
+        data = Some(
+            DataDir::open(path, config.node_id)
+                .map_err(|error| format!("==> {}", shared_text::error::chain(&error)))?,
+        );
     }
     let node_id = match &data {
         Some(data) => data.node_id(),
@@ -191,7 +194,7 @@ async fn try_serve(start: StartContext, arguments: &[String]) -> Result<u8, Star
     start_retry_join(&start.config, &running);
     running.watches.reload(watches);
     if let Some(raft) = &running.raft {
-        raft.start_first_election().await.map_err(|error| StartError(error_chain(&error)))?;
+        raft.start_first_election().await.map_err(|error| StartError(shared_text::error::chain(&error)))?;
     }
     if let Some(bootstrap) = &running.bootstrap {
         bootstrap.clone().start(&running.workers);
@@ -234,7 +237,7 @@ async fn join(config: &Config, running: &Running, logs: &Logs) -> Result<(), Sta
     {
         let Some(gossip) = gossip.filter(|_| !start.is_empty()) else { continue };
         logs.print_line("==> Joining cluster...");
-        agent_discovery::start_join(gossip, start.clone()).await.map_err(StartError)?;
+        agent_discovery::start_join(gossip, start.clone()).await.map_err(|error| StartError(error.to_string()))?;
     }
     Ok(())
 }

@@ -6,6 +6,7 @@
 //! A process has one language, [`set_language`]. [`with_language`] replaces it for the pages of one reader.
 
 pub mod encoding;
+pub mod error;
 pub mod format;
 mod language;
 pub mod row_filter;

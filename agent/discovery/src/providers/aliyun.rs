@@ -10,6 +10,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, items, string};
 use super::instance_role;
 
@@ -23,7 +24,7 @@ struct Credentials {
     token: Option<String>,
 }
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (endpoint, region) = (context.url("endpoint", "https")?, context.need("region")?);
     let (key, value) = (context.need("tag_key")?, context.need("tag_value")?);
     let credentials = credentials(context).await?;
@@ -57,7 +58,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
         .await
 }
 
-async fn credentials(context: &Context<'_>) -> Result<Credentials, String> {
+async fn credentials(context: &Context<'_>) -> Result<Credentials, Error> {
     if let Some(id) = context.get("access_key_id") {
         let (secret, token) = (context.need("access_key_secret")?, context.get("security_token"));
         return Ok(Credentials { id: id.to_owned(), secret: secret.to_owned(), token: token.map(str::to_owned) });
@@ -66,7 +67,7 @@ async fn credentials(context: &Context<'_>) -> Result<Credentials, String> {
     let advice = "give this instance a RAM role, or set access_key_id and access_key_secret";
     let role = instance_role::credentials(context, &list, &[], advice).await?;
     let found = string(&role, "/AccessKeyId").zip(string(&role, "/AccessKeySecret"));
-    let (id, secret) = found.ok_or_else(|| format!("the role of this instance has no credentials: {advice}"))?;
+    let (id, secret) = found.ok_or(Error::NoCredentials { holder: "the role of this instance", advice })?;
     Ok(Credentials { id, secret, token: string(&role, "/SecurityToken") })
 }
 

@@ -4,6 +4,7 @@ use reqwest::Url;
 use serde_json::Value;
 
 use super::context::{Context, with_scheme};
+use super::error::Error;
 use super::file;
 use super::http::{Answer, Request, items, query, string};
 
@@ -16,12 +17,12 @@ const CLOUDS: &[(&str, &str, &str)] = &[
 /// The oldest one, which all clouds have.
 const NETWORK_API: &str = "2015-06-15";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let name = context.variable("AZURE_ENVIRONMENT").unwrap_or(CLOUDS[0].0);
     let cloud = CLOUDS.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
-    let cloud = cloud.ok_or_else(|| {
-        let names: Vec<_> = CLOUDS.iter().map(|(name, ..)| *name).collect();
-        format!("AZURE_ENVIRONMENT={name} is unknown: use {}", names.join(" or "))
+    let cloud = cloud.ok_or_else(|| Error::AzureUnknownCloud {
+        name: name.to_owned(),
+        known: CLOUDS.iter().map(|(name, ..)| *name).collect(),
     })?;
     let manager = context.get("endpoint").map_or_else(|| cloud.1.to_owned(), |url| with_scheme(url, "https"));
     let login = context.get("login_endpoint").map_or_else(|| cloud.2.to_owned(), |url| with_scheme(url, "https"));
@@ -46,7 +47,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
         let (addresses, next) = read_interfaces(&answer.json()?, tag);
         // The token is for the Resource Manager only.
         if next.as_ref().is_some_and(|next| !has_same_origin(next, &manager)) {
-            return Err("azure networkInterfaces: the next page is on another host".to_owned());
+            return Err(Error::AzureForeignPage);
         }
         Ok((addresses, next))
     };
@@ -67,7 +68,7 @@ fn read_interfaces(json: &Value, tag: Option<(&str, &str)>) -> (Vec<String>, Opt
 }
 
 /// A token of the application, of the pod's service account (AKS), or of the managed identity.
-async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<String, String> {
+async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<String, Error> {
     let (tenant, client) = (context.get("tenant_id"), context.get("client_id"));
     let scope = format!("{manager}/.default");
     let url = format!("{login}/{}/oauth2/v2.0/token", tenant.unwrap_or_default());
@@ -79,7 +80,7 @@ async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<Stri
     let is_application = tenant.is_some() && client.is_some();
     let answer = match (context.get("secret_access_key"), context.variable("AZURE_FEDERATED_TOKEN_FILE")) {
         (Some(secret), _) if is_application => context.http.send(|| form(&[("client_secret", secret)])).await?,
-        (Some(_), _) => return Err("secret_access_key needs tenant_id and client_id".to_owned()),
+        (Some(_), _) => return Err(Error::AzureIncompleteKey),
         (None, Some(path)) if is_application => {
             let token = file::read(path).await?;
             let kind = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
@@ -91,11 +92,12 @@ async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<Stri
             context.http.send(|| request.clone()).await?
         }
     };
-    string(&answer.json()?, "/access_token").ok_or_else(|| "the answer to the Azure login has no token".to_owned())
+    string(&answer.json()?, "/access_token")
+        .ok_or(Error::IncompleteResponse { call: "the Azure login", field: "token" })
 }
 
 /// The request for the token of the managed identity. App Service and Container Apps have an endpoint of their own.
-fn managed_identity(context: &Context<'_>, manager: &str, client: Option<&str>) -> Result<Request, String> {
+fn managed_identity(context: &Context<'_>, manager: &str, client: Option<&str>) -> Result<Request, Error> {
     let (url, version, (header, value)) =
         match context.variable("IDENTITY_ENDPOINT").zip(context.variable("IDENTITY_HEADER")) {
             Some((url, secret)) => (url.to_owned(), "2019-08-01", ("x-identity-header", secret)),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agent_config::ProviderEntry;
 
+use super::error::Error;
 use super::http::{Http, Tls};
 
 /// Environment variables: those of the process, or those of a test.
@@ -74,20 +75,20 @@ impl<'a> Context<'a> {
         self.get(name).and_then(agent_config::parse_bool).unwrap_or(false)
     }
 
-    pub(super) fn duration(&self, name: &str) -> Result<Duration, String> {
-        shared_go::duration::parse(self.need(name)?).map_err(|error| format!("{name}: {error}"))
+    pub(super) fn duration(&self, name: &'static str) -> Result<Duration, Error> {
+        shared_go::duration::parse(self.need(name)?).map_err(|source| Error::InvalidDuration { name, source })
     }
 
-    pub(super) fn need(&self, name: &str) -> Result<&str, String> {
+    pub(super) fn need(&self, name: &'static str) -> Result<&str, Error> {
         self.get(name).ok_or_else(|| {
-            let variables = self.entry.provider.argument(name).map_or(&[][..], |argument| argument.variables);
-            let or = variables.first().map_or_else(String::new, |name| format!(" or the environment variable {name}"));
-            format!("provider={} needs {name}=…{or}", self.entry.provider.name)
+            let provider = self.entry.provider;
+            let variable = provider.argument(name).and_then(|argument| argument.variables.first().copied());
+            Error::MissingArgument { provider: provider.name, name, variable }
         })
     }
 
     /// A URL without a slash at its end. One without a scheme gets `scheme`.
-    pub(super) fn url(&self, name: &str, scheme: &str) -> Result<String, String> {
+    pub(super) fn url(&self, name: &'static str, scheme: &str) -> Result<String, Error> {
         Ok(with_scheme(self.need(name)?, scheme))
     }
 
@@ -96,8 +97,9 @@ impl<'a> Context<'a> {
         self.variable("HOME").map(|home| PathBuf::from(home).join(path))
     }
 
-    /// Removes the values of secret arguments from an error.
-    pub(super) fn without_secrets(&self, text: String) -> String {
+    /// The text of an error and its sources, without the values of secret arguments.
+    pub(super) fn describe(&self, error: &Error) -> String {
+        let text = shared_text::error::chain(error);
         let names = self.entry.provider.arguments.iter().map(|argument| argument.name);
         let secrets = names.filter(|name| ProviderEntry::is_secret(name)).filter_map(|name| self.get(name));
         secrets.filter(|secret| secret.len() > 3).fold(text, |text, secret| text.replace(secret, "hidden"))

@@ -3,12 +3,13 @@
 use serde_json::Value;
 
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, items, query, string};
 
 /// At most 200.
 const PAGE: &str = "200";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (endpoint, token) = (context.url("endpoint", "https")?, context.need("api_token")?);
     let (tag, region) = (context.need("tag_name")?, context.get("region"));
     let request = |page: &u32| {

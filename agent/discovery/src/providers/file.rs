@@ -5,37 +5,46 @@ use std::path::Path;
 use tokio::io::AsyncReadExt;
 
 use super::context::Context;
+use super::error::Error;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+#[derive(Debug, thiserror::Error)]
+enum ListError {
+    #[error("invalid JSON list")]
+    InvalidJson(#[from] serde_json::Error),
+    #[error("{0:?} is not one address: write one per line")]
+    InvalidLine(String),
+}
+
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let path = context.need("path")?;
-    parse_addresses(&read(path).await?).map_err(|error| format!("{path}: {error}"))
+    parse_addresses(&read(path).await?).map_err(|error| Error::invalid_file(path, error))
 }
 
 /// Reads a text file. Also for the credentials of other providers.
-pub(super) async fn read(path: impl AsRef<Path>) -> Result<String, String> {
+pub(super) async fn read(path: impl AsRef<Path>) -> Result<String, Error> {
     let path = path.as_ref();
-    let failed = |error: std::io::Error| format!("read {}: {error}", path.display());
+    let failed = |source| Error::ReadFile { path: path.to_owned(), source };
     let mut bytes = Vec::new();
     let file = tokio::fs::File::open(path).await.map_err(failed)?;
     file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).await.map_err(failed)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("{} is longer than {FILE_BYTES_MAX} bytes", path.display()));
+        return Err(Error::FileTooLong { path: path.to_owned(), bytes_max: FILE_BYTES_MAX });
     }
-    shared_text::encoding::decode(bytes).map_err(|error| format!("{}: {error}", path.display()))
+    shared_text::encoding::decode(bytes).map_err(|error| Error::invalid_file(path, error))
 }
 
 /// Reads one address per line, with comments after `#`, or a JSON list of strings.
-fn parse_addresses(text: &str) -> Result<Vec<String>, String> {
+fn parse_addresses(text: &str) -> Result<Vec<String>, ListError> {
     if text.trim_start().starts_with('[') && text.trim_end().ends_with(']') && text.contains('"') {
-        return serde_json::from_str(text).map_err(|error| format!("invalid JSON list: {error}"));
+        return Ok(serde_json::from_str(text)?);
     }
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     lines
         .filter(|line| !line.is_empty())
         .map(|line| match line.contains(char::is_whitespace) {
-            true => Err(format!("{line:?} is not one address: write one per line")),
+            true => Err(ListError::InvalidLine(line.to_owned())),
             false => Ok(line.to_owned()),
         })
         .collect()
@@ -47,7 +56,7 @@ mod tests {
 
     #[track_caller]
     fn check(text: &str, expected: &[&str]) {
-        assert_eq!(parse_addresses(text), Ok(expected.iter().map(ToString::to_string).collect()));
+        assert_eq!(parse_addresses(text).expect("a valid list"), expected);
     }
 
     #[test]
@@ -65,7 +74,7 @@ mod tests {
     #[tokio::test]
     async fn missing_file_is_named() {
         let dir = tempfile::tempdir().expect("a directory");
-        let error = read(dir.path().join("none")).await.expect_err("no such file");
+        let error = shared_text::error::chain(&read(dir.path().join("none")).await.expect_err("no such file"));
         assert!(error.contains("none: No such file"), "{error}");
     }
 }

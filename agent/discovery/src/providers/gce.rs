@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use shared_go::quote::Quoted;
 
 use super::context::Context;
+use super::error::Error;
 use super::file;
 use super::http::{Request, items, query, string};
 
@@ -21,7 +22,20 @@ const PAGE: &str = "200";
 /// The parts of a page that are needed. The metadata of one instance alone may have 512 KiB.
 const FIELDS: &str = "nextPageToken,items/*/instances(tags/items,networkInterfaces/networkIP)";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+/// Why a credentials file cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum KeyError {
+    #[error("{0} is missing")]
+    MissingField(&'static str),
+    #[error("credentials of the type {0:?} are not supported: use the key of a service account")]
+    UnsupportedType(String),
+    #[error("private_key is not an RSA key in PEM")]
+    NotRsa,
+    #[error("cannot sign with private_key")]
+    Sign,
+}
+
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let token = token(context).await?;
     let project = match context.get("project_name") {
         Some(project) => project.to_owned(),
@@ -32,7 +46,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
     };
     let endpoint = context.url("endpoint", "https")?;
     let zones = context.get("zone_pattern").map(|pattern| regex_lite::Regex::new(&format!("^(?:{pattern})$")));
-    let zones = zones.transpose().map_err(|error| format!("zone_pattern: {error}"))?;
+    let zones = zones.transpose().map_err(Error::GceZonePattern)?;
     let tag = context.get("tag_value");
     // The API filters by labels, not by network tags.
     let label = context.get("label_key").map(|key| format!("labels.{key} = {}", Quoted(context.text("label_value"))));
@@ -41,7 +55,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
         pairs.extend(label.as_deref().map(|label| ("filter", label)));
         pairs.push(("pageToken", page));
         let query = query(&pairs);
-        // One list for all zones needs neither a request for each zone nor the right to list them.
+        // One list for all zones needs neither a request for each zone nor permission to list them.
         Request::get(
             "compute instances.aggregatedList",
             format!("{endpoint}/projects/{project}/aggregated/instances?{query}"),
@@ -69,7 +83,7 @@ fn metadata(context: &Context<'_>, path: &str) -> Request {
 }
 
 /// An access token: for the key of a service account, for the login of `gcloud`, or for this instance.
-async fn token(context: &Context<'_>) -> Result<String, String> {
+async fn token(context: &Context<'_>) -> Result<String, Error> {
     let folder = context.variable("CLOUDSDK_CONFIG").map(std::path::PathBuf::from);
     let folder = folder.or_else(|| context.in_home(".config/gcloud"));
     let default =
@@ -77,11 +91,11 @@ async fn token(context: &Context<'_>) -> Result<String, String> {
     let path = context.get("credentials_file").map(std::path::PathBuf::from).or(default);
     let answer = match path {
         Some(path) => {
-            let key = serde_json::from_str(&file::read(&path).await?)
-                .map_err(|error| format!("{}: {error}", path.display()))?;
+            let key =
+                serde_json::from_str(&file::read(&path).await?).map_err(|error| Error::invalid_file(&path, error))?;
             let now = clock::wall().micros() / 1_000_000;
             // Built once to report what is wrong with the file.
-            let request = token_request(&key, now).map_err(|error| format!("{}: {error}", path.display()))?;
+            let request = token_request(&key, now).map_err(|error| Error::invalid_file(&path, error))?;
             context.http.send(|| request.clone()).await?
         }
         None => {
@@ -89,12 +103,12 @@ async fn token(context: &Context<'_>) -> Result<String, String> {
             context.http.send(|| metadata(context, "instance/service-accounts/default/token").advice(advice)).await?
         }
     };
-    string(&answer.json()?, "/access_token").ok_or_else(|| "the answer to the request for a token has none".to_owned())
+    string(&answer.json()?, "/access_token").ok_or(Error::GceNoToken)
 }
 
 /// `now` in seconds since 1970.
-fn token_request(key: &Value, now: i64) -> Result<Request, String> {
-    let need = |name: &str| string(key, &format!("/{name}")).ok_or_else(|| format!("{name} is missing"));
+fn token_request(key: &Value, now: i64) -> Result<Request, KeyError> {
+    let need = |name| string(key, &format!("/{name}")).ok_or(KeyError::MissingField(name));
     let url = string(key, "/token_uri").unwrap_or_else(|| TOKEN_URL.to_owned());
     match key["type"].as_str().unwrap_or_default() {
         "service_account" => {
@@ -114,22 +128,21 @@ fn token_request(key: &Value, now: i64) -> Result<Request, String> {
             ];
             Ok(Request::form("the token of the gcloud login", url, &pairs))
         }
-        other => Err(format!("credentials of the type {other:?} are not supported: use the key of a service account")),
+        other => Err(KeyError::UnsupportedType(other.to_owned())),
     }
 }
 
 /// A JSON Web Token, signed with an RSA key in PEM.
-fn signed_token(header: &Value, claims: &Value, pem: &str) -> Result<String, String> {
-    let invalid = |_| "private_key is not an RSA key in PEM".to_owned();
-    let key = match PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| invalid(()))? {
-        PrivateKeyDer::Pkcs8(key) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()).map_err(|_| invalid(()))?,
-        PrivateKeyDer::Pkcs1(key) => RsaKeyPair::from_der(key.secret_pkcs1_der()).map_err(|_| invalid(()))?,
-        _ => return Err(invalid(())),
+fn signed_token(header: &Value, claims: &Value, pem: &str) -> Result<String, KeyError> {
+    let key = match PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| KeyError::NotRsa)? {
+        PrivateKeyDer::Pkcs8(key) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()).map_err(|_| KeyError::NotRsa)?,
+        PrivateKeyDer::Pkcs1(key) => RsaKeyPair::from_der(key.secret_pkcs1_der()).map_err(|_| KeyError::NotRsa)?,
+        _ => return Err(KeyError::NotRsa),
     };
     let text = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     let mut signature = vec![0; key.public().modulus_len()];
     key.sign(&RSA_PKCS1_SHA256, &ring::rand::SystemRandom::new(), text.as_bytes(), &mut signature)
-        .map_err(|_| "cannot sign with private_key".to_owned())?;
+        .map_err(|_| KeyError::Sign)?;
     Ok(format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature)))
 }
 
@@ -160,7 +173,7 @@ mod tests {
 
     #[test]
     fn unusable_credentials_are_explained() {
-        let error = |key: Value| token_request(&key, 0).err().unwrap_or_default();
+        let error = |key: Value| token_request(&key, 0).err().expect("unusable").to_string();
         assert_eq!(error(json!({ "type": "service_account" })), "client_email is missing");
         let key = json!({ "type": "service_account", "client_email": "a", "private_key": "b" });
         assert_eq!(error(key), "private_key is not an RSA key in PEM");

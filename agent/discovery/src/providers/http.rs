@@ -12,9 +12,11 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use serde_json::Value;
-use shared_client::identity;
 use shared_client::verifier::Verifier;
+use shared_client::{Failure, identity};
 use tokio::time::{sleep, timeout};
+
+use super::error::{Error, HttpError};
 
 /// For a request and its answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -105,8 +107,8 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    pub(super) fn json(&self) -> Result<Value, String> {
-        serde_json::from_slice(&self.body).map_err(|error| format!("the answer to {} is not JSON: {error}", self.call))
+    pub(super) fn json(&self) -> Result<Value, HttpError> {
+        serde_json::from_slice(&self.body).map_err(|source| HttpError::InvalidJson { call: self.call, source })
     }
 
     pub(super) fn text(&self) -> String {
@@ -128,24 +130,11 @@ impl Answer {
     }
 }
 
-/// Why a request has no good answer. The status is missing when there was none.
-#[derive(Debug)]
-pub(super) struct Failure {
-    pub status: Option<u16>,
-    pub text: String,
-}
-
-impl From<Failure> for String {
-    fn from(failure: Failure) -> Self {
-        failure.text
-    }
-}
-
 /// How HTTPS servers are verified.
 #[derive(Default)]
 pub(super) struct Tls {
-    /// Certificates in PEM that replace those of the host.
-    pub authorities: Option<Vec<u8>>,
+    /// CA certificates in PEM that replace those of the host.
+    pub ca_certificates: Option<Vec<u8>>,
     /// A client certificate and its key, in PEM.
     pub identity: Option<Vec<u8>>,
     pub is_insecure: bool,
@@ -154,19 +143,19 @@ pub(super) struct Tls {
 }
 
 impl Tls {
-    fn config(&self) -> Result<ClientConfig, String> {
-        let verifier = match &self.authorities {
+    fn config(&self) -> Result<ClientConfig, HttpError> {
+        let verifier = match &self.ca_certificates {
             _ if self.is_insecure => Verifier::insecure(),
             None => Verifier::system(),
             Some(pem) => Verifier::with_roots(CertificateDer::pem_slice_iter(pem).flatten()),
         };
         let verifier = match self.server_name.clone().map(ServerName::try_from) {
-            Some(name) => verifier.for_name(name.map_err(|_| "tls-server-name is not a host name")?),
+            Some(name) => verifier.for_name(name.map_err(|_| HttpError::InvalidServerName)?),
             None => verifier,
         };
         let builder = Arc::new(verifier).into_config();
         let Some(pem) = &self.identity else { return Ok(builder.with_no_client_auth()) };
-        let identity = identity::load(pem, pem).map_err(|error| format!("load client certificate: {error}"))?;
+        let identity = identity::load(pem, pem)?;
         Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
     }
 }
@@ -174,7 +163,7 @@ impl Tls {
 /// The clients are built when first needed: loading the host's certificates takes time.
 pub(super) struct Http {
     tls: Tls,
-    clients: [OnceLock<Result<Client, String>>; 4],
+    clients: [OnceLock<Client>; 4],
     first_pause: Duration,
 }
 
@@ -186,7 +175,7 @@ impl Http {
 
     /// Sends a request and returns a successful answer. `request` is called for each attempt, because a signature may be
     /// valid only once.
-    pub(super) async fn send(&self, request: impl Fn() -> Request) -> Result<Answer, Failure> {
+    pub(super) async fn send(&self, request: impl Fn() -> Request) -> Result<Answer, HttpError> {
         let mut pause = self.first_pause;
         let mut attempts = 1;
         loop {
@@ -198,7 +187,7 @@ impl Http {
             let reason = reason(&answer.body);
             let wait = answer.retry_after().unwrap_or(pause);
             if attempts >= request.attempts_max || !answer.is_overload(&reason) || wait > PAUSE_MAX {
-                return Err(refusal(&request, answer.status, &reason));
+                return Err(refusal(&request, answer.status, reason));
             }
             sleep(wait).await;
             pause *= 2;
@@ -212,8 +201,8 @@ impl Http {
         &self,
         first: P,
         request: impl Fn(&P) -> Request,
-        read: impl Fn(&P, &Answer) -> Result<(Vec<T>, Option<P>), String>,
-    ) -> Result<Vec<T>, String> {
+        read: impl Fn(&P, &Answer) -> Result<(Vec<T>, Option<P>), Error>,
+    ) -> Result<Vec<T>, Error> {
         let (mut items, mut next) = (Vec::new(), Some(first));
         for _ in 0..PAGES_MAX {
             let Some(position) = next else { return Ok(items) };
@@ -228,18 +217,18 @@ impl Http {
         Ok(items)
     }
 
-    async fn exchange(&self, request: &Request) -> Result<Answer, Failure> {
+    async fn exchange(&self, request: &Request) -> Result<Answer, HttpError> {
         let call = request.call;
-        let failed = |text: String| Failure { status: None, text };
-        let url = Url::parse(&request.url).map_err(|error| failed(format!("{call}: invalid URL: {error}")))?;
+
+        let url = Url::parse(&request.url).map_err(|source| HttpError::InvalidUrl { call, source })?;
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let address = shared_go::addr::host_port(&host, url.port_or_known_default().unwrap_or(80));
         // Go sends nothing for loopback to a proxy.
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
         #[cfg(test)]
         assert!(is_loopback, "a test must not send a request to {host}");
-        let client = self.client(url.scheme() == "https", request.is_metadata || is_loopback).map_err(failed)?;
-        let headers = headers(request).map_err(failed)?;
+        let client = self.client(url.scheme() == "https", request.is_metadata || is_loopback)?;
+        let headers = headers(request)?;
         let sent = client.request(request.method.clone(), url).headers(headers).body(request.body.clone()).send();
         let exchange = async {
             let mut response = sent.await?;
@@ -256,51 +245,39 @@ impl Http {
         let advice = if request.is_metadata { request.advice } else { "" };
         match timeout(limit, exchange).await {
             Ok(Ok(Some(answer))) => Ok(answer),
-            Ok(Ok(None)) => Err(failed(format!("the answer to {call} is longer than {BODY_BYTES_MAX} bytes"))),
+            Ok(Ok(None)) => Err(HttpError::TooLong { call, bytes_max: BODY_BYTES_MAX }),
             Ok(Err(error)) => {
-                let reason = unreachable(&shared_client::Failure::from_chain(&error, &address, &host));
-                Err(failed(with_advice(&format!("{call} at {address}: {reason}"), advice)))
+                let failure = Box::new(Failure::from_chain(&error, &address, &host));
+                Err(HttpError::Unreachable { call, address, failure, advice })
             }
-            Err(_) => Err(failed(with_advice(&format!("{call} at {address}: no answer within {limit:?}"), advice))),
+            Err(_) => Err(HttpError::Timeout { call, address, limit, advice }),
         }
     }
 
-    fn client(&self, is_tls: bool, is_direct: bool) -> Result<&Client, String> {
-        let client = self.clients[usize::from(is_tls) * 2 + usize::from(is_direct)].get_or_init(|| {
-            let plain = || Arc::new(Verifier::with_roots([])).into_config().with_no_client_auth();
-            let tls = if is_tls { self.tls.config()? } else { plain() };
-            let builder = Client::builder().redirect(redirect::Policy::none()).tls_backend_preconfigured(tls);
-            let builder = if is_direct { builder.no_proxy() } else { builder };
-            builder.user_agent("Quorate").build().map_err(|error| format!("set up the HTTP client: {error}"))
-        });
-        client.as_ref().map_err(Clone::clone)
+    fn client(&self, is_tls: bool, is_direct: bool) -> Result<&Client, HttpError> {
+        let slot = &self.clients[usize::from(is_tls) * 2 + usize::from(is_direct)];
+        if let Some(client) = slot.get() {
+            return Ok(client);
+        }
+        let plain = || Arc::new(Verifier::with_roots([])).into_config().with_no_client_auth();
+        let tls = if is_tls { self.tls.config()? } else { plain() };
+        let builder = Client::builder().redirect(redirect::Policy::none()).tls_backend_preconfigured(tls);
+        let builder = if is_direct { builder.no_proxy() } else { builder };
+        let client = builder.user_agent("Quorate").build().map_err(HttpError::Client)?;
+        Ok(slot.get_or_init(|| client))
     }
 }
 
-fn headers(request: &Request) -> Result<HeaderMap, String> {
+fn headers(request: &Request) -> Result<HeaderMap, HttpError> {
     let mut headers = HeaderMap::new();
     for (name, value) in &request.headers {
-        let value = HeaderValue::from_str(value).map_err(|_| {
-            format!("{}: the header {name} would have invalid characters: check the credentials", request.call)
-        })?;
+        let value = HeaderValue::from_str(value).map_err(|_| HttpError::InvalidHeader { call: request.call, name })?;
         headers.append(HeaderName::from_static(name), value);
     }
     Ok(headers)
 }
 
-fn unreachable(failure: &shared_client::Failure) -> String {
-    let advice = match failure {
-        shared_client::Failure::NoSuchHost { .. } => "check region and endpoint",
-        _ => "",
-    };
-    with_advice(&failure.to_string(), advice)
-}
-
-fn with_advice(text: &str, advice: &str) -> String {
-    if advice.is_empty() { text.to_owned() } else { format!("{text}: {advice}") }
-}
-
-fn refusal(request: &Request, status: StatusCode, reason: &str) -> Failure {
+fn refusal(request: &Request, status: StatusCode, reason: String) -> HttpError {
     let lower = reason.to_lowercase();
     let advice = match status.as_u16() {
         400 | 401 | 403 if lower.contains("expired") => "the credentials have expired, renew them",
@@ -309,13 +286,7 @@ fn refusal(request: &Request, status: StatusCode, reason: &str) -> Failure {
         _ if request.is_metadata => request.advice,
         _ => "",
     };
-    let text = with_advice(&format!("{} from {}", status.as_u16(), request.call), advice);
-    let text = match (reason, advice) {
-        ("", _) => text,
-        (reason, "") => format!("{text}: {reason}"),
-        (reason, _) => format!("{text} ({reason})"),
-    };
-    Failure { status: Some(status.as_u16()), text }
+    HttpError::Refused { call: request.call, status, advice, reason }
 }
 
 /// The explanation in the body of an error, in one line.
@@ -375,16 +346,6 @@ mod tests {
         assert!(is_loaded(include_str!("../../../../shared/client/tests/certificates/version-1.pem")));
         // The certificate of another key.
         assert!(!is_loaded(include_str!("../../../../shared/client/tests/certificates/authority.pem")));
-    }
-
-    /// A region that does not exist has no host.
-    #[test]
-    fn unknown_host_hints_at_the_region() {
-        let failure = shared_client::Failure::NoSuchHost { host: "ec2.mars-1.example".to_owned() };
-        assert_eq!(
-            unreachable(&failure),
-            "dial tcp: lookup ec2.mars-1.example: no such host: check region and endpoint"
-        );
     }
 
     #[test]

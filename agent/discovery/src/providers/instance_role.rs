@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::context::Context;
+use super::error::Error;
 use super::http::Request;
 
 /// `advice` says what to do when there is no role.
@@ -12,11 +13,11 @@ pub(super) async fn credentials(
     list: &str,
     headers: &[(&'static str, String)],
     advice: &'static str,
-) -> Result<Value, String> {
+) -> Result<Value, Error> {
     let request = |url: String| Request { headers: headers.to_vec(), ..Request::metadata(url).advice(advice) };
     let roles = context.http.send(|| request(list.to_owned())).await?.text();
     let Some(role) = roles.lines().next().filter(|role| !role.is_empty()) else {
-        return Err(format!("this instance has no role: {advice}"));
+        return Err(Error::NoRole { advice });
     };
-    context.http.send(|| request(format!("{list}{role}"))).await?.json()
+    Ok(context.http.send(|| request(format!("{list}{role}"))).await?.json()?)
 }

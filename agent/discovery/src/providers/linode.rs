@@ -3,13 +3,14 @@
 use serde_json::{Map, Value};
 
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, items, query, string};
 
 /// At most 500.
 const PAGE: &str = "200";
 const ADVICE: &str = "the token needs the scope linodes:read_only";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (endpoint, token) = (context.url("endpoint", "https")?, context.need("api_token")?);
     let filter: Map<String, Value> = [("region", "region"), ("tags", "tag_name")]
         .iter()

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::context::Context;
+use super::error::Error;
 
 /// Upper bound for `timeout`.
 const TIME_MAX: Duration = Duration::from_secs(60);
@@ -11,11 +12,11 @@ const TIME_MAX: Duration = Duration::from_secs(60);
 const ADDRESSES_MAX: usize = 4_096;
 
 /// Starts the crate's daemon, a thread with a few sockets, for this query only.
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (service, domain) = (context.need("service")?, context.need("domain")?);
     let limit = context.duration("timeout")?;
     let (v4, v6) = (context.is_on("v4"), context.is_on("v6"));
-    let failed = |error: mdns_sd::Error| format!("query {service} over multicast DNS: {error}");
+    let failed = |source| Error::Mdns { service: service.to_owned(), source };
     let daemon = mdns_sd::ServiceDaemon::new().map_err(failed)?;
     let name = format!("{}.{}.", service.trim_matches('.'), domain.trim_matches('.'));
     let outcome = match daemon.browse(&name) {

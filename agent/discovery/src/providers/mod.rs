@@ -7,6 +7,7 @@ mod aws;
 mod azure;
 mod context;
 mod digitalocean;
+mod error;
 mod file;
 mod gce;
 mod http;
@@ -36,12 +37,13 @@ use shared_time::Moment;
 use tokio::time::timeout;
 
 use self::context::{Context, Environment};
+use self::error::Error;
 
 /// Limit on the addresses of one provider. The rest is dropped with a warning.
 const ADDRESSES_MAX: usize = 4_096;
 /// Limit on the time of one provider, unless it has an argument for it.
 const TIME_MAX: Duration = Duration::from_secs(120);
-/// Shortest time between two questions to the API of a cloud. The first attempts to join follow each other faster and
+/// Shortest time between two requests to the API of a cloud. The first attempts to join follow each other faster and
 /// use the last answer.
 const PAUSE: Duration = Duration::from_secs(5);
 
@@ -86,8 +88,9 @@ async fn ask(
     if let Some(answer) = last.as_ref().filter(|answer| is_remote && clock::now().since(answer.at) < PAUSE) {
         return answer.addresses.clone();
     }
+    let context = Context::new(entry, environment);
     // In a box, because this future is large and waits with the task that joins.
-    let found = find(entry, environment).boxed().await;
+    let found = find(entry, &context).boxed().await;
     let addresses = match found {
         Ok(mut found) => {
             let provider = entry.provider.name;
@@ -100,7 +103,7 @@ async fn ask(
             found
         }
         Err(error) => {
-            tracing::error!(target: "agent", cluster, address = %entry, error = %error, "Cannot discover address");
+            tracing::error!(target: "agent", cluster, address = %entry, error = %context.describe(&error), "Cannot discover address");
             Vec::new()
         }
     };
@@ -108,8 +111,7 @@ async fn ask(
     addresses
 }
 
-async fn find(entry: &ProviderEntry, environment: &Environment) -> Result<Vec<String>, String> {
-    let context = &Context::new(entry, environment);
+async fn find(entry: &ProviderEntry, context: &Context<'_>) -> Result<Vec<String>, Error> {
     let limit = if entry.provider.name == "vsphere" { context.duration("timeout")? } else { TIME_MAX };
     let find = async {
         match entry.provider.name {
@@ -130,9 +132,8 @@ async fn find(entry: &ProviderEntry, environment: &Environment) -> Result<Vec<St
             "tencentcloud" => tencentcloud::find(context).await,
             "triton" => triton::find(context).await,
             "vsphere" => vsphere::find(context).await,
-            other => Err(format!("the provider {other} has no code")),
+            other => Err(Error::UnknownProvider(other)),
         }
     };
-    let found = timeout(limit, find).await.unwrap_or_else(|_| Err(format!("no complete answer within {limit:?}")));
-    found.map_err(|error| context.without_secrets(error))
+    timeout(limit, find).await.map_err(|_| Error::Timeout(limit))?
 }

@@ -3,11 +3,12 @@
 use serde_json::{Value, json};
 
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, Tls, items, query, string};
 
 const PAGE: &str = "200";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let is_insecure = context.get("insecure").is_some_and(|text| agent_config::parse_bool(text) != Some(false));
     let context = &context.with_tls(Tls { is_insecure, ..Tls::default() });
     // An argument comes before a variable.
@@ -27,10 +28,12 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
     let request =
         || Request::post("the OpenStack login", format!("{identity}/auth/tokens"), "application/json", body.clone());
     let answer = context.http.send(request).await?;
-    let token = answer.header("x-subject-token").ok_or("the answer to the OpenStack login has no token")?;
+    let token = answer
+        .header("x-subject-token")
+        .ok_or(Error::IncompleteResponse { call: "the OpenStack login", field: "token" })?;
     let region = context.text("region");
-    let compute = compute_url(&answer.json()?, region)
-        .ok_or_else(|| format!("OpenStack has no public compute service in the region {region}: check region"))?;
+    let compute =
+        compute_url(&answer.json()?, region).ok_or_else(|| Error::OpenStackUnknownRegion(region.to_owned()))?;
     let (key, value) = (context.need("tag_key")?, context.need("tag_value")?);
     let request = |marker: &String| {
         let mut pairs = vec![("status", "ACTIVE")];
@@ -45,15 +48,15 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
     context.http.pages(String::new(), request, |_, answer| Ok(read_servers(&answer.json()?, key, value))).await
 }
 
-async fn own_project(context: &Context<'_>) -> Result<String, String> {
+async fn own_project(context: &Context<'_>) -> Result<String, Error> {
     const ADVICE: &str = "set project_id=…, unless this is an instance of OpenStack";
     let url = format!("{}/openstack/latest/meta_data.json", context.url("metadata_endpoint", "http")?);
     let metadata = context.http.send(|| Request::metadata(url.clone()).advice(ADVICE)).await?.json()?;
-    string(&metadata, "/project_id").ok_or_else(|| format!("the metadata of this instance names no project: {ADVICE}"))
+    string(&metadata, "/project_id").ok_or(Error::OpenStackNoProject { advice: ADVICE })
 }
 
 /// The body of the request for a token that is valid for the project.
-fn login(context: &Context<'_>, project: &Value) -> Result<Value, String> {
+fn login(context: &Context<'_>, project: &Value) -> Result<Value, Error> {
     let identity = if let Some(token) = context.get("token") {
         json!({ "methods": ["token"], "token": { "id": token } })
     } else {

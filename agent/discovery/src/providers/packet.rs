@@ -3,11 +3,12 @@
 use serde_json::Value;
 
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, items, query, string};
 
 const PAGE: &str = "100";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (url, token) = (context.url("url", "https")?, context.need("auth_token")?);
     let (project, kind) = (context.need("project")?, context.text("address_type"));
     let (facilities, tags) = (list(context.text("facility")), list(context.text("tag")));

@@ -3,12 +3,13 @@
 use serde_json::Value;
 
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, items, query, string};
 
 /// At most 100.
 const PAGE: usize = 100;
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (endpoint, token) = (context.url("endpoint", "https")?, context.need("token")?);
     let zone = match context.need("region")? {
         "par1" => "fr-par-1",

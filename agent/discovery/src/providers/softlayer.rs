@@ -5,11 +5,12 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, items, query, string};
 
 const PAGE: usize = 100;
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (endpoint, user, key) =
         (context.url("endpoint", "https")?, context.need("username")?, context.need("api_key")?);
     let is = |value: &str| json!({ "name": { "operation": value } });

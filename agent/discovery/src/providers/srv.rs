@@ -16,6 +16,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 use super::context::Context;
+use super::error::{Error, LookupError};
 use super::file;
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -25,20 +26,20 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Servers truncate responses to 512 bytes for queries without EDNS.
 const UDP_BYTES_MAX: usize = 4_096;
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let name = format!("_{}._{}.{}", context.need("service")?, context.need("proto")?, context.need("domain")?);
     let (servers, suffixes) = match context.get("nameserver") {
-        Some(text) => (vec![server(text).ok_or("nameserver must be an IP address, or one with a port")?], Vec::new()),
+        Some(text) => (vec![server(text).ok_or(Error::SrvInvalidNameServer)?], Vec::new()),
         None => parse_resolv_conf(&file::read(RESOLV_CONF).await?),
     };
     let searched = suffixes.iter().filter(|_| !name.ends_with('.')).map(|suffix| format!("{name}.{suffix}"));
     for full in std::iter::once(name.clone()).chain(searched).collect::<Vec<_>>() {
-        let found = look_up(&full, &servers).await.map_err(|error| format!("look up {full}: {error}"))?;
+        let found = look_up(&full, &servers).await.map_err(|source| Error::SrvLookup { name: full, source })?;
         if !found.is_empty() {
             return Ok(found);
         }
     }
-    Err(format!("{name} has no SRV records: check service, proto and domain"))
+    Err(Error::SrvNoRecords(name))
 }
 
 fn server(text: &str) -> Option<SocketAddr> {
@@ -60,23 +61,23 @@ fn parse_resolv_conf(text: &str) -> (Vec<SocketAddr>, Vec<String>) {
 }
 
 /// Asks the servers in turn until one knows the name, or knows that it does not exist.
-async fn look_up(name: &str, servers: &[SocketAddr]) -> io::Result<Vec<String>> {
+async fn look_up(name: &str, servers: &[SocketAddr]) -> Result<Vec<String>, LookupError> {
     let mut query = Message::query();
     query.metadata.id = SmallRng::from_os_rng().random();
     query.metadata.recursion_desired = true;
-    query.add_query(Query::query(Name::from_ascii(name).map_err(io::Error::other)?, RecordType::SRV));
-    let mut failure = format!("{RESOLV_CONF} has no name server");
-    for server in servers {
-        failure = match timeout(TIMEOUT, exchange(&query, *server)).await {
+    query.add_query(Query::query(Name::from_ascii(name)?, RecordType::SRV));
+    let mut failure = LookupError::NoServer { resolv_conf: RESOLV_CONF };
+    for &server in servers {
+        failure = match timeout(TIMEOUT, exchange(&query, server)).await {
             Ok(Ok(response)) => match response.metadata.response_code {
                 ResponseCode::NoError | ResponseCode::NXDomain => return Ok(targets(&response)),
-                code => format!("{server}: {code}"),
+                code => LookupError::Refused { server, code },
             },
-            Ok(Err(error)) => format!("{server}: {error}"),
-            Err(_) => format!("{server} does not answer"),
+            Ok(Err(source)) => LookupError::Io { server, source },
+            Err(_) => LookupError::Timeout { server },
         };
     }
-    Err(io::Error::other(failure))
+    Err(failure)
 }
 
 /// Asks over UDP, and over TCP if the response is truncated.
@@ -180,7 +181,7 @@ mod tests {
             let environment = Environment::default();
             let context = Context::new(&entry, &environment);
             let found = tokio::select! { found = find(&context) => found, never = serve => never };
-            assert_eq!(found, Ok(vec!["a.example.com:8301".to_owned(), "10.0.0.2:8301".to_owned()]));
+            assert_eq!(found.expect("a response"), ["a.example.com:8301", "10.0.0.2:8301"]);
         }
     }
 }

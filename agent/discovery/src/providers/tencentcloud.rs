@@ -6,6 +6,7 @@ use serde_json::json;
 use shared_time::WallTime;
 
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, items, string};
 use super::{instance_role, signature};
 
@@ -18,7 +19,7 @@ struct Credentials {
     token: Option<String>,
 }
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (endpoint, region) = (context.url("endpoint", "https")?, context.need("region")?);
     let tag = format!("tag:{}", context.need("tag_key")?);
     let filters = json!([
@@ -53,18 +54,17 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
         .await
 }
 
-fn refusal(code: &str, message: &str) -> String {
+fn refusal(code: &str, message: &str) -> Error {
     let advice = match code {
         _ if code.starts_with("UnauthorizedOperation") => "the key needs cvm:DescribeInstances",
         _ if code.starts_with("AuthFailure") => "check access_key_id and access_key_secret",
         "UnsupportedRegion" => "check region",
         _ => "",
     };
-    let separator = if advice.is_empty() { "" } else { ": " };
-    format!("{code} from cvm DescribeInstances{separator}{advice} ({message})")
+    Error::TencentRefused { code: code.to_owned(), advice, message: message.to_owned() }
 }
 
-async fn credentials(context: &Context<'_>) -> Result<Credentials, String> {
+async fn credentials(context: &Context<'_>) -> Result<Credentials, Error> {
     if let Some(id) = context.get("access_key_id") {
         let (key, token) = (context.need("access_key_secret")?, context.get("security_token"));
         return Ok(Credentials { id: id.to_owned(), key: key.to_owned(), token: token.map(str::to_owned) });
@@ -73,7 +73,7 @@ async fn credentials(context: &Context<'_>) -> Result<Credentials, String> {
     let advice = "give this instance a CAM role, or set access_key_id and access_key_secret";
     let role = instance_role::credentials(context, &list, &[], advice).await?;
     let found = string(&role, "/TmpSecretId").zip(string(&role, "/TmpSecretKey"));
-    let (id, key) = found.ok_or_else(|| format!("the role of this instance has no credentials: {advice}"))?;
+    let (id, key) = found.ok_or(Error::NoCredentials { holder: "the role of this instance", advice })?;
     Ok(Credentials { id, key, token: string(&role, "/Token") })
 }
 
@@ -114,8 +114,11 @@ mod tests {
 
     #[test]
     fn refusals_say_what_to_change() {
-        let text = refusal("UnauthorizedOperation", "no");
+        let text = refusal("UnauthorizedOperation", "no").to_string();
         assert_eq!(text, "UnauthorizedOperation from cvm DescribeInstances: the key needs cvm:DescribeInstances (no)");
-        assert_eq!(refusal("RequestLimitExceeded", "slow"), "RequestLimitExceeded from cvm DescribeInstances (slow)");
+        assert_eq!(
+            refusal("RequestLimitExceeded", "slow").to_string(),
+            "RequestLimitExceeded from cvm DescribeInstances (slow)"
+        );
     }
 }

@@ -15,10 +15,16 @@ fn parse(entry: &str) -> ProviderEntry {
     }
 }
 
+/// The addresses, or the error as the log shows it.
+async fn discover(entry: &ProviderEntry, environment: &Environment) -> Result<Vec<String>, String> {
+    let context = Context::new(entry, environment);
+    find(entry, &context).await.map_err(|error| context.describe(&error))
+}
+
 /// Asks the provider of an entry, with `first` before the answers of the cloud.
 async fn ask_mock(entry: &str, cloud: &Cloud<'_>, first: &[Exchange]) -> (Result<Vec<String>, String>, Vec<String>) {
     let mock = Mock::start(cloud, &MEMBERS.map(str::to_owned), first);
-    let found = find(&parse(entry), &Environment::of(&mock.environment(cloud))).await;
+    let found = discover(&parse(entry), &Environment::of(&mock.environment(cloud))).await;
     (found, mock.requests())
 }
 
@@ -85,7 +91,7 @@ const REFUSALS: &[(&str, Exchange, &str)] = &[
     (
         "k8s",
         error("GET /api", "403", r#"{"kind":"Status","message":"pods is forbidden","reason":"Forbidden"}"#),
-        "403 from k8s list pods: the service account needs the right to list pods in this namespace (pods is forbidden)",
+        "403 from k8s list pods: the service account needs permission to list pods in this namespace (pods is forbidden)",
     ),
     (
         "digitalocean",
@@ -343,7 +349,7 @@ async fn credentials_are_found_in_all_places() {
         // Later variables replace earlier ones.
         let mut variables = mock.environment(&cloud);
         variables.extend(environment.iter().map(|(name, value)| (*name, mock.fill(value))));
-        let found = find(&parse(&mock.fill(entry)), &Environment::of(&variables)).await;
+        let found = discover(&parse(&mock.fill(entry)), &Environment::of(&variables)).await;
         assert_eq!(found, Ok(vec![MEMBERS[0].to_owned()]), "{entry} {environment:?}\n{}", mock.requests().join("\n"));
     }
 }
@@ -422,7 +428,8 @@ async fn secrets_in_answers_are_hidden() {
 
 #[tokio::test]
 async fn missing_credentials_name_argument_and_variable() {
-    let text = find(&parse("provider=digitalocean tag_name=a"), &Environment::default()).await.expect_err("no token");
+    let text =
+        discover(&parse("provider=digitalocean tag_name=a"), &Environment::default()).await.expect_err("no token");
     assert_eq!(text, "provider=digitalocean needs api_token=… or the environment variable DIGITALOCEAN_ACCESS_TOKEN");
 }
 

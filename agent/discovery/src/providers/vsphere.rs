@@ -8,7 +8,8 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::context::Context;
-use super::http::{Failure, Request, Tls, items, string};
+use super::error::{Error, HttpError};
+use super::http::{Request, Tls, items, string};
 
 /// A session of the REST API.
 struct Session<'a> {
@@ -17,7 +18,7 @@ struct Session<'a> {
     id: String,
 }
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let context = &context.with_tls(Tls { is_insecure: context.is_on("insecure_ssl"), ..Tls::default() });
     let url = context.url("host", "https")?;
     let login =
@@ -27,7 +28,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
             .header("authorization", &login)
     };
     let id = context.http.send(request).await?.json()?;
-    let id = id.as_str().ok_or("the answer to the vSphere login has no session")?.to_owned();
+    let id = id.as_str().ok_or(Error::IncompleteResponse { call: "the vSphere login", field: "session" })?.to_owned();
     let session = Session { context, url, id };
     let found = session.find().await;
     // Sessions are limited, and each attempt to join opens one.
@@ -36,16 +37,17 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
 }
 
 impl Session<'_> {
-    async fn find(&self) -> Result<Vec<String>, String> {
+    async fn find(&self) -> Result<Vec<String>, Error> {
         let (category, tag) = (self.context.need("category_name")?, self.context.need("tag_name")?);
         let categories = self.get("list categories", "/cis/tagging/category").await?;
         let category_id = self.named(&categories, "/cis/tagging/category", category).await?;
-        let category_id = category_id.ok_or_else(|| format!("vSphere has no tag category {category}"))?;
+        let category_id = category_id.ok_or_else(|| Error::VsphereUnknownCategory(category.to_owned()))?;
         let body = json!({ "category_id": category_id });
         let path = "/cis/tagging/tag?action=list-tags-for-category";
         let tags = self.request(Method::POST, "list tags", path, Some(body)).await?;
         let tag_id = self.named(&tags, "/cis/tagging/tag", tag).await?;
-        let tag_id = tag_id.ok_or_else(|| format!("the tag category {category} of vSphere has no tag {tag}"))?;
+        let tag_id =
+            tag_id.ok_or_else(|| Error::VsphereUnknownTag { category: category.to_owned(), tag: tag.to_owned() })?;
         let path = format!("/cis/tagging/tag-association/{tag_id}?action=list-attached-objects");
         let objects = self.request(Method::POST, "list attached objects", &path, None).await?;
         let machines = items(&objects, "").iter().filter(|object| object["type"] == "VirtualMachine");
@@ -55,15 +57,15 @@ impl Session<'_> {
             match self.request(Method::GET, "list guest interfaces", &path, None).await {
                 Ok(interfaces) => addresses.extend(read_interfaces(&interfaces)),
                 // The machine is off, or VMware Tools do not run there.
-                Err(Failure { status: Some(404 | 503), .. }) => {}
-                Err(failure) => return Err(failure.into()),
+                Err(error) if matches!(error.status(), Some(404 | 503)) => {}
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(addresses)
     }
 
     /// Finds the object with this name among a list of IDs.
-    async fn named(&self, ids: &Value, path: &str, name: &str) -> Result<Option<String>, String> {
+    async fn named(&self, ids: &Value, path: &str, name: &str) -> Result<Option<String>, Error> {
         for id in items(ids, "").iter().filter_map(Value::as_str) {
             if self.get("get tag or category", &format!("{path}/{id}")).await?["name"] == name {
                 return Ok(Some(id.to_owned()));
@@ -72,7 +74,7 @@ impl Session<'_> {
         Ok(None)
     }
 
-    async fn get(&self, call: &'static str, path: &str) -> Result<Value, Failure> {
+    async fn get(&self, call: &'static str, path: &str) -> Result<Value, HttpError> {
         self.request(Method::GET, call, path, None).await
     }
 
@@ -82,22 +84,18 @@ impl Session<'_> {
         call: &'static str,
         path: &str,
         body: Option<Value>,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, HttpError> {
         let body = body.map(|body| body.to_string()).unwrap_or_default();
         let request = || {
             let request = Request::post(call, format!("{}/api{path}", self.url), "application/json", body.clone());
             let request = request.header("vmware-api-session-id", &self.id);
             // Status 503 means that VMware Tools do not run.
             let request = Request { method: method.clone(), ..request }.once();
-            request.advice("the user needs the right to read tags and virtual machines")
+            request.advice("the user needs permission to read tags and virtual machines")
         };
         let answer = self.context.http.send(request).await?;
         // Closing a session has an empty answer.
-        if answer.text().is_empty() {
-            Ok(Value::Null)
-        } else {
-            answer.json().map_err(|text| Failure { status: None, text })
-        }
+        if answer.text().is_empty() { Ok(Value::Null) } else { answer.json() }
     }
 }
 

@@ -8,6 +8,7 @@ use roxmltree::Document;
 use serde_json::Value;
 
 use crate::providers::context::Context;
+use crate::providers::error::Error;
 use crate::providers::http::{Request, string};
 use crate::providers::{file, instance_role};
 
@@ -21,7 +22,7 @@ pub(super) struct Credentials {
     pub token: Option<String>,
 }
 
-pub(super) async fn find(context: &Context<'_>, region: &str) -> Result<Credentials, String> {
+pub(super) async fn find(context: &Context<'_>, region: &str) -> Result<Credentials, Error> {
     if let Some(found) = set(context)? {
         return Ok(found);
     }
@@ -37,7 +38,7 @@ pub(super) async fn find(context: &Context<'_>, region: &str) -> Result<Credenti
         return container(context, &url).await;
     }
     if context.variable("AWS_EC2_METADATA_DISABLED").is_some_and(|text| text.eq_ignore_ascii_case("true")) {
-        return Err(format!("no AWS credentials found: {ADVICE}"));
+        return Err(Error::AwsNoCredentials { advice: ADVICE });
     }
     let metadata = instance_metadata(context, ADVICE).await?;
     let list = format!("{}/latest/meta-data/iam/security-credentials/", metadata.url);
@@ -45,18 +46,18 @@ pub(super) async fn find(context: &Context<'_>, region: &str) -> Result<Credenti
 }
 
 /// From the arguments, or else from the environment: a token from there does not belong to a key from here.
-fn set(context: &Context<'_>) -> Result<Option<Credentials>, String> {
+fn set(context: &Context<'_>) -> Result<Option<Credentials>, Error> {
     let is_written = context.written("access_key_id").or(context.written("secret_access_key")).is_some();
     let get = |name: &str| if is_written { context.written(name) } else { context.get(name) }.map(str::to_owned);
     match (get("access_key_id"), get("secret_access_key")) {
         (Some(key_id), Some(secret)) => Ok(Some(Credentials { key_id, secret, token: get("session_token") })),
         (None, None) => Ok(None),
-        _ => Err("access_key_id and secret_access_key must be set together".to_owned()),
+        _ => Err(Error::AwsIncompleteKey),
     }
 }
 
 /// The role of a Kubernetes service account.
-async fn web_identity(context: &Context<'_>, region: &str, path: &str, role: &str) -> Result<Credentials, String> {
+async fn web_identity(context: &Context<'_>, region: &str, path: &str, role: &str) -> Result<Credentials, Error> {
     let token = file::read(path).await?;
     let url = super::endpoint(context, "sts", region);
     let pairs = [
@@ -71,7 +72,7 @@ async fn web_identity(context: &Context<'_>, region: &str, path: &str, role: &st
             .advice("the role must trust the service account of this pod")
     };
     let answer = context.http.send(request).await?.text();
-    let invalid = || "the answer to sts AssumeRoleWithWebIdentity has no credentials".to_owned();
+    let invalid = || Error::IncompleteResponse { call: "sts AssumeRoleWithWebIdentity", field: "credentials" };
     let document = Document::parse(&answer).map_err(|_| invalid())?;
     let text = |name: &str| {
         let mut nodes = document.descendants().filter(|node| node.tag_name().name() == name);
@@ -82,7 +83,7 @@ async fn web_identity(context: &Context<'_>, region: &str, path: &str, role: &st
 }
 
 /// From the credentials file, or else from the configuration file. Amazon's tools skip a file that does not exist.
-async fn shared_file(context: &Context<'_>) -> Result<Option<Credentials>, String> {
+async fn shared_file(context: &Context<'_>) -> Result<Option<Credentials>, Error> {
     let profile = context.variable("AWS_PROFILE").unwrap_or("default");
     for (variable, default) in [("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")]
     {
@@ -120,7 +121,7 @@ fn container_url(context: &Context<'_>) -> Option<String> {
     relative.or_else(|| context.variable("AWS_CONTAINER_CREDENTIALS_FULL_URI").map(str::to_owned))
 }
 
-async fn container(context: &Context<'_>, url: &str) -> Result<Credentials, String> {
+async fn container(context: &Context<'_>, url: &str) -> Result<Credentials, Error> {
     let token = match context.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
         Some(path) => Some(file::read(path).await?.trim().to_owned()),
         None => context.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
@@ -132,10 +133,10 @@ async fn container(context: &Context<'_>, url: &str) -> Result<Credentials, Stri
     from_json(&context.http.send(request).await?.json()?)
 }
 
-fn from_json(json: &Value) -> Result<Credentials, String> {
+fn from_json(json: &Value) -> Result<Credentials, Error> {
     let (key_id, secret) = string(json, "/AccessKeyId")
         .zip(string(json, "/SecretAccessKey"))
-        .ok_or_else(|| format!("the metadata service has no credentials: {ADVICE}"))?;
+        .ok_or(Error::NoCredentials { holder: "the metadata service", advice: ADVICE })?;
     Ok(Credentials { key_id, secret, token: string(json, "/Token") })
 }
 
@@ -147,7 +148,7 @@ pub(super) struct InstanceMetadata {
 
 /// Gets a session token, or goes on without one as Amazon's SDKs do. Older services refuse the request, and with a hop
 /// limit of 1 its answer does not reach a container.
-pub(super) async fn instance_metadata(context: &Context<'_>, advice: &'static str) -> Result<InstanceMetadata, String> {
+pub(super) async fn instance_metadata(context: &Context<'_>, advice: &'static str) -> Result<InstanceMetadata, Error> {
     let url = context.url("metadata_endpoint", "http")?;
     let request = || {
         let request = Request::metadata(format!("{url}/latest/api/token")).advice(advice);
@@ -155,8 +156,8 @@ pub(super) async fn instance_metadata(context: &Context<'_>, advice: &'static st
     };
     let headers = match context.http.send(request).await {
         Ok(answer) => vec![("x-aws-ec2-metadata-token", answer.text())],
-        Err(failure) if matches!(failure.status, None | Some(403..=405)) => Vec::new(),
-        Err(failure) => return Err(failure.into()),
+        Err(error) if matches!(error.status(), None | Some(403..=405)) => Vec::new(),
+        Err(error) => return Err(error.into()),
     };
     Ok(InstanceMetadata { url, headers })
 }

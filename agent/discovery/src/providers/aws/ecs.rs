@@ -5,12 +5,13 @@ use serde_json::{Value, json};
 
 use super::{Signer, endpoint};
 use crate::providers::context::Context;
+use crate::providers::error::Error;
 use crate::providers::http::{Answer, Request, items, string};
 
 /// The limit of DescribeTasks.
 const TASKS_MAX: usize = 100;
 
-pub(super) async fn find(context: &Context<'_>, signer: &Signer) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>, signer: &Signer) -> Result<Vec<String>, Error> {
     let url = endpoint(context, "ecs", &signer.region);
     let call = |operation: &'static Operation, body: Value| {
         let request = Request::post(operation.call, url.clone(), "application/x-amz-json-1.1", body.to_string());
@@ -69,7 +70,7 @@ fn with_token(mut body: Value, token: &str) -> Value {
     body
 }
 
-fn read_names(answer: &Answer, list: &str) -> Result<(Vec<String>, Option<String>), String> {
+fn read_names(answer: &Answer, list: &str) -> Result<(Vec<String>, Option<String>), Error> {
     let json = answer.json()?;
     let names = items(&json, list).iter().filter_map(Value::as_str).map(str::to_owned).collect();
     Ok((names, string(&json, "/nextToken")))

@@ -10,6 +10,7 @@ use shared_time::WallTime;
 
 use self::credentials::Credentials;
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, string};
 use super::signature;
 
@@ -22,7 +23,7 @@ struct Signer {
     region: String,
 }
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let region = region(context).await?;
     let signer = Signer { credentials: credentials::find(context, &region).await?, region };
     if context.text("service") == "ecs" {
@@ -35,7 +36,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
 }
 
 /// The region of this instance or task, if none is set.
-async fn region(context: &Context<'_>) -> Result<String, String> {
+async fn region(context: &Context<'_>) -> Result<String, Error> {
     const ADVICE: &str = "set region=…, unless this is an instance of EC2";
     if let Some(region) = context.get("region") {
         return Ok(region.to_owned());
@@ -44,17 +45,13 @@ async fn region(context: &Context<'_>) -> Result<String, String> {
         let task = context.http.send(|| Request::metadata(format!("{url}/task")).advice(ADVICE)).await?.json()?;
         // arn:aws:ecs:REGION:ACCOUNT:task/CLUSTER/ID
         let arn = string(&task, "/TaskARN").unwrap_or_default();
-        return arn
-            .split(':')
-            .nth(3)
-            .map(str::to_owned)
-            .ok_or_else(|| format!("no region in the metadata of this task: {ADVICE}"));
+        return arn.split(':').nth(3).map(str::to_owned).ok_or(Error::AwsNoRegion { subject: "task", advice: ADVICE });
     }
     let metadata = credentials::instance_metadata(context, ADVICE).await?;
     let url = format!("{}/latest/dynamic/instance-identity/document", metadata.url);
     let request = || Request { headers: metadata.headers.clone(), ..Request::metadata(url.clone()).advice(ADVICE) };
     let document = context.http.send(request).await?.json()?;
-    string(&document, "/region").ok_or_else(|| format!("no region in the metadata of this instance: {ADVICE}"))
+    string(&document, "/region").ok_or(Error::AwsNoRegion { subject: "instance", advice: ADVICE })
 }
 
 fn public_endpoint(service: &str, region: &str) -> String {
@@ -88,8 +85,8 @@ fn describe_instances(url: &str, tag_key: &str, tag_value: &str, token: &str) ->
 }
 
 /// Returns the addresses on a page of instances and the token of the next page.
-fn read_instances(xml: &str, kind: &str) -> Result<(Vec<String>, Option<String>), String> {
-    let document = Document::parse(xml).map_err(|error| format!("the answer to ec2 DescribeInstances: {error}"))?;
+fn read_instances(xml: &str, kind: &str) -> Result<(Vec<String>, Option<String>), Error> {
+    let document = Document::parse(xml).map_err(Error::AwsInvalidXml)?;
     let root = document.root_element();
     let instances = children(root, &["reservationSet", "item", "instancesSet", "item"]);
     let path: &[&str] = match kind {

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::kubeconfig::{self, Content, Kubeconfig, Plugin};
 use crate::providers::context::Context;
+use crate::providers::error::{Error, PluginError};
 use crate::providers::file;
 use crate::providers::http::{Tls, string};
 
@@ -30,7 +31,7 @@ pub(super) struct Access {
     pub authorization: Option<String>,
 }
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Access, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Access, Error> {
     if let Some(path) = context.written("kubeconfig") {
         return from_file(Path::new(path)).await;
     }
@@ -43,31 +44,31 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Access, String> {
     }
 }
 
-async fn from_pod(context: &Context<'_>, folder: &Path) -> Result<Access, String> {
+async fn from_pod(context: &Context<'_>, folder: &Path) -> Result<Access, Error> {
     let variables = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(|name| context.variable(name));
     let [Some(host), Some(port)] = variables else {
-        return Err("no kubeconfig file, and this is not a pod: set kubeconfig=…".to_owned());
+        return Err(Error::K8sNoConfig);
     };
-    let port = port.parse().map_err(|_| format!("KUBERNETES_SERVICE_PORT={port} is not a port"))?;
+    let port = port.parse().map_err(|_| Error::K8sInvalidPort(port.to_owned()))?;
     let token = file::read(folder.join("token")).await?;
-    let authorities = Some(file::read(folder.join("ca.crt")).await?.into_bytes());
+    let ca_certificates = Some(file::read(folder.join("ca.crt")).await?.into_bytes());
     Ok(Access {
         server: format!("https://{}", addr::host_port(host, port)),
-        tls: Tls { authorities, ..Tls::default() },
+        tls: Tls { ca_certificates, ..Tls::default() },
         authorization: Some(format!("Bearer {}", token.trim())),
     })
 }
 
-async fn from_file(path: &Path) -> Result<Access, String> {
-    let within = |error: String| format!("{}: {error}", path.display());
-    let config = kubeconfig::parse(&file::read(path).await?).map_err(within)?;
+async fn from_file(path: &Path) -> Result<Access, Error> {
+    let config = kubeconfig::parse(&file::read(path).await?).map_err(|error| Error::invalid_file(path, error))?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let Kubeconfig { server, is_insecure, server_name, .. } = config;
-    let authorities = load(config.authorities, folder).await?;
+    let ca_certificates = load(config.ca_certificates, folder).await?;
     let (mut certificate, mut key) = (load(config.certificate, folder).await?, load(config.key, folder).await?);
     let mut token = load(config.token, folder).await?.map(|token| String::from_utf8_lossy(&token).trim().to_owned());
     if let Some(plugin) = config.plugin {
-        let status = run(&plugin, folder).await.map_err(within)?;
+        let status =
+            run(&plugin, folder).await.map_err(|source| Error::K8sPlugin { kubeconfig: path.to_owned(), source })?;
         token = string(&status, "/token");
         certificate = string(&status, "/clientCertificateData").map(String::into_bytes);
         key = string(&status, "/clientKeyData").map(String::into_bytes);
@@ -75,11 +76,11 @@ async fn from_file(path: &Path) -> Result<Access, String> {
     let identity = certificate.zip(key).map(|(certificate, key)| [certificate, key].join(&b'\n'));
     let basic = config.user.map(|(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))));
     let authorization = token.map(|token| format!("Bearer {token}")).or(basic);
-    Ok(Access { server, tls: Tls { authorities, identity, is_insecure, server_name }, authorization })
+    Ok(Access { server, tls: Tls { ca_certificates, identity, is_insecure, server_name }, authorization })
 }
 
 /// Paths are relative to the folder of the kubeconfig file.
-async fn load(content: Option<Content>, folder: &Path) -> Result<Option<Vec<u8>>, String> {
+async fn load(content: Option<Content>, folder: &Path) -> Result<Option<Vec<u8>>, Error> {
     match content {
         Some(Content::Data(data)) => Ok(Some(data)),
         Some(Content::File(path)) => file::read(folder.join(path)).await.map(|text| Some(text.into_bytes())),
@@ -88,9 +89,9 @@ async fn load(content: Option<Content>, folder: &Path) -> Result<Option<Vec<u8>>
 }
 
 /// Runs the program that gets credentials for a cluster in a cloud, and returns the `status` that it prints.
-async fn run(plugin: &Plugin, folder: &Path) -> Result<Value, String> {
+async fn run(plugin: &Plugin, folder: &Path) -> Result<Value, PluginError> {
     let name = &plugin.command;
-    let failed = |error: std::io::Error| format!("run {name}: {error}");
+    let failed = |source| PluginError::Run { command: name.clone(), source };
     let info = json!({ "apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": { "interactive": false } });
     // As in `kubectl`, a path is relative to the kubeconfig file, and a plain name is searched in `PATH`.
     let mut child = Command::new(if name.contains('/') { folder.join(name) } else { name.into() })
@@ -104,18 +105,21 @@ async fn run(plugin: &Plugin, folder: &Path) -> Result<Value, String> {
         .spawn()
         .map_err(failed)?;
     let mut output = Vec::new();
-    let stdout = child.stdout.take().ok_or_else(|| format!("run {name}: no output"))?;
+    let stdout = child.stdout.take().expect("standard output is piped");
     let mut stdout = stdout.take(PLUGIN_BYTES_MAX);
     let exit = timeout(PLUGIN_TIME_MAX, async {
         stdout.read_to_end(&mut output).await?;
         child.wait().await
     });
-    let exit = exit.await.map_err(|_| format!("{name} did not end within {PLUGIN_TIME_MAX:?}"))?.map_err(failed)?;
+    let exit = exit
+        .await
+        .map_err(|_| PluginError::Timeout { command: name.clone(), limit: PLUGIN_TIME_MAX })?
+        .map_err(failed)?;
     if !exit.success() {
-        return Err(format!("{name} failed with {exit}: run it by hand to see why"));
+        return Err(PluginError::Failed { command: name.clone(), exit });
     }
-    let credential: Value =
-        serde_json::from_slice(&output).map_err(|error| format!("the output of {name}: {error}"))?;
+    let credential: Value = serde_json::from_slice(&output)
+        .map_err(|source| PluginError::InvalidOutput { command: name.clone(), source })?;
     Ok(credential["status"].clone())
 }
 
@@ -139,9 +143,10 @@ mod tests {
             (access.server.as_str(), access.authorization.as_deref()),
             ("https://[fd00::1]:443", Some("Bearer abc"))
         );
-        assert_eq!(access.tls.authorities.as_deref(), Some(&b"pem"[..]));
+        assert_eq!(access.tls.ca_certificates.as_deref(), Some(&b"pem"[..]));
         let environment = Environment::of(&[]);
-        let outside = from_pod(&Context::new(&entry, &environment), dir.path()).await.err().unwrap_or_default();
+        let outside =
+            from_pod(&Context::new(&entry, &environment), dir.path()).await.err().expect("no pod").to_string();
         assert!(outside.contains("this is not a pod: set kubeconfig="), "{outside}");
     }
 
@@ -154,8 +159,8 @@ mod tests {
             run(&plugin, Path::new("/nonexistent")).await
         };
         let status = run_shell(r#"echo note >&2; echo "{\"status\":{\"token\":\"$A\"}}""#).await;
-        assert_eq!(status, Ok(json!({ "token": "x" })));
-        let failed = run_shell("exit 3").await.expect_err("a failure");
+        assert_eq!(status.expect("a status"), json!({ "token": "x" }));
+        let failed = run_shell("exit 3").await.expect_err("a failure").to_string();
         assert!(failed.contains("sh failed with exit status: 3"), "{failed}");
     }
 

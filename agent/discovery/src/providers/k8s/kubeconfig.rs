@@ -7,7 +7,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 /// The cluster and the user of the current context.
 pub(super) struct Kubeconfig {
     pub server: String,
-    pub authorities: Option<Content>,
+    pub ca_certificates: Option<Content>,
     pub is_insecure: bool,
     /// The name in the certificate of the server, if it is not its host.
     pub server_name: Option<String>,
@@ -34,11 +34,29 @@ pub(super) struct Plugin {
     pub api_version: String,
 }
 
-pub(super) fn parse(text: &str) -> Result<Kubeconfig, String> {
-    let documents = YamlLoader::load_from_str(text).map_err(|error| format!("invalid YAML: {error}"))?;
-    let config = documents.first().ok_or("the file is empty")?;
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KubeconfigError {
+    #[error("invalid YAML")]
+    InvalidYaml(#[from] yaml_rust2::ScanError),
+    #[error("the file is empty")]
+    Empty,
+    #[error("current-context is not set")]
+    NoContext,
+    #[error("{list} has no entry {name}")]
+    MissingEntry { list: &'static str, name: String },
+    #[error("auth-provider is not supported: use exec, as current versions of the cloud's tools write it")]
+    AuthProvider,
+    #[error("the cluster of {context} has no server")]
+    NoServer { context: String },
+    #[error("{key}")]
+    InvalidBase64 { key: String, source: Box<dyn std::error::Error + Send + Sync> },
+}
+
+pub(super) fn parse(text: &str) -> Result<Kubeconfig, KubeconfigError> {
+    let documents = YamlLoader::load_from_str(text)?;
+    let config = documents.first().ok_or(KubeconfigError::Empty)?;
     let current =
-        config["current-context"].as_str().filter(|name| !name.is_empty()).ok_or("current-context is not set")?;
+        config["current-context"].as_str().filter(|name| !name.is_empty()).ok_or(KubeconfigError::NoContext)?;
     let context = &named(config, "contexts", current)?["context"];
     let cluster = &named(config, "clusters", &text_at(context, "cluster"))?["cluster"];
     let none = Yaml::Null;
@@ -47,19 +65,17 @@ pub(super) fn parse(text: &str) -> Result<Kubeconfig, String> {
         name => &named(config, "users", name)?["user"],
     };
     if !user["auth-provider"].is_badvalue() {
-        return Err(
-            "auth-provider is not supported: use exec, as current versions of the cloud's tools write it".to_owned()
-        );
+        return Err(KubeconfigError::AuthProvider);
     }
     let server = text_at(cluster, "server").trim_end_matches('/').to_owned();
     if server.is_empty() {
-        return Err(format!("the cluster of {current} has no server"));
+        return Err(KubeconfigError::NoServer { context: current.to_owned() });
     }
     let token = text_at(user, "token");
     let token_file = user["tokenFile"].as_str().map(|path| Content::File(path.into()));
     Ok(Kubeconfig {
         server,
-        authorities: content(cluster, "certificate-authority")?,
+        ca_certificates: content(cluster, "certificate-authority")?,
         is_insecure: cluster["insecure-skip-tls-verify"].as_bool().unwrap_or(false),
         server_name: Some(text_at(cluster, "tls-server-name")).filter(|name| !name.is_empty()),
         certificate: content(user, "client-certificate")?,
@@ -78,18 +94,18 @@ fn list(value: &Yaml) -> &[Yaml] {
     value.as_vec().map_or(&[], Vec::as_slice)
 }
 
-fn named<'y>(config: &'y Yaml, key: &str, name: &str) -> Result<&'y Yaml, String> {
+fn named<'y>(config: &'y Yaml, key: &'static str, name: &str) -> Result<&'y Yaml, KubeconfigError> {
     let found = list(&config[key]).iter().find(|item| item["name"].as_str() == Some(name));
-    found.ok_or_else(|| format!("{key} has no entry {name}"))
+    found.ok_or_else(|| KubeconfigError::MissingEntry { list: key, name: name.to_owned() })
 }
 
 /// `KEY-data` has the content in base64, `KEY` the path of a file.
-fn content(value: &Yaml, key: &str) -> Result<Option<Content>, String> {
+fn content(value: &Yaml, key: &str) -> Result<Option<Content>, KubeconfigError> {
     let name = format!("{key}-data");
     match (value[name.as_str()].as_str(), value[key].as_str()) {
         (Some(data), _) => shared_go::base64::decode(data.as_bytes())
             .map(|data| Some(Content::Data(data)))
-            .map_err(|error| format!("{name}: {error}")),
+            .map_err(|error| KubeconfigError::InvalidBase64 { key: name, source: error.into() }),
         (None, path) => Ok(path.map(|path| Content::File(path.into()))),
     }
 }
@@ -131,7 +147,7 @@ users:
         let config = parse(CONFIG).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!((config.server.as_str(), config.is_insecure), ("https://10.0.0.1:6443", false));
         assert_eq!(config.server_name.as_deref(), Some("api"));
-        assert_eq!(config.authorities, Some(Content::Data(b"abc".to_vec())));
+        assert_eq!(config.ca_certificates, Some(Content::Data(b"abc".to_vec())));
         assert_eq!(config.certificate, Some(Content::File("ops.crt".into())));
         let plugin = config.plugin.expect("a program");
         assert_eq!(
@@ -143,7 +159,7 @@ users:
 
     #[test]
     fn incomplete_files_are_explained() {
-        let error = |text: &str| parse(text).err().unwrap_or_default();
+        let error = |text: &str| shared_text::error::chain(&parse(text).err().expect("an invalid file"));
         assert_eq!(error(""), "the file is empty");
         assert_eq!(error("a: 1"), "current-context is not set");
         assert_eq!(

@@ -7,13 +7,14 @@ use serde_json::Value;
 use shared_go::addr;
 
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, items, query, string};
 
 /// Names the port to join, or has its number.
 const PORT_ANNOTATION: &str = "consul.hashicorp.com/auto-join-port";
 const PAGE: &str = "100";
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let access = access::find(context).await?;
     let context = context.with_tls(access.tls);
     let is_host = context.is_on("host_network");
@@ -26,7 +27,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
             pairs.push(("continue", position));
         }
         let request = Request::get("k8s list pods", format!("{list}?{}", query(&pairs)));
-        let request = request.advice("the service account needs the right to list pods in this namespace");
+        let request = request.advice("the service account needs permission to list pods in this namespace");
         access.authorization.iter().fold(request, |request, value| request.header("authorization", value))
     };
     let read = |json: &Value| {

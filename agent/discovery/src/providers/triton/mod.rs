@@ -6,15 +6,15 @@ use agent_runtime::clock;
 use serde_json::Value;
 
 use super::context::Context;
+use super::error::Error;
 use super::http::{Request, items, query, string};
 
 /// At most 1,000.
 const PAGE: usize = 200;
 
-pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, String> {
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (url, account) = (context.url("url", "https")?, context.need("account")?);
-    let socket =
-        context.variable("SSH_AUTH_SOCK").ok_or("provider=triton needs an SSH agent: SSH_AUTH_SOCK is not set")?;
+    let socket = context.variable("SSH_AUTH_SOCK").ok_or(Error::TritonNoSshAgent)?;
     let date = clock::wall().http_date();
     let key = ssh_agent::sign(socket, context.need("key_id")?, &format!("date: {date}")).await?;
     let authorization = format!(

@@ -11,6 +11,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
+use crate::providers::error::SshAgentError;
+
 const REQUEST_IDENTITIES: u8 = 11;
 const IDENTITIES_ANSWER: u8 = 12;
 const SIGN_REQUEST: u8 = 13;
@@ -31,16 +33,17 @@ pub(super) struct Signature {
 }
 
 /// `key_id` is a fingerprint by MD5 or SHA-256, with or without the name of the algorithm.
-pub(super) async fn sign(socket: &str, key_id: &str, text: &str) -> Result<Signature, String> {
-    let failed = |error: io::Error| format!("the SSH agent at {socket}: {error}");
+pub(super) async fn sign(socket: &str, key_id: &str, text: &str) -> Result<Signature, SshAgentError> {
+    let failed = |source| SshAgentError::Io { socket: socket.to_owned(), source };
     let exchange = async {
         let mut agent = UnixStream::connect(socket).await.map_err(failed)?;
         let answer = ask(&mut agent, &[REQUEST_IDENTITIES]).await.map_err(failed)?;
-        let keys = read_keys(&answer).ok_or_else(|| format!("the SSH agent at {socket} lists no keys"))?;
+        let keys = read_keys(&answer).ok_or_else(|| SshAgentError::NoKeys { socket: socket.to_owned() })?;
         let key = keys.into_iter().find(|key| has_fingerprint(key, key_id));
-        let key = key.ok_or_else(|| format!("the SSH agent at {socket} has no key {key_id}: add it with ssh-add"))?;
+        let key =
+            key.ok_or_else(|| SshAgentError::UnknownKey { socket: socket.to_owned(), key_id: key_id.to_owned() })?;
         if take(&mut &*key) != Some(b"ssh-rsa") {
-            return Err(format!("the key {key_id} is not an RSA key, which Triton needs"));
+            return Err(SshAgentError::NotRsa { key_id: key_id.to_owned() });
         }
         let mut request = vec![SIGN_REQUEST];
         put(&mut request, &key);
@@ -48,12 +51,12 @@ pub(super) async fn sign(socket: &str, key_id: &str, text: &str) -> Result<Signa
         request.extend(RSA_SHA2_256.to_be_bytes());
         let answer = ask(&mut agent, &request).await.map_err(failed)?;
         let signature =
-            read_signature(&answer).ok_or_else(|| format!("the SSH agent at {socket} did not sign with SHA-256"))?;
+            read_signature(&answer).ok_or_else(|| SshAgentError::NoSignature { socket: socket.to_owned() })?;
         Ok(Signature { fingerprint: md5(&key), signature: STANDARD.encode(signature) })
     };
     timeout(TIME_MAX, exchange)
         .await
-        .map_err(|_| format!("the SSH agent at {socket} did not answer within {TIME_MAX:?}"))?
+        .map_err(|_| SshAgentError::Timeout { socket: socket.to_owned(), limit: TIME_MAX })?
 }
 
 async fn ask(agent: &mut UnixStream, message: &[u8]) -> io::Result<Vec<u8>> {
@@ -166,12 +169,12 @@ pub(super) mod tests {
         let checks = async {
             let rsa = key(b"ssh-rsa");
             let expected = Signature { fingerprint: md5(&rsa), signature: STANDARD.encode("date: now") };
-            assert_eq!(sign(md5(&rsa)).await, Ok(expected));
+            assert_eq!(sign(md5(&rsa)).await.expect("a signature"), expected);
             let sha256 = format!("SHA256:{}", STANDARD_NO_PAD.encode(Sha256::digest(&rsa)));
             assert!(sign(sha256).await.is_ok());
-            let error = sign(md5(&key(b"ssh-ed25519"))).await.expect_err("not RSA");
+            let error = sign(md5(&key(b"ssh-ed25519"))).await.expect_err("not RSA").to_string();
             assert!(error.contains("is not an RSA key"), "{error}");
-            let error = sign("aa:bb".to_owned()).await.expect_err("unknown");
+            let error = sign("aa:bb".to_owned()).await.expect_err("unknown").to_string();
             assert!(error.contains("has no key aa:bb: add it with ssh-add"), "{error}");
         };
         tokio::select! {
