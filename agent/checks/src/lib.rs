@@ -1,8 +1,8 @@
 //! Health checks: runs each check at its interval and reports its status.
 //!
-//! `spec` is the definition of a check, `runner` has one task for each, `probes` connect to the target, and `status`
-//! derives the check's status from the results. The root connects reports to `local`, which starts and stops the
-//! checks. Only alias checks read the catalog.
+//! `runner` has one task for each check, `probes` connect to the target, and `status` derives the check's status from
+//! the results. The definitions are those of `agent_config`. The root connects reports to `agent_local`, which starts
+//! and stops the checks. Only alias checks read the catalog.
 
 mod probes;
 mod runner;

@@ -2,17 +2,22 @@
 
 /// Escapes a path. `/` and the other characters allowed in a path are kept.
 pub fn path(text: &str) -> String {
-    escape(text, b"-_.~$&+,/:;=@", "%20")
+    path_bytes(text.as_bytes())
+}
+
+/// As [`path`], for a path that need not be UTF-8.
+pub fn path_bytes(bytes: &[u8]) -> String {
+    escape(bytes, b"-_.~$&+,/:;=@", "%20")
 }
 
 /// Escapes a name or value of the query string. A space becomes a plus.
 pub fn query(text: &str) -> String {
-    escape(text, b"-_.~", "+")
+    escape(text.as_bytes(), b"-_.~", "+")
 }
 
-fn escape(text: &str, unescaped: &[u8], space: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
+fn escape(bytes: &[u8], unescaped: &[u8], space: &str) -> String {
+    let mut escaped = String::with_capacity(bytes.len());
+    for &byte in bytes {
         match byte {
             b' ' => escaped += space,
             _ if byte.is_ascii_alphanumeric() || unescaped.contains(&byte) => escaped.push(char::from(byte)),

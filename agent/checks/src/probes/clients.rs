@@ -11,9 +11,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
 use super::connect;
-use super::go_errors::cause_chain;
 #[cfg(feature = "legacy-tls")]
 use super::legacy_tls::LegacyTls;
+use super::tls_error::TlsError;
 
 /// Each array has a client that verifies certificates and one that does not. They are built once, because loading the
 /// host's certificates takes time and memory.
@@ -21,8 +21,8 @@ use super::legacy_tls::LegacyTls;
 pub(crate) struct Clients {
     tls: [OnceLock<Arc<ClientConfig>>; 2],
     #[cfg(feature = "legacy-tls")]
-    legacy_tls: [OnceLock<Result<LegacyTls, String>>; 2],
-    grpc: [OnceLock<Result<Client, String>>; 2],
+    legacy_tls: [OnceLock<Result<LegacyTls, Arc<s2n_tls::error::Error>>>; 2],
+    grpc: [OnceLock<Result<Client, Arc<reqwest::Error>>>; 2],
 }
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -43,15 +43,15 @@ impl Clients {
         address: &str,
         name: ServerName<'static>,
         skip_verify: bool,
-    ) -> Result<Box<dyn Stream>, String> {
+    ) -> Result<Box<dyn Stream>, TlsError> {
         let connector = TlsConnector::from(Arc::clone(self.tls(skip_verify)));
-        let problem = match connector.connect(name.clone(), connect::open(address).await?).await {
+        let error = match connector.connect(name.clone(), connect::open(address).await?).await {
             Ok(stream) => return Ok(Box::new(stream)),
-            Err(problem) => problem,
+            Err(error) => error,
         };
-        let reason = Failure::from_handshake(&problem).to_string();
-        if !may_be_legacy(&problem) {
-            return Err(reason);
+        let reason = Failure::from_handshake(&error);
+        if !may_be_legacy(&error) {
+            return Err(TlsError::Handshake(reason));
         }
         self.connect_legacy_tls(address, &name, skip_verify, reason).await
     }
@@ -63,14 +63,15 @@ impl Clients {
         address: &str,
         name: &ServerName<'static>,
         skip_verify: bool,
-        reason: String,
-    ) -> Result<Box<dyn Stream>, String> {
+        reason: Failure,
+    ) -> Result<Box<dyn Stream>, TlsError> {
         let client = self.legacy_tls[usize::from(skip_verify)].get_or_init(|| {
             let trusted = (!skip_verify).then(|| rustls_native_certs::load_native_certs().certs);
-            LegacyTls::new(trusted).map_err(|error| format!("set up the client: {error}"))
+            LegacyTls::new(trusted).map_err(Arc::new)
         });
-        let stream = client.as_ref().map_err(Clone::clone)?.connect(address, name).await?;
-        Ok(Box::new(stream.ok_or(reason)?))
+        let stream =
+            client.as_ref().map_err(|error| TlsError::LegacyClient(Arc::clone(error)))?.connect(address, name).await?;
+        Ok(Box::new(stream.ok_or(TlsError::Handshake(reason))?))
     }
 
     #[cfg(not(feature = "legacy-tls"))]
@@ -79,12 +80,12 @@ impl Clients {
         _: &str,
         _: &ServerName<'static>,
         _: bool,
-        reason: String,
-    ) -> Result<Box<dyn Stream>, String> {
-        Err(format!("{reason}; this program is built without TLS 1.0, TLS 1.1 and the cipher suites of that time"))
+        reason: Failure,
+    ) -> Result<Box<dyn Stream>, TlsError> {
+        Err(TlsError::LegacyDisabled(reason))
     }
 
-    pub(super) fn grpc(&self, skip_verify: bool) -> Result<&Client, String> {
+    pub(super) fn grpc(&self, skip_verify: bool) -> Result<&Client, Arc<reqwest::Error>> {
         let made = self.grpc[usize::from(skip_verify)].get_or_init(|| {
             let mut tls = ClientConfig::clone(self.tls(skip_verify));
             tls.alpn_protocols = vec![b"h2".to_vec()];
@@ -95,7 +96,7 @@ impl Clients {
                 .pool_max_idle_per_host(0)
                 .tls_backend_preconfigured(tls)
                 .user_agent("Consul Health Check");
-            builder.build().map_err(|problem| format!("set up the client: {}", cause_chain(&problem)))
+            builder.build().map_err(Arc::new)
         });
         made.as_ref().map_err(Clone::clone)
     }
@@ -103,8 +104,8 @@ impl Clients {
 
 /// Whether older versions of TLS may help. Old servers send an alert or close the connection if they do not know what
 /// is offered. An untrusted certificate stays untrusted.
-fn may_be_legacy(problem: &std::io::Error) -> bool {
-    match problem.get_ref().and_then(|cause| cause.downcast_ref()) {
+fn may_be_legacy(error: &std::io::Error) -> bool {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         // rustls refuses signatures of short RSA keys, s2n-tls accepts them.
         Some(rustls::Error::InvalidCertificate(reason)) => {
             cfg!(feature = "legacy-tls") && *reason == CertificateError::BadSignature

@@ -19,28 +19,47 @@ const FALLBACK_DELAY: Duration = Duration::from_millis(300);
 /// Has the port numbers of service names.
 const SERVICES: &str = "/etc/services";
 
+/// Why there is no connection. `network` is `tcp` or `udp`.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DialError {
+    #[error("dial {network}: address {address}: {reason}")]
+    InvalidAddress { network: &'static str, address: String, reason: &'static str },
+    #[error("dial {network}: lookup {host}: no such host")]
+    NoSuchHost { network: &'static str, host: String },
+    #[error("dial {network} {address}: connect: {}", io_error(.cause))]
+    Connect { network: &'static str, address: SocketAddr, cause: io::Error },
+    #[error("dial {network} {address}: i/o timeout")]
+    Timeout { network: &'static str, address: String },
+}
+
 pub(crate) async fn tcp(address: &str, limit: Duration) -> (CheckStatus, String) {
-    match within(limit, address, open(address)).await {
+    match within(limit, "tcp", address, open(address)).await {
         Ok(_) => (Passing, format!("TCP connect {address}: Success")),
-        Err(problem) => (Critical, problem),
+        Err(error) => (Critical, error.to_string()),
     }
 }
 
 /// Passes unless the host reports an error. Silence is a success.
 pub(crate) async fn udp(address: &str, limit: Duration) -> (CheckStatus, String) {
-    match within(limit, address, send_datagram(address, limit)).await {
+    match within(limit, "udp", address, send_datagram(address, limit)).await {
         Ok(()) => (Passing, format!("UDP connect {address}: Success")),
-        Err(problem) => (Critical, problem.replacen("dial tcp", "dial udp", 1)),
+        Err(error) => (Critical, error.to_string()),
     }
 }
 
-async fn within<T>(limit: Duration, address: &str, work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    timeout(limit, work).await.unwrap_or_else(|_| Err(format!("dial tcp {address}: i/o timeout")))
+async fn within<T>(
+    limit: Duration,
+    network: &'static str,
+    address: &str,
+    work: impl Future<Output = Result<T, DialError>>,
+) -> Result<T, DialError> {
+    timeout(limit, work).await.unwrap_or_else(|_| Err(DialError::Timeout { network, address: address.to_owned() }))
 }
 
-/// Resolves `host:port`, with Go's errors. An empty host is this one.
-async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
-    let invalid = |what: &str, why: &str| Err(format!("dial tcp: address {what}: {why}"));
+/// Resolves `host:port` to at least one address. An empty host is this one.
+async fn resolve(network: &'static str, address: &str) -> Result<Vec<SocketAddr>, DialError> {
+    let invalid =
+        |address: &str, reason| Err(DialError::InvalidAddress { network, address: address.to_owned(), reason });
     let Some((host, port)) = address.rsplit_once(':') else {
         return invalid(address, "missing port in address");
     };
@@ -59,7 +78,7 @@ async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
     if host.is_empty() {
         return Ok(vec![(Ipv4Addr::LOCALHOST, number).into(), (Ipv6Addr::LOCALHOST, number).into()]);
     }
-    let missing = || format!("dial tcp: lookup {host}: no such host");
+    let missing = || DialError::NoSuchHost { network, host: host.to_owned() };
     let found: Vec<_> = lookup_host((host, number)).await.map_err(|_| missing())?.collect();
     if found.is_empty() { Err(missing()) } else { Ok(found) }
 }
@@ -74,37 +93,39 @@ async fn service_port(name: &str) -> Option<u16> {
     })
 }
 
-fn connect_error(address: SocketAddr) -> impl Fn(io::Error) -> String {
-    move |problem| format!("dial tcp {address}: connect: {}", io_error(&problem))
+fn connect_error(network: &'static str, address: SocketAddr) -> impl Fn(io::Error) -> DialError + Copy {
+    move |cause| DialError::Connect { network, address, cause }
 }
 
 /// Connects to the first address that accepts. A silent one does not delay the next (RFC 8305).
-pub(super) async fn open(address: &str) -> Result<TcpStream, String> {
-    let mut targets = resolve(address).await?.into_iter();
-    let (mut attempts, mut last) = (FuturesUnordered::new(), String::new());
+pub(super) async fn open(address: &str) -> Result<TcpStream, DialError> {
+    let mut targets = resolve("tcp", address).await?.into_iter();
+    let (mut attempts, mut last) = (FuturesUnordered::new(), None);
     loop {
         let next = targets.next();
         let delay = if next.is_some() { FALLBACK_DELAY } else { Duration::MAX };
-        attempts
-            .extend(next.map(|target| async move { TcpStream::connect(target).await.map_err(connect_error(target)) }));
+        attempts.extend(
+            next.map(|target| async move { TcpStream::connect(target).await.map_err(connect_error("tcp", target)) }),
+        );
         match timeout(delay, attempts.next()).await {
             Ok(Some(Ok(stream))) => return Ok(stream),
-            Ok(Some(Err(problem))) => last = problem,
-            Ok(None) => return Err(last),
+            Ok(Some(Err(error))) => last = Some(error),
+            Ok(None) => return Err(last.expect("at least one address was tried")),
             Err(_) => {}
         }
     }
 }
 
-async fn send_datagram(address: &str, limit: Duration) -> Result<(), String> {
-    let Some(target) = resolve(address).await?.first().copied() else { return Ok(()) };
+async fn send_datagram(address: &str, limit: Duration) -> Result<(), DialError> {
+    let Some(target) = resolve("udp", address).await?.first().copied() else { return Ok(()) };
     let any = if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-    let socket = UdpSocket::bind(any).await.map_err(connect_error(target))?;
-    socket.connect(target).await.map_err(connect_error(target))?;
-    socket.send(&[]).await.map_err(connect_error(target))?;
+    let failed = connect_error("udp", target);
+    let socket = UdpSocket::bind(any).await.map_err(failed)?;
+    socket.connect(target).await.map_err(failed)?;
+    socket.send(&[]).await.map_err(failed)?;
     let mut answer = [0; 512];
     match timeout(UDP_ERROR_TIME_MAX.min(limit / 2), socket.recv(&mut answer)).await {
-        Ok(Err(problem)) => Err(connect_error(target)(problem)),
+        Ok(Err(error)) => Err(failed(error)),
         Ok(Ok(_)) | Err(_) => Ok(()),
     }
 }

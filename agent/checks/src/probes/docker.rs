@@ -2,20 +2,28 @@
 //!
 //! Requests and errors are Consul's: an exec instance is created, started, which returns the output, and inspected.
 
+use std::error::Error as _;
 use std::io;
 use std::time::Duration;
 
+use agent_runtime::output_tail::Tail;
 use agent_store::command::CheckStatus;
+use http_body_util::BodyExt;
+use hyper::client::conn::http1;
+use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, USER_AGENT};
+use hyper::{Method, Request};
+use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use shared_go::url;
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
 use super::clients::Stream;
+use super::connect::{self, DialError};
 use super::go_errors::io_error;
-use super::http::{Response, exchange};
-use super::{connect, script};
+use super::{BODY_BYTES_MAX, script};
 
 /// Used if `DOCKER_HOST` is not set.
 const DEFAULT_HOST: &str = "unix:///var/run/docker.sock";
@@ -47,9 +55,48 @@ struct Inspected {
 }
 
 /// A response without output.
-struct Answer {
+struct Response {
     code: u16,
     body: String,
+}
+
+/// Why a command has no exit code. `step` is `create`, `start` or `inspect`.
+#[derive(Debug, thiserror::Error)]
+enum ExecError {
+    #[error("{step} exec failed for container {container}: {cause}")]
+    Request { step: &'static str, container: String, cause: RequestError },
+    #[error("create exec failed for unknown container {container} at {host}; \"docker ps\" lists the containers")]
+    UnknownContainer { container: String, host: String },
+    #[error(
+        "create exec failed since container {container} is paused or stopped at {host}; start it or remove the check"
+    )]
+    NotRunning { container: String, host: String },
+    #[error("create exec failed for container {container} at {host} with status {code}: {body}")]
+    NotCreated { container: String, host: String, code: u16, body: String },
+    /// The container stopped after the exec instance was created.
+    #[error("start exec failed since container {container} is paused or stopped")]
+    Stopped { container: String },
+    #[error("{step} exec failed for container {container}: invalid exec id {exec}")]
+    UnknownExec { step: &'static str, container: String, exec: String },
+    #[error("{step} exec failed for container {container} with status {code}: {body}")]
+    Refused { step: &'static str, container: String, code: u16, body: String },
+    #[error("{step} exec response for container {container} cannot be parsed: {cause}")]
+    InvalidResponse { step: &'static str, container: String, cause: serde_json::Error },
+}
+
+/// Why a request to the daemon has no response.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error("unable to parse docker host `{0}`; set DOCKER_HOST to unix:///path or tcp://host:port")]
+    InvalidHost(String),
+    #[error("dial unix {path}: connect: {}; {}", io_error(.cause), socket_advice(.cause))]
+    Socket { path: String, cause: io::Error },
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    #[error(transparent)]
+    InvalidRequest(#[from] hyper::http::Error),
+    #[error("{}", http_error(.0))]
+    Http(hyper::Error),
 }
 
 impl Docker<'_> {
@@ -60,32 +107,18 @@ impl Docker<'_> {
         limit: Duration,
         output_max: usize,
     ) -> (CheckStatus, String) {
-        let mut started = None;
-        let ended = timeout(limit, self.execute(args, output_max, &mut started)).await;
-        let output = started.map_or_else(String::new, |(_, output)| output.into_tail().into_output());
-        match ended {
-            Ok(Ok(code)) => (script::status(Some(code)), output),
-            Ok(Err(problem)) => (CheckStatus::Critical, problem),
-            Err(_) => script::timed_out(id, limit, &output),
+        let mut output = Tail::new(output_max);
+        match timeout(limit, self.execute(args, &mut output)).await {
+            Ok(Ok(code)) => (script::status(Some(code)), output.into_output()),
+            Ok(Err(error)) => (CheckStatus::Critical, error.to_string()),
+            Err(_) => script::timed_out(id, limit, &output.into_output()),
         }
     }
 
-    /// Returns the exit code. `started` has the output, also if this is cancelled.
-    async fn execute(&self, args: &[String], output_max: usize, started: &mut Response) -> Result<i32, String> {
-        let container = self.container;
+    /// Returns the exit code. `output` has the output so far, also if this is cancelled.
+    async fn execute(&self, args: &[String], output: &mut Tail) -> Result<i32, ExecError> {
         let exec = self.create(args).await?;
-        let start = json!({ "Detach": false, "Tty": true });
-        let failed = |why: String| format!("start exec failed for container {container}: {why}");
-        let code = self.call("POST", &format!("/exec/{exec}/start"), Some(&start), output_max, started).await;
-        match code.map_err(failed)? {
-            200 => {}
-            404 => return Err(failed(format!("invalid exec id {exec}"))),
-            409 => return Err(format!("start exec failed since container {container} is paused or stopped")),
-            code => {
-                let body = started.take().map_or_else(String::new, |(_, body)| body.into_text());
-                return Err(format!("start exec failed for container {container} with status {code}: {body}"));
-            }
-        }
+        self.start(&exec, output).await?;
         loop {
             let inspected = self.inspect(&exec).await?;
             if !inspected.running {
@@ -95,102 +128,135 @@ impl Docker<'_> {
         }
     }
 
-    /// Returns the ID of the exec instance.
-    async fn create(&self, args: &[String]) -> Result<String, String> {
-        let (container, host) = (self.container, self.host());
+    /// Returns the ID of the exec instance, escaped for a URL.
+    async fn create(&self, args: &[String]) -> Result<String, ExecError> {
+        let (step, container, host) = ("create", self.container.to_owned(), self.host().to_owned());
         // Without a terminal, and without standard input.
         let command =
             json!({ "AttachStdin": false, "AttachStdout": true, "AttachStderr": true, "Tty": false, "Cmd": args });
-        let path = format!("/containers/{}/exec", escape(container));
-        let response = self.request("POST", &path, Some(&command)).await;
-        let response = response.map_err(|why| format!("create exec failed for container {container}: {why}"))?;
-        match response.code {
-            201 => response.parse::<Created>("create", container).map(|created| escape(&created.id)),
-            404 => Err(format!(
-                "create exec failed for unknown container {container} at {host}; \"docker ps\" lists the containers"
-            )),
-            409 => Err(format!(
-                "create exec failed since container {container} is paused or stopped at {host}; start it or remove the check"
-            )),
-            code => Err(format!(
-                "create exec failed for container {container} at {host} with status {code}: {}",
-                response.body
-            )),
+        // Consul: escapes these parts of the path as a query.
+        let path = format!("/containers/{}/exec", url::query(&container));
+        let Response { code, body } =
+            self.request(Method::POST, &path, Some(&command)).await.map_err(self.failed(step))?;
+        match code {
+            201 => self.parse::<Created>(step, &body).map(|created| url::query(&created.id)),
+            404 => Err(ExecError::UnknownContainer { container, host }),
+            409 => Err(ExecError::NotRunning { container, host }),
+            _ => Err(ExecError::NotCreated { container, host, code, body }),
         }
     }
 
-    async fn inspect(&self, exec: &str) -> Result<Inspected, String> {
-        let container = self.container;
-        let failed = |why: String| format!("inspect exec failed for container {container}: {why}");
-        let response = self.request("GET", &format!("/exec/{exec}/json"), None).await.map_err(failed)?;
-        match response.code {
-            200 => response.parse("inspect", container),
-            404 => Err(failed(format!("invalid exec id {exec}"))),
-            code => Err(format!("inspect exec failed for container {container} with status {code}: {}", response.body)),
+    /// Returns when the output ends.
+    async fn start(&self, exec: &str, output: &mut Tail) -> Result<(), ExecError> {
+        let (step, container) = ("start", self.container.to_owned());
+        let (path, options) = (format!("/exec/{exec}/start"), json!({ "Detach": false, "Tty": true }));
+        match self.send(Method::POST, &path, Some(&options), output).await.map_err(self.failed(step))? {
+            200 => Ok(()),
+            404 => Err(ExecError::UnknownExec { step, container, exec: exec.to_owned() }),
+            409 => Err(ExecError::Stopped { container }),
+            code => {
+                let body = std::mem::replace(output, Tail::new(0)).into_text();
+                Err(ExecError::Refused { step, container, code, body })
+            }
         }
     }
 
-    async fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Answer, String> {
-        let mut response = None;
-        let code = self.call(method, path, body, JSON_BYTES_MAX, &mut response).await?;
-        Ok(Answer { code, body: response.map_or_else(String::new, |(_, body)| body.into_text()) })
+    async fn inspect(&self, exec: &str) -> Result<Inspected, ExecError> {
+        let (step, container) = ("inspect", self.container.to_owned());
+        let path = format!("/exec/{exec}/json");
+        let Response { code, body } = self.request(Method::GET, &path, None).await.map_err(self.failed(step))?;
+        match code {
+            200 => self.parse(step, &body),
+            404 => Err(ExecError::UnknownExec { step, container, exec: exec.to_owned() }),
+            _ => Err(ExecError::Refused { step, container, code, body }),
+        }
     }
 
-    /// Sends a request on a connection of its own and returns the status code.
-    async fn call(
+    fn failed(&self, step: &'static str) -> impl FnOnce(RequestError) -> ExecError {
+        move |cause| ExecError::Request { step, container: self.container.to_owned(), cause }
+    }
+
+    fn parse<T: DeserializeOwned>(&self, step: &'static str, body: &str) -> Result<T, ExecError> {
+        let invalid = |cause| ExecError::InvalidResponse { step, container: self.container.to_owned(), cause };
+        serde_json::from_str(body).map_err(invalid)
+    }
+
+    async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response, RequestError> {
+        let mut received = Tail::new(JSON_BYTES_MAX);
+        let code = self.send(method, path, body, &mut received).await?;
+        Ok(Response { code, body: received.into_text() })
+    }
+
+    /// Sends a request on a connection of its own and returns the status code, which counts even if the body is
+    /// incomplete.
+    async fn send(
         &self,
-        method: &str,
+        method: Method,
         path: &str,
         body: Option<&Value>,
-        output_max: usize,
-        response: &mut Response,
-    ) -> Result<u16, String> {
-        let stream = self.connect().await?;
-        let body = body.map(Value::to_string).unwrap_or_default();
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: docker\r\nUser-Agent: Consul Health Check\r\n\
-             Content-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
-            body.len()
-        );
-        exchange(stream, request.as_bytes(), method, output_max, response).await?;
-        Ok(response.as_ref().map_or(0, |(head, _)| head.code))
+        received: &mut Tail,
+    ) -> Result<u16, RequestError> {
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(HOST, "docker")
+            .header(USER_AGENT, "Consul Health Check")
+            .header(CONTENT_TYPE, "application/json")
+            .header(CONNECTION, "close")
+            .body(body.map(Value::to_string).unwrap_or_default())?;
+        let stream = TokioIo::new(self.connect().await?);
+        let (mut sender, connection) =
+            http1::Builder::new().title_case_headers(true).handshake(stream).await.map_err(RequestError::Http)?;
+        let exchange = async {
+            let (head, mut body) = sender.send_request(request).await.map_err(RequestError::Http)?.into_parts();
+            while received.total() <= BODY_BYTES_MAX
+                && let Some(Ok(frame)) = body.frame().await
+            {
+                received.push(frame.data_ref().map_or(&[], |data| data));
+            }
+            Ok(head.status.as_u16())
+        };
+        let drive = async {
+            // The exchange gets the errors of the connection, and may have more of the body to read after its end.
+            let _ = connection.await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            code = exchange => code,
+            never = drive => never,
+        }
     }
 
     fn host(&self) -> &str {
         self.host.unwrap_or(DEFAULT_HOST)
     }
 
-    async fn connect(&self) -> Result<Box<dyn Stream>, String> {
-        let host = self.host();
-        match host.split_once("://") {
+    async fn connect(&self) -> Result<Box<dyn Stream>, RequestError> {
+        match self.host().split_once("://") {
             Some(("unix", path)) => match UnixStream::connect(path).await {
                 Ok(stream) => Ok(Box::new(stream)),
-                Err(error) => {
-                    let next = match error.kind() {
-                        io::ErrorKind::PermissionDenied => "add the agent's user to the socket's group",
-                        _ => "start Docker, or set DOCKER_HOST for the agent",
-                    };
-                    Err(format!("dial unix {path}: connect: {}; {next}", io_error(&error)))
-                }
+                Err(cause) => Err(RequestError::Socket { path: path.to_owned(), cause }),
             },
             Some(("tcp", address)) => Ok(Box::new(connect::open(address.trim_end_matches('/')).await?)),
-            _ => {
-                Err(format!("unable to parse docker host `{host}`; set DOCKER_HOST to unix:///path or tcp://host:port"))
-            }
+            _ => Err(RequestError::InvalidHost(self.host().to_owned())),
         }
     }
 }
 
-impl Answer {
-    fn parse<T: DeserializeOwned>(&self, step: &str, container: &str) -> Result<T, String> {
-        serde_json::from_str(&self.body)
-            .map_err(|error| format!("{step} exec response for container {container} cannot be parsed: {error}"))
+fn socket_advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => "add the agent's user to the socket's group",
+        _ => "start Docker, or set DOCKER_HOST for the agent",
     }
 }
 
-/// Go: `url.QueryEscape`.
-fn escape(text: &str) -> String {
-    form_urlencoded::byte_serialize(text.as_bytes()).collect()
+/// In Go's words if the connection was closed or broke.
+fn http_error(error: &hyper::Error) -> String {
+    match error.source().and_then(|source| source.downcast_ref()) {
+        Some(cause) => io_error(cause),
+        None if error.is_incomplete_message() => "EOF".to_owned(),
+        None => error.to_string(),
+    }
 }
 
 #[cfg(test)]
@@ -241,6 +307,9 @@ mod tests {
             let length = stream.read(&mut request).await.expect("a request");
             let request = String::from_utf8_lossy(&request[..length]).into_owned();
             inspections += usize::from(request.starts_with("GET"));
+            if request.contains("/silent/") {
+                continue;
+            }
             let (status, body) = answer(&request, inspections);
             // Output has no length: it ends with the connection.
             let head =
@@ -287,6 +356,7 @@ mod tests {
         fails("sick", "create exec failed for container sick at HOST with status 500: {\"message\":\"oh\"}").await;
         let text = "create exec response for container odd cannot be parsed: expected ident at line 1 column 2";
         fails("odd", text).await;
+        fails("silent", "create exec failed for container silent: EOF").await;
         fails("lost", "start exec failed for container lost: invalid exec id lost").await;
         fails("forgotten", "inspect exec failed for container forgotten: invalid exec id forgotten").await;
     }

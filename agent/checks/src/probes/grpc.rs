@@ -1,6 +1,7 @@
 //! gRPC checks: one call of `grpc.health.v1.Health/Check`. Request and response are a frame header of five bytes and a
 //! message of one field, so they are encoded by hand.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_store::command::CheckStatus::{self, Critical, Passing};
@@ -8,7 +9,7 @@ use http_body_util::BodyExt;
 use reqwest::header::HeaderMap;
 
 use super::clients::Clients;
-use super::go_errors::{deadline_exceeded, request_error};
+use super::go_errors::{cause_chain, deadline_exceeded, request_error};
 
 /// One byte of flags, four of length.
 const FRAME_HEADER: usize = 5;
@@ -16,6 +17,15 @@ const FRAME_HEADER: usize = 5;
 const RESPONSE_BYTES_MAX: usize = 4096;
 /// `ServingStatus.SERVING`
 const SERVING: u64 = 1;
+
+#[derive(Debug, thiserror::Error)]
+enum GrpcError {
+    #[error("set up the client: {}", cause_chain(.0))]
+    Client(Arc<reqwest::Error>),
+    /// A gRPC status other than `OK`, from the server or made by this client, as Go's gRPC prints it.
+    #[error("rpc error: code = {code} desc = {message}")]
+    Status { code: &'static str, message: String },
+}
 
 pub(crate) async fn run(
     clients: &Clients,
@@ -26,52 +36,52 @@ pub(crate) async fn run(
 ) -> (CheckStatus, String) {
     let (server, service) = target.split_once('/').unwrap_or((target, ""));
     let called = tokio::time::timeout(limit, call(clients, server, service, tls, skip_verify)).await;
-    match called.unwrap_or_else(|_| Err(failure("DeadlineExceeded", &deadline_exceeded(limit)))) {
+    match called.unwrap_or_else(|_| Err(error_status("DeadlineExceeded", &deadline_exceeded(limit)))) {
         Ok(SERVING) => (Passing, format!("gRPC check {target}: success")),
         Ok(_) => (Critical, format!("gRPC {target} serving status is not SERVING")),
-        Err(problem) => (Critical, problem),
+        Err(error) => (Critical, error.to_string()),
     }
 }
 
-/// An error as Go's gRPC prints it.
-fn failure(code: &str, text: &str) -> String {
-    format!("rpc error: code = {code} desc = {text}")
+fn error_status(code: &'static str, message: &str) -> GrpcError {
+    GrpcError::Status { code, message: message.to_owned() }
 }
 
 /// Returns the serving status.
-async fn call(clients: &Clients, server: &str, service: &str, tls: bool, skip_verify: bool) -> Result<u64, String> {
+async fn call(clients: &Clients, server: &str, service: &str, tls: bool, skip_verify: bool) -> Result<u64, GrpcError> {
     let scheme = if tls { "https" } else { "http" };
     let request = clients
-        .grpc(skip_verify)?
+        .grpc(skip_verify)
+        .map_err(GrpcError::Client)?
         .post(format!("{scheme}://{server}/grpc.health.v1.Health/Check"))
         .header("content-type", "application/grpc")
         .header("te", "trailers")
         .body(encode_request(service));
     let response = request.send().await.map_err(|problem| {
         let why = request_error(&problem, server);
-        failure("Unavailable", &format!("connection error: desc = {:?}", format!("transport: {why}")))
+        error_status("Unavailable", &format!("connection error: desc = {:?}", format!("transport: {why}")))
     })?;
     if !response.status().is_success() {
-        return Err(failure("Unknown", &format!("HTTP status {}", response.status().as_u16())));
+        return Err(error_status("Unknown", &format!("HTTP status {}", response.status().as_u16())));
     }
     // A response without a body has the status of the call in its headers.
     check_call_status(response.headers())?;
     let mut body = reqwest::Body::from(response);
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|problem| failure("Unavailable", &request_error(&problem, server)))?;
+        let frame = frame.map_err(|problem| error_status("Unavailable", &request_error(&problem, server)))?;
         match (frame.data_ref(), frame.trailers_ref()) {
             (Some(data), _) if bytes.len() + data.len() <= RESPONSE_BYTES_MAX => bytes.extend_from_slice(data),
-            (Some(_), _) => return Err(failure("ResourceExhausted", "the response is too long")),
+            (Some(_), _) => return Err(error_status("ResourceExhausted", "the response is too long")),
             (_, Some(trailers)) => check_call_status(trailers)?,
             _ => {}
         }
     }
-    parse_response(&bytes).ok_or_else(|| failure("Internal", "the response is not a HealthCheckResponse"))
+    parse_response(&bytes).ok_or_else(|| error_status("Internal", "the response is not a HealthCheckResponse"))
 }
 
 /// Returns the error of the call, if these headers have one.
-fn check_call_status(headers: &HeaderMap) -> Result<(), String> {
+fn check_call_status(headers: &HeaderMap) -> Result<(), GrpcError> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let code = match text("grpc-status") {
         None | Some("0") => return Ok(()),
@@ -82,7 +92,7 @@ fn check_call_status(headers: &HeaderMap) -> Result<(), String> {
         Some("16") => "Unauthenticated",
         Some(_) => "Unknown",
     };
-    Err(failure(code, text("grpc-message").unwrap_or_default()))
+    Err(error_status(code, text("grpc-message").unwrap_or_default()))
 }
 
 /// `HealthCheckRequest { service }` in its frame.

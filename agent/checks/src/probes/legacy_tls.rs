@@ -17,6 +17,7 @@ use shared_client::verifier::Verifier;
 use tokio::net::TcpStream;
 
 use super::connect;
+use super::tls_error::TlsError;
 
 /// The first policy has P-521, the second 3DES. Policies with both also offer DHE, which old servers prefer, with keys
 /// that s2n-tls refuses as too short.
@@ -60,7 +61,7 @@ impl LegacyTls {
         &self,
         address: &str,
         name: &ServerName<'_>,
-    ) -> Result<Option<TlsStream<TcpStream>>, String> {
+    ) -> Result<Option<TlsStream<TcpStream>>, TlsError> {
         // Server name indication has no IP addresses.
         let host = if let ServerName::DnsName(host) = name { host.as_ref() } else { "" };
         for policy in POLICIES {
@@ -72,24 +73,24 @@ impl LegacyTls {
                 Ok(stream) => return self.verify(&stream, name).map(|()| Some(stream)),
                 Err(error) if REFUSALS.contains(&error.kind()) => {}
                 Err(error) if error.name() == "S2N_ERR_CERT_UNTRUSTED" => {
-                    return Err(Failure::from_tls(&CertificateError::UnknownIssuer.into()).to_string());
+                    return Err(TlsError::Handshake(Failure::from_tls(&CertificateError::UnknownIssuer.into())));
                 }
-                Err(error) => return Err(format!("tls: {error}")),
+                Err(error) => return Err(TlsError::LegacyHandshake(error)),
             }
         }
         Ok(None)
     }
 
-    fn verify(&self, stream: &TlsStream<TcpStream>, name: &ServerName<'_>) -> Result<(), String> {
+    fn verify(&self, stream: &TlsStream<TcpStream>, name: &ServerName<'_>) -> Result<(), TlsError> {
         let Some(verifier) = &self.verifier else { return Ok(()) };
-        let chain = stream.as_ref().peer_cert_chain().map_err(|error| format!("tls: {error}"))?;
+        let chain = stream.as_ref().peer_cert_chain().map_err(TlsError::LegacyHandshake)?;
         let certificates: Vec<_> = chain.iter().flatten().collect();
         let certificates: Vec<_> = certificates.iter().flat_map(|one| one.der()).map(CertificateDer::from).collect();
         let Some((certificate, others)) = certificates.split_first() else {
-            return Err("tls: the server has no certificate".to_owned());
+            return Err(TlsError::NoCertificate);
         };
         let verified = verifier.verify_server_cert(certificate, others, name, &[], UnixTime::now());
-        verified.map(drop).map_err(|error| Failure::from_tls(&error).to_string())
+        verified.map(drop).map_err(|error| TlsError::Handshake(Failure::from_tls(&error)))
     }
 }
 
@@ -117,7 +118,7 @@ mod tests {
         let trusted = trusted.map(|path| vec![CertificateDer::from_pem_file(path).expect("a certificate")]);
         let client = LegacyTls::new(trusted).expect("a client");
         let name = ServerName::try_from(name).expect("a name");
-        let mut stream = client.connect(address, &name).await?.ok_or("refused")?;
+        let mut stream = client.connect(address, &name).await.map_err(|error| error.to_string())?.ok_or("refused")?;
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.expect("a reader");
         let mut answer = Vec::new();
         // The server closes without a TLS alert.
@@ -151,7 +152,7 @@ mod tests {
         let lines = BufReader::new(server.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
         let address = lines.filter_map(|line| line.strip_prefix("ACCEPT ").map(str::to_owned)).next();
         let address = address.expect("an address");
-        let other = Path::new("../../shared/tests/certificates/authority.pem");
+        let other = Path::new("../../shared/client/tests/certificates/authority.pem");
         let answers = [
             request(&address, None, "another").await,
             request(&address, Some(&certificate), "127.0.0.1").await,

@@ -1,4 +1,6 @@
 //! One run of each kind of check. Each returns the status and the output; `runner` repeats it.
+//!
+//! The error of a probe becomes the output of its check, so it is displayed in Go's words and with its cause.
 
 pub(super) mod alias;
 pub(super) mod clients;
@@ -12,3 +14,7 @@ mod legacy_tls;
 pub(super) mod script;
 #[cfg(test)]
 mod tests;
+mod tls_error;
+
+/// More of the body of a response is not read.
+const BODY_BYTES_MAX: u64 = 16 << 20;

@@ -20,10 +20,11 @@ use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
 use self::output::Output;
-use self::response::{Head, read_body, read_head};
-use self::url::Url;
+use self::response::{Head, ResponseError, read_body, read_head};
+use self::url::{Url, UrlError};
 use super::clients::{Clients, Stream};
-use super::connect;
+use super::connect::{self, DialError};
+use super::tls_error::TlsError;
 
 /// Go: its limit.
 const REDIRECTS_MAX: usize = 10;
@@ -33,10 +34,9 @@ const OWN_HEADERS: [&str; 5] = ["Content-Length", "Host", "Trailer", "Transfer-E
 const SECRET_HEADERS: [&str; 4] = ["authorization", "cookie", "cookie2", "www-authenticate"];
 
 pub(crate) async fn run(clients: &Clients, check: &Http, limit: Duration, output_max: usize) -> (CheckStatus, String) {
-    let critical = |problem: String| (CheckStatus::Critical, problem);
     let mut request = match Request::new(check) {
         Ok(request) => request,
-        Err(problem) => return critical(problem),
+        Err(error) => return (CheckStatus::Critical, error.to_string()),
     };
     let mut response = None;
     let ended = timeout(limit, request.follow(clients, output_max, &mut response)).await;
@@ -52,11 +52,41 @@ pub(crate) async fn run(clients: &Clients, check: &Http, limit: Duration, output
             format!("HTTP {} {}: {} Output: {}", check.method, check.url, head.status, output.into_text()),
         );
     }
-    let problem = match ended {
-        Ok(Err(problem)) => problem,
-        _ => "context deadline exceeded (Client.Timeout exceeded while awaiting headers)".to_owned(),
-    };
-    critical(format!("{} {:?}: {problem}", capitalised(&check.method), request.url.to_string()))
+    let error = ended.ok().and_then(Result::err).unwrap_or(HttpError::Timeout);
+    (CheckStatus::Critical, format!("{} {:?}: {error}", capitalised(&check.method), request.url.to_string()))
+}
+
+/// Why a check has no response.
+#[derive(Debug, thiserror::Error)]
+enum HttpError {
+    #[error("net/http: invalid method {0:?}")]
+    InvalidMethod(String),
+    #[error("parse {url:?}: {cause}")]
+    InvalidUrl { url: String, cause: UrlError },
+    #[error("unsupported protocol scheme {0:?}")]
+    UnsupportedScheme(String),
+    #[error("http: no Host in request URL")]
+    NoHost,
+    #[error(transparent)]
+    InvalidServerName(UrlError),
+    #[error("net/http: invalid header field name {0:?}")]
+    InvalidHeaderName(String),
+    #[error("net/http: invalid header field value {value:?} for key {name}")]
+    InvalidHeaderValue { name: String, value: String },
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Response(#[from] ResponseError),
+    #[error("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")]
+    Timeout,
+    #[error("{code} response missing Location header")]
+    MissingLocation { code: u16 },
+    #[error("failed to parse Location header {location:?}: parse {location:?}: {cause}")]
+    InvalidLocation { location: String, cause: UrlError },
+    #[error("stopped after {REDIRECTS_MAX} redirects")]
+    TooManyRedirects,
 }
 
 /// The next request: that of the check, or the one after a redirect.
@@ -71,34 +101,35 @@ struct Request<'a> {
 }
 
 /// Head and body, once the head has arrived.
-pub(super) type Response = Option<(Head, Output)>;
+type Response = Option<(Head, Output)>;
 
 impl<'a> Request<'a> {
-    fn new(check: &'a Http) -> Result<Self, String> {
+    fn new(check: &'a Http) -> Result<Self, HttpError> {
         if !is_token(&check.method) {
-            return Err(format!("net/http: invalid method {:?}", check.method));
+            return Err(HttpError::InvalidMethod(check.method.clone()));
         }
-        let url = Url::parse(&check.url).map_err(|problem| format!("parse {:?}: {problem}", check.url))?;
+        let url = Url::parse(&check.url).map_err(|cause| HttpError::InvalidUrl { url: check.url.clone(), cause })?;
         let (method, headers, origin) = (check.method.clone(), check.header.clone(), url.address());
         Ok(Self { check, method, url, headers, body: &check.body, origin })
     }
 
     /// Sends the request and follows redirects. Sets `response` once its head has arrived.
-    async fn follow(&mut self, clients: &Clients, output_max: usize, response: &mut Response) -> Result<(), String> {
+    async fn follow(&mut self, clients: &Clients, output_max: usize, response: &mut Response) -> Result<(), HttpError> {
         for _ in 0..REDIRECTS_MAX {
             self.send(clients, output_max, response).await?;
             let Some((head, _)) = response.take_if(|(head, _)| head.is_redirect()) else { return Ok(()) };
             let location = head.header("location").filter(|location| !location.is_empty());
-            let location = location.ok_or_else(|| format!("{} response missing Location header", head.code))?;
+            let location = location.ok_or(HttpError::MissingLocation { code: head.code })?;
             self.redirect(location, head.code >= 307)?;
         }
-        Err(format!("stopped after {REDIRECTS_MAX} redirects"))
+        Err(HttpError::TooManyRedirects)
     }
 
-    fn redirect(&mut self, location: &str, keeps_method: bool) -> Result<(), String> {
-        let to = self.url.join(location).map_err(|problem| {
-            format!("failed to parse Location header {location:?}: parse {location:?}: {problem}")
-        })?;
+    fn redirect(&mut self, location: &str, keeps_method: bool) -> Result<(), HttpError> {
+        let to = self
+            .url
+            .join(location)
+            .map_err(|cause| HttpError::InvalidLocation { location: location.to_owned(), cause })?;
         let from = std::mem::replace(&mut self.url, to);
         if !keeps_method {
             self.body = "";
@@ -121,25 +152,28 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
-    async fn send(&self, clients: &Clients, output_max: usize, response: &mut Response) -> Result<(), String> {
+    async fn send(&self, clients: &Clients, output_max: usize, response: &mut Response) -> Result<(), HttpError> {
         let is_tls = match self.url.scheme.as_str() {
             "http" => false,
             "https" => true,
-            other => return Err(format!("unsupported protocol scheme {other:?}")),
+            other => return Err(HttpError::UnsupportedScheme(other.to_owned())),
         };
         if self.url.host.is_empty() {
-            return Err("http: no Host in request URL".to_owned());
+            return Err(HttpError::NoHost);
         }
         let (request, address) = (self.encode()?, self.url.address());
         let stream: Box<dyn Stream> = match is_tls {
-            true => clients.connect_tls(&address, self.url.server_name()?, self.check.tls_skip_verify).await?,
+            true => {
+                let name = self.url.server_name().map_err(HttpError::InvalidServerName)?;
+                clients.connect_tls(&address, name, self.check.tls_skip_verify).await?
+            }
             false => Box::new(connect::open(&address).await?),
         };
         exchange(stream, &request, &self.method, output_max, response).await
     }
 
     /// Head and body, with the headers in Go's order. Consul: header names are case-sensitive here.
-    fn encode(&self) -> Result<Vec<u8>, String> {
+    fn encode(&self) -> Result<Vec<u8>, HttpError> {
         let own = |name: &str| {
             let value = self.headers.get(name).and_then(|values| values.first());
             value.map(|value| value.trim()).filter(|value| !value.is_empty())
@@ -161,11 +195,11 @@ impl<'a> Request<'a> {
         }
         for (name, values) in &headers {
             if !is_token(name) {
-                return Err(format!("net/http: invalid header field name {name:?}"));
+                return Err(HttpError::InvalidHeaderName(name.clone()));
             }
             for value in values {
                 if value.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t') {
-                    return Err(format!("net/http: invalid header field value {value:?} for key {name}"));
+                    return Err(HttpError::InvalidHeaderValue { name: name.clone(), value: value.clone() });
                 }
                 if !OWN_HEADERS.contains(&name.as_str()) {
                     add(name, value.trim());
@@ -181,13 +215,13 @@ impl<'a> Request<'a> {
 }
 
 /// Sends and reads concurrently, because some servers respond before they have read the request.
-pub(super) async fn exchange(
+async fn exchange(
     stream: Box<dyn Stream>,
     request: &[u8],
     method: &str,
     output_max: usize,
     response: &mut Response,
-) -> Result<(), String> {
+) -> Result<(), HttpError> {
     let (read, mut write) = tokio::io::split(stream);
     let mut read = BufReader::new(read);
     let send = async {

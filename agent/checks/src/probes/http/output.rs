@@ -5,10 +5,9 @@ use std::io::Write;
 use agent_runtime::output_tail::Tail;
 use flate2::write::MultiGzDecoder;
 
-/// More of a body is not read.
-const BODY_BYTES_MAX: u64 = 16 << 20;
+use crate::probes::BODY_BYTES_MAX;
 
-pub(in crate::probes) enum Output {
+pub(super) enum Output {
     Plain(Tail),
     Gzip(Box<MultiGzDecoder<Tail>>),
 }
@@ -38,11 +37,11 @@ impl Output {
         (tail.total() <= BODY_BYTES_MAX).then_some(())
     }
 
-    pub(in crate::probes) fn into_text(self) -> String {
+    pub(super) fn into_text(self) -> String {
         self.into_tail().into_text()
     }
 
-    pub(in crate::probes) fn into_tail(self) -> Tail {
+    fn into_tail(self) -> Tail {
         match self {
             Self::Plain(tail) => tail,
             Self::Gzip(mut decoder) => {

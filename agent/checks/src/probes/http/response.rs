@@ -1,6 +1,8 @@
 //! Parses HTTP/1 responses as leniently as Go's `net/http`: folded lines, any number of headers, any version, any bytes
 //! in names and values. Old services send such responses. hyper accepts only versions 1.0 and 1.1.
 
+use std::io;
+
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
 use super::output::Output;
@@ -15,9 +17,52 @@ const CHUNK_LINE_BYTES_MAX: u64 = 4096;
 /// Other headers are skipped.
 const KNOWN_HEADERS: [&str; 4] = ["content-encoding", "content-length", "location", "transfer-encoding"];
 
+/// Why there is no response.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ResponseError {
+    /// The server closed the connection without a byte.
+    #[error("EOF")]
+    Closed,
+    /// The status line could not be read.
+    #[error(transparent)]
+    FirstLine(HeadError),
+    #[error("net/http: HTTP/1.x transport connection broken: {0}")]
+    Broken(HeadError),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HeadError {
+    #[error("{}", io_error(.0))]
+    Read(io::Error),
+    #[error("unexpected EOF")]
+    Incomplete,
+    #[error("net/http: server response headers exceeded {HEAD_BYTES_MAX} bytes; aborted")]
+    TooLong,
+    #[error("net/http: too many 1xx informational responses")]
+    TooManyInformational,
+    #[error("malformed HTTP response {0:?}")]
+    StatusLine(String),
+    #[error("malformed HTTP status code {0:?}")]
+    StatusCode(String),
+    #[error("malformed HTTP version {0:?}")]
+    Version(String),
+    #[error("malformed MIME header initial line: {0}")]
+    FoldedFirstHeader(String),
+    #[error("malformed MIME header: missing colon: {0:?}")]
+    MissingColon(String),
+    #[error("unsupported transfer encoding: {0:?}")]
+    UnsupportedEncoding(String),
+    #[error("too many transfer encodings: {}", list(.0))]
+    SeveralEncodings(Vec<String>),
+    #[error("http: message cannot contain multiple Content-Length headers; got {}", list(.0))]
+    SeveralLengths(Vec<String>),
+    #[error("bad Content-Length {0:?}")]
+    InvalidLength(String),
+}
+
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::probes) struct Head {
-    pub(in crate::probes) code: u16,
+pub(super) struct Head {
+    pub(super) code: u16,
     /// Code and reason, as the server wrote them.
     pub(super) status: String,
     /// The response's headers that are in [`KNOWN_HEADERS`].
@@ -47,21 +92,20 @@ impl Head {
 }
 
 /// Reads the head of the response after up to five informational ones, with Go's errors.
-pub(super) async fn read_head(method: &str, from: &mut (impl AsyncBufRead + Unpin)) -> Result<Head, String> {
-    let broken = |why: String| format!("net/http: HTTP/1.x transport connection broken: {why}");
+pub(super) async fn read_head(method: &str, from: &mut (impl AsyncBufRead + Unpin)) -> Result<Head, ResponseError> {
     for _ in 0..=INFORMATIONAL_MAX {
         let mut lines = Lines { from: &mut *from, left: HEAD_BYTES_MAX };
-        let Some(line) = lines.next().await? else { return Err("EOF".to_owned()) };
-        let mut head = status_line(&line).map_err(broken)?;
-        read_headers(&mut lines, &mut head).await.map_err(broken)?;
+        let line = lines.next().await.map_err(ResponseError::FirstLine)?.ok_or(ResponseError::Closed)?;
+        let mut head = status_line(&line).map_err(ResponseError::Broken)?;
+        read_headers(&mut lines, &mut head).await.map_err(ResponseError::Broken)?;
         // A 101 that was not requested is the final response.
         if (100..200).contains(&head.code) && head.code != 101 {
             continue;
         }
-        head.framing = framing(&head, method, !line.starts_with("HTTP/1.0 ")).map_err(broken)?;
+        head.framing = framing(&head, method, !line.starts_with("HTTP/1.0 ")).map_err(ResponseError::Broken)?;
         return Ok(head);
     }
-    Err(broken("net/http: too many 1xx informational responses".to_owned()))
+    Err(ResponseError::Broken(HeadError::TooManyInformational))
 }
 
 /// Reads lines without their line ends, up to `left` bytes in all.
@@ -72,12 +116,12 @@ struct Lines<'a, R> {
 
 impl<R: AsyncBufRead + Unpin> Lines<'_, R> {
     /// `None` at the end of the connection.
-    async fn next(&mut self) -> Result<Option<String>, String> {
+    async fn next(&mut self) -> Result<Option<String>, HeadError> {
         let mut line = Vec::new();
-        let count = (&mut *self.from).take(self.left).read_until(b'\n', &mut line).await.map_err(|e| io_error(&e))?;
+        let count = (&mut *self.from).take(self.left).read_until(b'\n', &mut line).await.map_err(HeadError::Read)?;
         self.left -= count as u64;
         if self.left == 0 {
-            return Err(format!("net/http: server response headers exceeded {HEAD_BYTES_MAX} bytes; aborted"));
+            return Err(HeadError::TooLong);
         }
         let line = line.strip_suffix(b"\n").unwrap_or(&line);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -85,31 +129,31 @@ impl<R: AsyncBufRead + Unpin> Lines<'_, R> {
     }
 }
 
-fn status_line(line: &str) -> Result<Head, String> {
-    let (version, status) = line.split_once(' ').ok_or_else(|| format!("malformed HTTP response {line:?}"))?;
+fn status_line(line: &str) -> Result<Head, HeadError> {
+    let (version, status) = line.split_once(' ').ok_or_else(|| HeadError::StatusLine(line.to_owned()))?;
     let status = status.trim_start_matches(' ');
     let code = status.split(' ').next().unwrap_or_default();
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if code.len() != 3 || !is_number(code) {
-        return Err(format!("malformed HTTP status code {code:?}"));
+        return Err(HeadError::StatusCode(code.to_owned()));
     }
     let numbers = version.strip_prefix("HTTP/").and_then(|numbers| numbers.split_once('.'));
     if !numbers.is_some_and(|(major, minor)| is_number(major) && is_number(minor)) {
-        return Err(format!("malformed HTTP version {version:?}"));
+        return Err(HeadError::Version(version.to_owned()));
     }
     Ok(Head { code: code.parse().unwrap_or_default(), status: status.to_owned(), ..Head::default() })
 }
 
-async fn read_headers<R: AsyncBufRead + Unpin>(lines: &mut Lines<'_, R>, head: &mut Head) -> Result<(), String> {
+async fn read_headers<R: AsyncBufRead + Unpin>(lines: &mut Lines<'_, R>, head: &mut Head) -> Result<(), HeadError> {
     let (mut is_first, mut was_kept) = (true, false);
     loop {
-        let line = lines.next().await?.ok_or("unexpected EOF")?;
+        let line = lines.next().await?.ok_or(HeadError::Incomplete)?;
         if line.is_empty() {
             return Ok(());
         }
         let is_folded = line.starts_with([' ', '\t']);
         if is_folded && is_first {
-            return Err(format!("malformed MIME header initial line: {line}"));
+            return Err(HeadError::FoldedFirstHeader(line));
         }
         is_first = false;
         if is_folded {
@@ -123,7 +167,7 @@ async fn read_headers<R: AsyncBufRead + Unpin>(lines: &mut Lines<'_, R>, head: &
             continue;
         }
         let Some((name, value)) = line.split_once(':') else {
-            return Err(format!("malformed MIME header: missing colon: {line:?}"));
+            return Err(HeadError::MissingColon(line));
         };
         let kept = KNOWN_HEADERS.iter().find(|kept| kept.eq_ignore_ascii_case(name.trim_end()));
         was_kept = kept.is_some();
@@ -131,35 +175,35 @@ async fn read_headers<R: AsyncBufRead + Unpin>(lines: &mut Lines<'_, R>, head: &
     }
 }
 
-fn framing(head: &Head, method: &str, has_chunks: bool) -> Result<Framing, String> {
+fn framing(head: &Head, method: &str, has_chunks: bool) -> Result<Framing, HeadError> {
     let all =
-        |name: &str| head.headers.iter().filter(|(kept, _)| *kept == name).map(|(_, value)| value.as_str()).collect();
-    let (encodings, lengths): (Vec<&str>, Vec<&str>) = (all("transfer-encoding"), all("content-length"));
+        |name: &str| head.headers.iter().filter(|(kept, _)| *kept == name).map(|(_, value)| value.clone()).collect();
+    let (encodings, lengths): (Vec<String>, Vec<String>) = (all("transfer-encoding"), all("content-length"));
     let is_chunked = match encodings.as_slice() {
         _ if !has_chunks => false,
         [] => false,
         [one] if one.eq_ignore_ascii_case("chunked") => true,
-        [other] => return Err(format!("unsupported transfer encoding: {other:?}")),
-        several => return Err(format!("too many transfer encodings: {}", list(several))),
+        [other] => return Err(HeadError::UnsupportedEncoding(other.clone())),
+        _ => return Err(HeadError::SeveralEncodings(encodings)),
     };
     if lengths.iter().any(|length| *length != lengths[0]) {
-        return Err(format!("http: message cannot contain multiple Content-Length headers; got {}", list(&lengths)));
+        return Err(HeadError::SeveralLengths(lengths));
     }
     if method == "HEAD" || [204, 304].contains(&head.code) {
         return Ok(Framing::ContentLength(0));
     }
-    match lengths.first() {
+    match lengths.first().map(String::as_str) {
         _ if is_chunked => Ok(Framing::Chunked),
-        None | Some(&"") => Ok(Framing::UntilClose),
+        None | Some("") => Ok(Framing::UntilClose),
         Some(length) if length.bytes().all(|byte| byte.is_ascii_digit()) && length.parse::<i64>().is_ok() => {
             Ok(Framing::ContentLength(length.parse().unwrap_or_default()))
         }
-        Some(length) => Err(format!("bad Content-Length {length:?}")),
+        Some(length) => Err(HeadError::InvalidLength(length.to_owned())),
     }
 }
 
 /// As Go prints a list of texts.
-fn list(texts: &[&str]) -> String {
+fn list(texts: &[String]) -> String {
     format!("{texts:?}").replace("\", \"", "\" \"")
 }
 
@@ -210,7 +254,7 @@ mod tests {
             Ok(format!("{}|{}", head.status, output.into_text()))
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let read: Result<String, String> = runtime.block_on(read);
+        let read = runtime.block_on(read).map_err(|error: ResponseError| error.to_string());
         let broken = |why: &str| match why {
             "EOF" => why.to_owned(),
             why => format!("net/http: HTTP/1.x transport connection broken: {why}"),

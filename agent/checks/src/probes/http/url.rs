@@ -27,11 +27,31 @@ pub(super) struct Url {
     query: Option<String>,
 }
 
+/// Go's errors, without the URL.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UrlError {
+    #[error("net/url: invalid control character in URL")]
+    ControlCharacter,
+    #[error("missing protocol scheme")]
+    MissingScheme,
+    #[error("first path segment in URL cannot contain colon")]
+    ColonInPath,
+    #[error("missing ']' in host")]
+    UnclosedBracket,
+    #[error("invalid port {0:?} after host")]
+    InvalidPort(String),
+    #[error("invalid character {:?} in host name", .0.to_string())]
+    InvalidHost(char),
+    #[error("invalid URL escape {0:?}")]
+    InvalidEscape(String),
+    #[error("x509: {0:?} is not a valid server name")]
+    InvalidServerName(String),
+}
+
 impl Url {
-    /// Errors are Go's, without the URL.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, UrlError> {
         if text.bytes().any(|byte| byte.is_ascii_control()) {
-            return Err("net/url: invalid control character in URL".to_owned());
+            return Err(UrlError::ControlCharacter);
         }
         let text = text.split_once('#').map_or(text, |(text, _)| text);
         let (scheme, rest) = scheme(text)?;
@@ -41,7 +61,7 @@ impl Url {
         };
         let first = rest.split('/').next().unwrap_or_default();
         if scheme.is_empty() && first.contains(':') {
-            return Err("first path segment in URL cannot contain colon".to_owned());
+            return Err(UrlError::ColonInPath);
         }
         let url = Self { scheme, query, ..Self::default() };
         let Some(rest) = rest.strip_prefix("//") else { return Ok(Self { path: escaped(rest)?, ..url }) };
@@ -57,7 +77,7 @@ impl Url {
     }
 
     /// Resolves the `Location` of a redirect.
-    pub(super) fn join(&self, location: &str) -> Result<Self, String> {
+    pub(super) fn join(&self, location: &str) -> Result<Self, UrlError> {
         let to = Self::parse(location)?;
         if !to.scheme.is_empty() || !to.host.is_empty() {
             let scheme = if to.scheme.is_empty() { self.scheme.clone() } else { to.scheme };
@@ -89,11 +109,11 @@ impl Url {
     }
 
     /// The name that the server's certificate must have.
-    pub(super) fn server_name(&self) -> Result<ServerName<'static>, String> {
+    pub(super) fn server_name(&self) -> Result<ServerName<'static>, UrlError> {
         let address = self.address();
         let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host).trim_matches(['[', ']']);
         let host = host.split('%').next().unwrap_or(host).trim_end_matches('.');
-        ServerName::try_from(host.to_owned()).map_err(|_| format!("x509: {host:?} is not a valid server name"))
+        ServerName::try_from(host.to_owned()).map_err(|_| UrlError::InvalidServerName(host.to_owned()))
     }
 
     /// The value of the `Host` header. Without the zone of an IPv6 address, which has no meaning on other hosts.
@@ -136,10 +156,10 @@ impl fmt::Display for Url {
 }
 
 /// Splits off the scheme, in lower case.
-fn scheme(text: &str) -> Result<(String, &str), String> {
+fn scheme(text: &str) -> Result<(String, &str), UrlError> {
     let is_part = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
     match text.split_once(':') {
-        Some(("", _)) => Err("missing protocol scheme".to_owned()),
+        Some(("", _)) => Err(UrlError::MissingScheme),
         Some((scheme, rest))
             if scheme.starts_with(|c: char| c.is_ascii_alphabetic()) && scheme.chars().all(is_part) =>
         {
@@ -149,22 +169,22 @@ fn scheme(text: &str) -> Result<(String, &str), String> {
     }
 }
 
-fn checked_host(host: &str) -> Result<String, String> {
+fn checked_host(host: &str) -> Result<String, UrlError> {
     let (name, port) = match host.rfind(']') {
         Some(end) if host.starts_with('[') => host.split_at(end + 1),
-        _ if host.starts_with('[') => return Err("missing ']' in host".to_owned()),
+        _ if host.starts_with('[') => return Err(UrlError::UnclosedBracket),
         _ => host.split_at(host.rfind(':').unwrap_or(host.len())),
     };
     let is_port =
         port.is_empty() || port.strip_prefix(':').is_some_and(|port| port.bytes().all(|b| b.is_ascii_digit()));
     if !is_port {
-        return Err(format!("invalid port {port:?} after host"));
+        return Err(UrlError::InvalidPort(port.to_owned()));
     }
     let name = if name.starts_with('[') { name.replacen("%25", "%", 1) } else { name.to_owned() };
     let is_fine = |c: char| !c.is_ascii() || is_plain(c as u8) || HOST.contains(&(c as u8));
     let name_alone = if name.starts_with('[') { name.replacen('%', "", 1) } else { name.clone() };
     match name_alone.chars().find(|c| !is_fine(*c)) {
-        Some(wrong) => Err(format!("invalid character {:?} in host name", wrong.to_string())),
+        Some(wrong) => Err(UrlError::InvalidHost(wrong)),
         None => Ok(format!("{name}{port}")),
     }
 }
@@ -174,20 +194,16 @@ fn is_plain(byte: u8) -> bool {
 }
 
 /// The path to be sent: as given if it is validly escaped, otherwise escaped here.
-fn escaped(path: &str) -> Result<String, String> {
+fn escaped(path: &str) -> Result<String, UrlError> {
     let plain = unescaped(path)?;
     let is_valid = |byte: u8| is_plain(byte) || PATH.contains(&byte) || ESCAPED_PATH.contains(&byte);
     if path.bytes().all(is_valid) {
         return Ok(path.to_owned());
     }
-    let escape = |byte: u8| match byte {
-        byte if is_plain(byte) || PATH.contains(&byte) => char::from(byte).to_string(),
-        byte => format!("%{byte:02X}"),
-    };
-    Ok(plain.into_iter().map(escape).collect())
+    Ok(shared_go::url::path_bytes(&plain))
 }
 
-fn unescaped(text: &str) -> Result<Vec<u8>, String> {
+fn unescaped(text: &str) -> Result<Vec<u8>, UrlError> {
     let digit = |byte: Option<&u8>| byte.and_then(|byte| char::from(*byte).to_digit(16));
     let bytes = text.as_bytes();
     let (mut plain, mut at) = (Vec::with_capacity(bytes.len()), 0);
@@ -199,7 +215,7 @@ fn unescaped(text: &str) -> Result<Vec<u8>, String> {
         }
         let (Some(high), Some(low)) = (digit(bytes.get(at + 1)), digit(bytes.get(at + 2))) else {
             let wrong = String::from_utf8_lossy(&bytes[at..bytes.len().min(at + 3)]);
-            return Err(format!("invalid URL escape {wrong:?}"));
+            return Err(UrlError::InvalidEscape(wrong.into_owned()));
         };
         plain.push((high << 4 | low) as u8);
         at += 3;
@@ -247,7 +263,7 @@ mod tests {
 
     #[test]
     fn invalid_urls_have_gos_errors() {
-        let check = |text: &str, why: &str| assert_eq!(Url::parse(text), Err(why.to_owned()), "{text}");
+        let check = |text: &str, why: &str| assert_eq!(Url::parse(text).expect_err(text).to_string(), why, "{text}");
         check("http://h/a\tb", "net/url: invalid control character in URL");
         check("::bad", "missing protocol scheme");
         check("127.0.0.1:80/x", "first path segment in URL cannot contain colon");

@@ -1,0 +1,26 @@
+//! Why an HTTPS check has no TLS connection, with rustls or with the client for old servers.
+
+use shared_client::Failure;
+
+use super::connect::DialError;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TlsError {
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    /// Also a certificate that is not trusted.
+    #[error("{0}")]
+    Handshake(Failure),
+    #[cfg(not(feature = "legacy-tls"))]
+    #[error("{0}; this program is built without TLS 1.0, TLS 1.1 and the cipher suites of that time")]
+    LegacyDisabled(Failure),
+    #[cfg(feature = "legacy-tls")]
+    #[error("set up the client: {0}")]
+    LegacyClient(std::sync::Arc<s2n_tls::error::Error>),
+    #[cfg(feature = "legacy-tls")]
+    #[error("tls: {0}")]
+    LegacyHandshake(s2n_tls::error::Error),
+    #[cfg(feature = "legacy-tls")]
+    #[error("tls: the server has no certificate")]
+    NoCertificate,
+}
