@@ -15,6 +15,7 @@ mod unquote;
 use regex_lite::Regex;
 use serde_json::Value;
 
+pub use self::scalar::ScalarError;
 pub use self::schema::{CHECK, INSTANCE, NODE, SERVICE, SERVICE_NODE, Schema};
 
 /// Maximum length of an expression in bytes, far above what people and programs write.
@@ -35,9 +36,9 @@ pub enum Error {
     #[error("Invalid match operator {operator:?} for selector {selector:?}")]
     Operator { operator: &'static str, selector: String },
     #[error("Failed to coerce value {value:?} for selector {selector:?}: {reason}")]
-    Value { value: String, selector: String, reason: String },
+    Value { value: String, selector: String, reason: ScalarError },
     #[error("Failed to compile regular expression {pattern:?}: {reason}")]
-    Pattern { pattern: String, reason: String },
+    Pattern { pattern: String, reason: regex::Error },
 }
 
 impl Error {
@@ -172,7 +173,7 @@ fn compile_comparison(comparison: Comparison, schema: &'static Schema, patterns:
     if !field.allows(operator) {
         return Err(Error::Operator { operator: operator.name(), selector: path() });
     }
-    let invalid = |reason: String| Error::Value { value: value.clone(), selector: path(), reason };
+    let invalid = |reason| Error::Value { value: value.clone(), selector: path(), reason };
     let operand = match (operator, field) {
         (Operator::IsEmpty | Operator::IsNotEmpty, _) => Operand::None,
         (Operator::Matches | Operator::NotMatches, _) => Operand::Pattern(Box::new(compile_regex(value, patterns)?)),

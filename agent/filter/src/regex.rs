@@ -18,29 +18,43 @@ const ASCII_CLASSES: &[&str] = &[
     "xdigit",
 ];
 
-/// Compiles a pattern that is only matched: its groups capture nothing. The error is Go's message.
-pub fn compile(pattern: &str) -> Result<Regex, String> {
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// Go refuses the pattern too. `part` is the part of it that Go quotes.
+    #[error("error parsing regexp: {reason}: `{part}`")]
+    Syntax { reason: &'static str, part: String },
+    #[error("error parsing regexp: more than {GROUPS_MAX} groups")]
+    TooManyGroups,
+    /// The pattern is too large, or uses what `regex_lite` lacks, such as Unicode classes.
+    #[error("error parsing regexp: {}", .0.to_string().replace('\n', " "))]
+    Unsupported(regex_lite::Error),
+}
+
+impl Error {
+    fn syntax(reason: &'static str, part: &str) -> Self {
+        Self::Syntax { reason, part: part.to_owned() }
+    }
+}
+
+/// Compiles a pattern that is only matched: its groups capture nothing.
+pub fn compile(pattern: &str) -> Result<Regex, Error> {
     build(pattern, BYTES_MAX, None)
 }
 
 /// Compiles one of `count` patterns that are kept together, and share a memory limit.
-pub(super) fn compile_one_of(pattern: &str, count: usize) -> Result<Regex, String> {
+pub(super) fn compile_one_of(pattern: &str, count: usize) -> Result<Regex, Error> {
     build(pattern, BYTES_MAX.min(TOTAL_BYTES_MAX / count.max(1)), None)
 }
 
 /// Like [`compile`], with groups that capture.
-pub fn compile_with_groups(pattern: &str) -> Result<Regex, String> {
+pub fn compile_with_groups(pattern: &str) -> Result<Regex, Error> {
     build(pattern, BYTES_MAX, Some(0))
 }
 
-fn build(pattern: &str, bytes_max: usize, groups: Option<usize>) -> Result<Regex, String> {
-    let build = |translated: String| {
-        let built = RegexBuilder::new(&translated).size_limit(bytes_max).build();
-        built.map_err(|error| error.to_string().replace('\n', " "))
-    };
+fn build(pattern: &str, bytes_max: usize, groups: Option<usize>) -> Result<Regex, Error> {
     let translator =
         Translator { pattern, at: 0, out: String::new(), groups, last_ascii_class_end: pattern.rfind(":]") };
-    translator.translate().and_then(build).map_err(|reason| format!("error parsing regexp: {reason}"))
+    RegexBuilder::new(&translator.translate()?).size_limit(bytes_max).build().map_err(Error::Unsupported)
 }
 
 /// The item before a repetition operator.
@@ -64,7 +78,7 @@ struct Translator<'a> {
 }
 
 impl<'a> Translator<'a> {
-    fn translate(mut self) -> Result<String, String> {
+    fn translate(mut self) -> Result<String, Error> {
         // The largest product of nested counts in the current group, and in those around it.
         let (mut product, mut around) = (1, Vec::new());
         let mut previous = Previous::None;
@@ -84,7 +98,7 @@ impl<'a> Translator<'a> {
                 '(' => {}
                 ')' => {
                     previous = Previous::Atom(product);
-                    product = around.pop().ok_or_else(|| format!("unexpected ): `{}`", self.pattern))?;
+                    product = around.pop().ok_or_else(|| Error::syntax("unexpected )", self.pattern))?;
                     self.out.push(next);
                 }
                 '[' => self.class(start)?,
@@ -95,7 +109,7 @@ impl<'a> Translator<'a> {
                 _ => self.literal(next),
             }
         }
-        if around.is_empty() { Ok(self.out) } else { Err(format!("missing closing ): `{}`", self.pattern)) }
+        if around.is_empty() { Ok(self.out) } else { Err(Error::syntax("missing closing )", self.pattern)) }
     }
 
     fn rest(&self) -> &'a str {
@@ -114,8 +128,8 @@ impl<'a> Translator<'a> {
     }
 
     /// An error that quotes the pattern from `start` to here.
-    fn error(&self, reason: &str, start: usize) -> String {
-        format!("{reason}: `{}`", &self.pattern[start..self.at])
+    fn error(&self, reason: &'static str, start: usize) -> Error {
+        Error::syntax(reason, &self.pattern[start..self.at])
     }
 
     fn literal(&mut self, character: char) {
@@ -148,7 +162,7 @@ impl<'a> Translator<'a> {
     }
 
     /// Writes the operator that begins at `start`, and returns the product of its count and those nested in it.
-    fn repeat(&mut self, previous: Previous, start: usize, (least, most): (u32, Option<u32>)) -> Result<u32, String> {
+    fn repeat(&mut self, previous: Previous, start: usize, (least, most): (u32, Option<u32>)) -> Result<u32, Error> {
         let nested = match previous {
             Previous::None => return Err(self.error("missing argument to repetition operator", start)),
             Previous::Repetition(from, _) => return Err(self.error("invalid nested repetition operator", from)),
@@ -163,7 +177,7 @@ impl<'a> Translator<'a> {
     }
 
     /// Reads what follows `(`. False: it opens no group, as `(?i)`.
-    fn open_group(&mut self, start: usize) -> Result<bool, String> {
+    fn open_group(&mut self, start: usize) -> Result<bool, Error> {
         if self.accept("?P<") {
             let name = self.rest().split_once('>').map(|(name, _)| name);
             self.at += name.map_or(self.rest().len(), |name| name.len() + 1);
@@ -178,12 +192,12 @@ impl<'a> Translator<'a> {
         self.out.push_str(if self.groups.is_some() { "(" } else { "(?:" });
         self.groups = self.groups.map(|count| count + 1);
         if self.groups > Some(GROUPS_MAX) {
-            return Err(format!("more than {GROUPS_MAX} groups"));
+            return Err(Error::TooManyGroups);
         }
         Ok(true)
     }
 
-    fn flags(&mut self, start: usize) -> Result<bool, String> {
+    fn flags(&mut self, start: usize) -> Result<bool, Error> {
         let (mut sign, mut flags) = ("", String::new());
         let mut lacks_flag = false;
         loop {
@@ -205,7 +219,7 @@ impl<'a> Translator<'a> {
     }
 
     /// Reads what follows a backslash outside of a class.
-    fn escape(&mut self, start: usize) -> Result<(), String> {
+    fn escape(&mut self, start: usize) -> Result<(), Error> {
         if self.accept("Q") {
             let text = self.rest().split_once(r"\E").map_or(self.rest(), |(text, _)| text);
             self.at += text.len();
@@ -226,8 +240,8 @@ impl<'a> Translator<'a> {
         true
     }
 
-    fn escaped_character(&mut self, start: usize) -> Result<char, String> {
-        let character = match self.next().ok_or("trailing backslash at end of expression: ``")? {
+    fn escaped_character(&mut self, start: usize) -> Result<char, Error> {
+        let character = match self.next().ok_or_else(|| Error::syntax("trailing backslash at end of expression", ""))? {
             // A single digit other than 0 would be a backreference.
             digit @ '0'..='7' if digit == '0' || self.rest().starts_with(|next: char| next.is_digit(8)) => {
                 self.at += self.rest().chars().take(2).take_while(|next| next.is_digit(8)).count();
@@ -255,7 +269,7 @@ impl<'a> Translator<'a> {
     }
 
     /// Reads what follows `[`.
-    fn class(&mut self, start: usize) -> Result<(), String> {
+    fn class(&mut self, start: usize) -> Result<(), Error> {
         let opening = if self.accept("^") { "[^" } else { "[" };
         self.out.push_str(opening);
         // A closing bracket in first position is literal.
@@ -268,7 +282,7 @@ impl<'a> Translator<'a> {
         }
     }
 
-    fn class_item(&mut self, class_start: usize) -> Result<(), String> {
+    fn class_item(&mut self, class_start: usize) -> Result<(), Error> {
         let start = self.at;
         let named = self.rest().strip_prefix("[:").filter(|_| Some(start) < self.last_ascii_class_end);
         if let Some((name, _)) = named.and_then(|rest| rest.split_once(":]")) {
@@ -294,7 +308,7 @@ impl<'a> Translator<'a> {
         Ok(())
     }
 
-    fn class_character(&mut self, class_start: usize) -> Result<char, String> {
+    fn class_character(&mut self, class_start: usize) -> Result<char, Error> {
         let start = self.at;
         match self.next() {
             None => Err(self.error("missing closing ]", class_start)),
@@ -311,7 +325,7 @@ mod tests {
     #[test]
     fn invalid_patterns_get_gos_error_message() {
         let check = |pattern: &str, reason: &str| {
-            assert_eq!(compile(pattern).map(|_| ()), Err(format!("error parsing regexp: {reason}")));
+            assert_eq!(compile(pattern).expect_err(pattern).to_string(), format!("error parsing regexp: {reason}"));
         };
         check("(", "missing closing ): `(`");
         check("[]a](b", "missing closing ): `[]a](b`");

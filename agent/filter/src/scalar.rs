@@ -1,21 +1,32 @@
 //! Integers and booleans as Go parses them (`strconv`), with its error messages.
 
+/// A value that does not have the type of its selector.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ScalarError {
+    #[error("strconv.ParseInt: parsing {0:?}: invalid syntax")]
+    NotInteger(String),
+    #[error("strconv.ParseInt: parsing {0:?}: value out of range")]
+    OutOfRange(String),
+    #[error("strconv.ParseBool: parsing {0:?}: invalid syntax")]
+    NotBool(String),
+}
+
 /// Go's `ParseInt` with base 0: the prefix selects the base, and underscores may separate digits.
-pub(super) fn parse_int(text: &str) -> Result<i64, String> {
-    let error = |reason: &str| format!("strconv.ParseInt: parsing {text:?}: {reason}");
+pub(super) fn parse_int(text: &str) -> Result<i64, ScalarError> {
+    let invalid = || ScalarError::NotInteger(text.to_owned());
     let (is_negative, rest) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
         Some(b'+') => (false, &text[1..]),
         _ => (false, text),
     };
-    let (base, digits) = split_base(rest).ok_or_else(|| error("invalid syntax"))?;
+    let (base, digits) = split_base(rest).ok_or_else(invalid)?;
     let mut magnitude: u128 = 0;
     for digit in digits.bytes().filter(|byte| *byte != b'_') {
-        let digit = char::from(digit).to_digit(base).ok_or_else(|| error("invalid syntax"))?;
+        let digit = char::from(digit).to_digit(base).ok_or_else(invalid)?;
         magnitude = (magnitude * u128::from(base) + u128::from(digit)).min(u128::from(u64::MAX));
     }
     let number = i128::try_from(magnitude).map(|magnitude| if is_negative { -magnitude } else { magnitude });
-    number.ok().and_then(|number| i64::try_from(number).ok()).ok_or_else(|| error("value out of range"))
+    number.ok().and_then(|number| i64::try_from(number).ok()).ok_or_else(|| ScalarError::OutOfRange(text.to_owned()))
 }
 
 /// Splits a number into base and digits. None without digits or with a misplaced underscore.
@@ -33,11 +44,11 @@ fn split_base(text: &str) -> Option<(u32, &str)> {
 }
 
 /// Go's `ParseBool`.
-pub(super) fn parse_bool(text: &str) -> Result<bool, String> {
+pub(super) fn parse_bool(text: &str) -> Result<bool, ScalarError> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(format!("strconv.ParseBool: parsing {text:?}: invalid syntax")),
+        _ => Err(ScalarError::NotBool(text.to_owned())),
     }
 }
 
@@ -49,7 +60,7 @@ mod tests {
     fn integers_parse_as_in_go() {
         let check = |text: &str, expected: Result<i64, &str>| {
             let expected = expected.map_err(|reason| format!("strconv.ParseInt: parsing {text:?}: {reason}"));
-            assert_eq!(parse_int(text), expected);
+            assert_eq!(parse_int(text).map_err(|error| error.to_string()), expected);
         };
         check("6379", Ok(6379));
         check("-1", Ok(-1));

@@ -19,8 +19,7 @@ pub struct InvalidFilter {
     /// `node`, `service` or `tag`.
     pub which: &'static str,
     pub filter: String,
-    /// Go's error text where it is known.
-    pub reason: String,
+    pub reason: regex::Error,
 }
 
 pub fn compile(which: &'static str, filter: &str) -> Result<Regex, InvalidFilter> {
