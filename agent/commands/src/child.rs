@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::task::Poll;
 use std::time::Duration;
 
-use agent_runtime::subprocess::{failure, shell_words, start_error};
+use agent_runtime::subprocess::{self, check_exit, shell_words};
 use rustix::process::{
     Pid, Signal, WaitOptions, kill_process, set_child_subreaper, set_parent_process_death_signal, waitpid,
 };
@@ -85,13 +85,13 @@ fn ignored_signals() -> u64 {
 pub(super) struct Child(tokio::process::Child);
 
 impl Child {
-    /// Starts the words as one line for the shell, or as a program with its arguments. Errors have the texts of Go.
+    /// Starts the words as one line for the shell, or as a program with its arguments.
     pub(super) fn start(
         words: &[String],
         has_shell: bool,
         (name, value): (&str, &str),
         input: Stdio,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, subprocess::Error> {
         let line;
         let words = if has_shell {
             line = shell_words(&words.join(" "));
@@ -99,7 +99,7 @@ impl Child {
         } else {
             words
         };
-        let [program, arguments @ ..] = words else { return Err("the program has no name".to_owned()) };
+        let [program, arguments @ ..] = words else { return Err(subprocess::Error::NoName) };
         let mut command = Command::new(program);
         // Consul leaves the child alone if the command itself is killed.
         #[expect(unsafe_code, reason = "one system call between fork and exec, which allocates nothing")]
@@ -107,7 +107,7 @@ impl Child {
             command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::TERM))?));
         }
         let child = command.args(arguments).env(name, value).stdin(input).spawn();
-        child.map(Self).map_err(|error| start_error(program, &error))
+        child.map(Self).map_err(|cause| subprocess::Error::Start { program: program.clone(), cause })
     }
 
     /// None when it has ended.
@@ -123,11 +123,8 @@ impl Child {
     }
 
     /// Waits for its end. The error says how it failed. Cancel-safe.
-    pub(super) async fn ended(&mut self) -> Result<(), String> {
-        match self.0.wait().await {
-            Ok(exit) => failure(exit).map_or(Ok(()), Err),
-            Err(error) => Err(error.to_string()),
-        }
+    pub(super) async fn ended(&mut self) -> Result<(), subprocess::Error> {
+        check_exit(self.0.wait().await)
     }
 
     pub(super) fn signal(&self, signal: Signal) {

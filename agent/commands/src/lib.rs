@@ -258,6 +258,11 @@ impl Output {
         Self { stderr: text.into(), code: 1, ..Self::default() }
     }
 
+    /// Exit code 1 and the error on standard error. The texts of Consul's commands include their causes.
+    fn from_error(error: impl std::error::Error) -> Self {
+        Self::failure(error.to_string())
+    }
+
     /// Commands return `Err` to stop early. Both variants hold their output.
     fn from_result(result: Result<Self, Self>) -> Self {
         match result {

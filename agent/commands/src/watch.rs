@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use agent_watch::{Plan, Progress, Request, Response, refuse_unknown};
+use agent_watch::{Plan, Progress, Request, Response, ResponseError, refuse_unknown};
 use serde_json::{Map, Value};
 use shared_api::query;
 use shared_client::Client;
@@ -46,6 +46,15 @@ pub(super) const WATCH: Command = Command {
 const END_TIME: Duration = Duration::from_secs(5);
 /// A response that takes longer is given up. Agents wait up to 10 minutes for a change, and a sixteenth more.
 const RESPONSE_TIME: Duration = Duration::from_secs(660);
+
+/// Why a request gave no value. It is sent again after a pause.
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error(transparent)]
+    Request(#[from] shared_client::Error),
+    #[error(transparent)]
+    Response(#[from] ResponseError),
+}
 
 async fn watch(call: &Call) -> Result<Output, Output> {
     let plan = plan(call)?;
@@ -114,8 +123,8 @@ fn plan(call: &Call) -> Result<Plan, Output> {
             parameters.insert("passingonly".to_owned(), is_on.into());
         }
     }
-    let plan = Plan::parse(&mut parameters).map_err(Output::failure)?;
-    refuse_unknown(&parameters).map_err(Output::failure)?;
+    let plan = Plan::parse(&mut parameters).map_err(Output::from_error)?;
+    refuse_unknown(&parameters).map_err(Output::from_error)?;
     Ok(plan)
 }
 
@@ -124,25 +133,25 @@ async fn next(client: &Client, plan: &Plan, progress: &mut Progress) -> (u64, by
     loop {
         let response = get(client, plan.request(progress.index())).await;
         let index = response.as_ref().map_or(0, |response| response.index);
-        match response.and_then(|response| progress.accept(plan, &response)) {
+        match response.and_then(|response| Ok(progress.accept(plan, &response)?)) {
             Ok(Some(value)) => return (index, value),
             Ok(None) => {}
             Err(error) => {
                 let pause = progress.fail();
                 let retry = shared_go::duration::format(pause);
-                print_error(&format!("Watch errored: type={} error={error:?} retry={retry}", plan.name));
+                print_error(&format!("Watch errored: type={} error={:?} retry={retry}", plan.name, error.to_string()));
                 sleep(pause).await;
             }
         }
     }
 }
 
-async fn get(client: &Client, Request { path, parameters }: Request) -> Result<Response, String> {
+async fn get(client: &Client, Request { path, parameters }: Request) -> Result<Response, ReadError> {
     let request = parameters.iter().fold(client.get(&path), |request, (name, value)| request.query(name, value));
-    let answer = request.within(RESPONSE_TIME).send_any().await.map_err(|error| error.to_string())?;
+    let answer = request.within(RESPONSE_TIME).send_any().await?;
     let index = answer.header(query::INDEX).and_then(|index| index.parse().ok()).unwrap_or(0);
     let status = answer.status();
-    let body = answer.bytes().await.map_err(|error| error.to_string())?;
+    let body = answer.bytes().await?;
     Ok(Response { status, index, body: body.into() })
 }
 

@@ -62,7 +62,7 @@ pub fn validate(paths: &[String], format: Option<&str>, host: &Host) -> Result<L
     // The agent reports a wrong watch when it starts, as Consul does.
     agent_watch::definition::parse_all(&loaded.config.watches).map_err(|error| {
         let mut refusal = Refusal::default();
-        refusal.add(&error);
+        refusal.add(&error.to_string());
         Errors::Refused(refusal)
     })?;
     Ok(loaded)

@@ -49,9 +49,9 @@ pub struct Subprocess {
 impl Program<'_> {
     /// Starts the program with one pipe for standard output and errors, which keeps their order. Errors have the texts of
     /// Go.
-    pub fn start(self) -> Result<Subprocess, String> {
-        let [name, arguments @ ..] = self.words else { return Err("the program has no name".to_owned()) };
-        let failed = |error: io::Error| start_error(name, &error);
+    pub fn start(self) -> Result<Subprocess, Error> {
+        let [name, arguments @ ..] = self.words else { return Err(Error::NoName) };
+        let failed = |cause| Error::Start { program: name.clone(), cause };
         let (read, write) = io::pipe().map_err(failed)?;
         let both = write.try_clone().map_err(failed)?;
         let mut command = Command::new(name);
@@ -164,8 +164,27 @@ pub fn shell_words(line: &str) -> [String; 3] {
     [shell.unwrap_or_else(|| "/bin/sh".to_owned()), "-c".to_owned(), line.to_owned()]
 }
 
-/// Why a program did not start, in the words of Go.
-pub fn start_error(program: &str, error: &io::Error) -> String {
+/// Why a program did not succeed, in the words of Go.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the program has no name")]
+    NoName,
+    #[error("{}", start_error(.program, .cause))]
+    Start { program: String, cause: io::Error },
+    /// The program may still run.
+    #[error(transparent)]
+    Wait(io::Error),
+    #[error("{}", failure(*.0).unwrap_or_default())]
+    Failed(ExitStatus),
+}
+
+/// Turns the result of waiting for a program into an error, unless the program succeeded.
+pub fn check_exit(ended: io::Result<ExitStatus>) -> Result<(), Error> {
+    let exit = ended.map_err(Error::Wait)?;
+    if exit.success() { Ok(()) } else { Err(Error::Failed(exit)) }
+}
+
+fn start_error(program: &str, error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::NotFound if !program.contains('/') => {
             format!("exec: {program:?}: executable file not found in $PATH")
@@ -175,7 +194,7 @@ pub fn start_error(program: &str, error: &io::Error) -> String {
 }
 
 /// How a program failed, in the words of Go: `exit status 3`, `signal: killed`. None if it did not.
-pub fn failure(exit: ExitStatus) -> Option<String> {
+fn failure(exit: ExitStatus) -> Option<String> {
     let name = match exit.signal() {
         None => return exit.code().filter(|code| *code != 0).map(|code| format!("exit status {code}")),
         Some(1) => "hangup",
@@ -244,7 +263,7 @@ mod tests {
         let check = |words: &[&str], expected: &str| {
             let words: Vec<String> = words.iter().map(ToString::to_string).collect();
             let error = Program { words: &words, ..Program::default() }.start().map(|_| ()).expect_err("not there");
-            assert_eq!(error, expected);
+            assert_eq!(error.to_string(), expected);
         };
         check(&["no-such-program-here"], "exec: \"no-such-program-here\": executable file not found in $PATH");
         check(&["/no/such"], "fork/exec /no/such: no such file or directory");

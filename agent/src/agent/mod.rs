@@ -351,7 +351,7 @@ async fn reload(
 
 /// Parses the watches, and warns of those in Consul's deprecated form.
 fn watch_definitions(config: &Config) -> Result<Vec<agent_watch::Definition>, String> {
-    let definitions = agent_watch::definition::parse_all(&config.watches)?;
+    let definitions = agent_watch::definition::parse_all(&config.watches).map_err(|error| error.to_string())?;
     if definitions.iter().any(|definition| matches!(definition.handler, agent_watch::definition::Handler::Shell(_))) {
         tracing::warn!(target: "agent", "{}", agent_watch::definition::DEPRECATED_HANDLER);
     }

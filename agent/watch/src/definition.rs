@@ -1,10 +1,11 @@
-//! PURE: the entries of `watches` in the configuration. Errors have Consul's texts.
+//! PURE: the entries of `watches` in the configuration.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use super::error::{DefinitionError, ParameterError};
 use super::plan::{Plan, refuse_unknown, text, texts};
 
 /// Consul's warning for entries with `handler`.
@@ -43,29 +44,29 @@ pub struct HttpHandler {
 }
 
 /// Parses all entries, or returns the first error.
-pub fn parse_all(entries: &[Value]) -> Result<Vec<Definition>, String> {
+pub fn parse_all(entries: &[Value]) -> Result<Vec<Definition>, DefinitionError> {
     entries.iter().map(Definition::parse).collect()
 }
 
 impl Definition {
-    fn parse(entry: &Value) -> Result<Self, String> {
+    fn parse(entry: &Value) -> Result<Self, DefinitionError> {
         let mut remaining = entry.as_object().cloned().unwrap_or_default();
         let kind = remaining.remove("handler_type").unwrap_or_else(|| "script".into());
         if kind != "http" && kind != "script" {
             let kind = kind.as_str().map_or_else(|| kind.to_string(), str::to_owned);
-            return Err(format!("Handler type '{kind}' not recognized"));
+            return Err(DefinitionError::UnknownHandlerType(kind));
         }
         let is_http = kind == "http";
         let parsed = parse_parts(&mut remaining, is_http)
-            .map_err(|reason| format!("Failed to parse watch ({}): {reason}", without_secrets(entry)))?;
+            .map_err(|cause| DefinitionError::Parameter { entry: Box::new(without_secrets(entry)), cause })?;
         let Parts { plan, http, args, line, timeout } = parsed;
         let given = usize::from(is_http) + usize::from(args.is_some()) + usize::from(line.is_some());
         let handler = match (http, args, line) {
-            _ if given > 1 => return Err("Only one watch handler allowed".to_owned()),
+            _ if given > 1 => return Err(DefinitionError::SeveralHandlers),
             (Some(http), ..) => Handler::Http(http),
             (_, Some(args), _) => Handler::Program(args),
             (.., Some(line)) => Handler::Shell(line),
-            _ => return Err("Must define a watch handler".to_owned()),
+            _ => return Err(DefinitionError::NoHandler),
         };
         let default = if is_http { HTTP_TIMEOUT } else { PROGRAM_TIMEOUT };
         Ok(Self { plan, handler, timeout: timeout.unwrap_or(default) })
@@ -80,13 +81,13 @@ struct Parts {
     timeout: Option<Duration>,
 }
 
-fn parse_parts(remaining: &mut Map<String, Value>, is_http: bool) -> Result<Parts, String> {
+fn parse_parts(remaining: &mut Map<String, Value>, is_http: bool) -> Result<Parts, ParameterError> {
     let mut timeout = timeout(remaining)?;
     let mut http = None;
     if is_http {
         let config = remaining.remove("http_handler_config");
-        let config = config.ok_or("Handler type 'http' requires 'http_handler_config' to be set")?;
-        let parsed = parse_http(config).map_err(|error| format!("Failed to parse 'http_handler_config': {error}"))?;
+        let config = config.ok_or(ParameterError::NoHttpConfig)?;
+        let parsed = parse_http(config).map_err(|error| ParameterError::InHttpConfig(Box::new(error)))?;
         timeout = parsed.1.or(timeout);
         http = Some(parsed.0);
     }
@@ -97,26 +98,26 @@ fn parse_parts(remaining: &mut Map<String, Value>, is_http: bool) -> Result<Part
     Ok(Parts { plan, http, args: args.filter(|args| !args.is_empty()), line, timeout })
 }
 
-fn timeout(from: &mut Map<String, Value>) -> Result<Option<Duration>, String> {
+fn timeout(from: &mut Map<String, Value>) -> Result<Option<Duration>, ParameterError> {
     let Some(text) = text(from, "timeout")? else { return Ok(None) };
-    shared_go::duration::parse(&text).map(Some).map_err(|error| format!("Failed to parse timeout: {error}"))
+    shared_go::duration::parse(&text).map(Some).map_err(ParameterError::Timeout)
 }
 
 /// The handler and its time limit.
-fn parse_http(config: Value) -> Result<(HttpHandler, Option<Duration>), String> {
+fn parse_http(config: Value) -> Result<(HttpHandler, Option<Duration>), ParameterError> {
     // HCL: a block is a list with one object.
     let config = match config {
         Value::Array(mut list) if list.len() == 1 => list.swap_remove(0),
         other => other,
     };
-    let Value::Object(mut config) = config else { return Err("expected a map".to_owned()) };
-    let url = text(&mut config, "path")?.ok_or("Requires 'path' to be set")?;
+    let Value::Object(mut config) = config else { return Err(ParameterError::ConfigNotMap) };
+    let url = text(&mut config, "path")?.ok_or(ParameterError::NoPath)?;
     let method = text(&mut config, "method")?.unwrap_or_else(|| "POST".to_owned());
     let timeout = timeout(&mut config)?;
     let tls_skip_verify = match config.remove("tls_skip_verify") {
         None | Some(Value::Null) => false,
         Some(Value::Bool(skip)) => skip,
-        Some(_) => return Err("'tls_skip_verify' expected type 'bool'".to_owned()),
+        Some(_) => return Err(ParameterError::SkipVerifyNotBool),
     };
     let mut headers = BTreeMap::new();
     let header = match config.remove("header") {
@@ -132,7 +133,7 @@ fn parse_http(config: Value) -> Result<(HttpHandler, Option<Duration>), String> 
                 headers.insert(name, values);
             }
         }
-        _ => return Err("'header' expected a map".to_owned()),
+        _ => return Err(ParameterError::HeaderNotMap),
     }
     refuse_unknown(&config)?;
     Ok((HttpHandler { url, method, headers, tls_skip_verify }, timeout))
@@ -159,7 +160,7 @@ mod tests {
 
     #[track_caller]
     fn refused(entry: Value, expected: &str) {
-        assert_eq!(parse_all(&[entry]).expect_err("a bad watch"), expected);
+        assert_eq!(parse_all(&[entry]).expect_err("a bad watch").to_string(), expected);
     }
 
     fn handler(entry: Value) -> (Handler, u64) {
@@ -201,7 +202,7 @@ mod tests {
         );
         let http = |config: Value, reason: &str| {
             let entry = json!({"type": "nodes", "handler_type": "http", "http_handler_config": config});
-            let error = parse_all(&[entry]).expect_err("a bad handler");
+            let error = parse_all(&[entry]).expect_err("a bad handler").to_string();
             assert!(error.ends_with(&format!("): Failed to parse 'http_handler_config': {reason}")), "{error}");
         };
         http(json!({}), "Requires 'path' to be set");

@@ -5,6 +5,7 @@
 //! `definition` reads the entries of the configuration, and [`Watches`] runs them: a task for each, which calls `handler`.
 
 pub mod definition;
+mod error;
 mod handler;
 mod plan;
 mod progress;
@@ -12,6 +13,7 @@ mod runner;
 mod value;
 
 pub use self::definition::Definition;
+pub use self::error::{DefinitionError, ParameterError, ResponseError};
 pub use self::plan::{Plan, Request, Response, refuse_unknown};
 pub use self::progress::Progress;
 pub use self::runner::{Api, Watches};

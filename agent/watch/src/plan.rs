@@ -1,7 +1,8 @@
-//! PURE: the plan of a watch: its parameters, and the requests that it sends. Errors have Consul's texts.
+//! PURE: the plan of a watch: its parameters, and the requests that it sends.
 
 use serde_json::{Map, Value};
 
+use super::error::{ParameterError, ResponseError};
 use super::value::{self, Shape};
 
 /// A request to the HTTP API. Neither path nor parameters are escaped.
@@ -34,10 +35,10 @@ pub struct Plan {
 
 impl Plan {
     /// Removes the parameters of the watch from `from`. The caller checks the remaining ones with [`refuse_unknown`].
-    pub fn parse(from: &mut Map<String, Value>) -> Result<Self, String> {
+    pub fn parse(from: &mut Map<String, Value>) -> Result<Self, ParameterError> {
         let datacenter = text(from, "datacenter")?;
         let token = text(from, "token")?;
-        let name = text(from, "type")?.ok_or("Watch type must be specified")?;
+        let name = text(from, "type")?.ok_or(ParameterError::NoType)?;
         let mut parameters = Vec::new();
         let (path, shape) = match name.as_str() {
             "key" => (key_path(text(from, "key")?, "key")?, &value::KEY),
@@ -48,7 +49,7 @@ impl Plan {
             "services" => ("/v1/catalog/services".to_owned(), &value::SERVICES),
             "nodes" => ("/v1/catalog/nodes".to_owned(), &value::NODES),
             "service" => {
-                let service = text(from, "service")?.ok_or("Must specify a single service to watch")?;
+                let service = text(from, "service")?.ok_or(ParameterError::NoSubject("service"))?;
                 parameters.extend(texts(from, "tag")?.into_iter().map(|tag| ("tag", tag)));
                 if flag(from, "passingonly")? {
                     parameters.push(("passing", "1".to_owned()));
@@ -60,7 +61,7 @@ impl Plan {
                 parameters.extend(text(from, "name")?.map(|name| ("name", name)));
                 ("/v1/event/list".to_owned(), &value::EVENTS)
             }
-            other => return Err(format!("Unsupported watch type: {other}")),
+            other => return Err(ParameterError::UnsupportedType(other.to_owned())),
         };
         if name != "event" && flag(from, "stale")? {
             parameters.push(("stale", String::new()));
@@ -83,29 +84,28 @@ impl Plan {
     }
 
     /// The value of a response as handlers get it.
-    pub fn value(&self, response: &Response) -> Result<Value, String> {
+    pub fn value(&self, response: &Response) -> Result<Value, ResponseError> {
         match response.status {
             200 => {}
             404 if self.may_be_missing => return Ok(Value::Null),
             status => {
-                let text = String::from_utf8_lossy(&response.body);
-                return Err(format!("Unexpected response code: {status} ({})", text.trim_end()));
+                let body = String::from_utf8_lossy(&response.body).trim_end().to_owned();
+                return Err(ResponseError::Status { status, body });
             }
         }
-        let value = serde_json::from_slice(&response.body).map_err(|error| format!("decode the response: {error}"))?;
+        let value = serde_json::from_slice(&response.body).map_err(ResponseError::Decode)?;
         Ok(self.shape.apply(value))
     }
 }
 
 /// Refuses parameters that no part of the watch has taken.
-pub fn refuse_unknown(remaining: &Map<String, Value>) -> Result<(), String> {
-    let names: Vec<&str> = remaining.keys().map(String::as_str).collect();
-    if names.is_empty() { Ok(()) } else { Err(format!("Invalid parameters: [{}]", names.join(" "))) }
+pub fn refuse_unknown(remaining: &Map<String, Value>) -> Result<(), ParameterError> {
+    if remaining.is_empty() { Ok(()) } else { Err(ParameterError::Unknown(remaining.keys().cloned().collect())) }
 }
 
 /// The path of a key or prefix. Consul: a slash at the start does not count, and several in a row are one.
-fn key_path(key: Option<String>, what: &str) -> Result<String, String> {
-    let key = key.ok_or_else(|| format!("Must specify a single {what} to watch"))?;
+fn key_path(key: Option<String>, what: &'static str) -> Result<String, ParameterError> {
+    let key = key.ok_or(ParameterError::NoSubject(what))?;
     let mut path = format!("/v1/kv/{}", key.strip_prefix('/').unwrap_or(&key));
     while path.contains("//") {
         path = path.replace("//", "/");
@@ -113,42 +113,42 @@ fn key_path(key: Option<String>, what: &str) -> Result<String, String> {
     Ok(path)
 }
 
-fn checks_path(service: Option<String>, state: Option<String>) -> Result<String, String> {
+fn checks_path(service: Option<String>, state: Option<String>) -> Result<String, ParameterError> {
     match (service, state) {
-        (Some(_), Some(_)) => Err("Cannot specify service and state".to_owned()),
+        (Some(_), Some(_)) => Err(ParameterError::ServiceAndState),
         (Some(service), None) => Ok(format!("/v1/health/checks/{service}")),
         (None, state) => Ok(format!("/v1/health/state/{}", state.as_deref().unwrap_or("any"))),
     }
 }
 
 /// Takes a text. Consul: an empty one counts as absent.
-pub(super) fn text(from: &mut Map<String, Value>, name: &str) -> Result<Option<String>, String> {
+pub(super) fn text(from: &mut Map<String, Value>, name: &str) -> Result<Option<String>, ParameterError> {
     match from.shift_remove(name) {
         None => Ok(None),
         Some(Value::String(text)) => Ok(Some(text).filter(|text| !text.is_empty())),
-        Some(_) => Err(format!("Expecting {name} to be a string")),
+        Some(_) => Err(ParameterError::WrongType { name: name.to_owned(), expected: "string" }),
     }
 }
 
-fn flag(from: &mut Map<String, Value>, name: &str) -> Result<bool, String> {
+fn flag(from: &mut Map<String, Value>, name: &str) -> Result<bool, ParameterError> {
     match from.shift_remove(name) {
         None => Ok(false),
         Some(Value::Bool(on)) => Ok(on),
-        Some(_) => Err(format!("Expecting {name} to be a boolean")),
+        Some(_) => Err(ParameterError::WrongType { name: name.to_owned(), expected: "boolean" }),
     }
 }
 
 /// Takes a list of texts, or a single one.
-pub(super) fn texts(from: &mut Map<String, Value>, name: &str) -> Result<Vec<String>, String> {
+pub(super) fn texts(from: &mut Map<String, Value>, name: &str) -> Result<Vec<String>, ParameterError> {
     let list = match from.shift_remove(name) {
         None => return Ok(Vec::new()),
         Some(Value::String(text)) => return Ok(vec![text]),
         Some(Value::Array(list)) => list,
-        Some(_) => return Err(format!("Expecting {name} to be a string or []string")),
+        Some(_) => return Err(ParameterError::WrongType { name: name.to_owned(), expected: "string or []string" }),
     };
-    let text = |(at, value): (usize, Value)| match value {
+    let text = |(index, value): (usize, Value)| match value {
         Value::String(text) => Ok(text),
-        _ => Err(format!("Index {at} of {name} expected to be string")),
+        _ => Err(ParameterError::WrongItemType { name: name.to_owned(), index }),
     };
     list.into_iter().enumerate().map(text).collect()
 }
@@ -159,7 +159,7 @@ mod tests {
 
     use super::*;
 
-    fn parse(parameters: Value) -> Result<Plan, String> {
+    fn parse(parameters: Value) -> Result<Plan, ParameterError> {
         let Value::Object(mut parameters) = parameters else { panic!("no object") };
         let plan = Plan::parse(&mut parameters)?;
         refuse_unknown(&parameters)?;
@@ -176,7 +176,7 @@ mod tests {
 
     #[track_caller]
     fn refused(parameters: Value, expected: &str) {
-        assert_eq!(parse(parameters).expect_err("a bad watch"), expected);
+        assert_eq!(parse(parameters).expect_err("a bad watch").to_string(), expected);
     }
 
     #[test]
@@ -215,11 +215,12 @@ mod tests {
     fn a_missing_key_is_null_and_other_failures_are_errors() {
         let response = |status, body: &str| Response { status, index: 1, body: body.into() };
         let key = parse(json!({"type": "key", "key": "a"})).expect("a good watch");
-        assert_eq!(key.value(&response(404, "")), Ok(Value::Null));
+        let error = |plan: &Plan, status, body| plan.value(&response(status, body)).expect_err(body).to_string();
+        assert_eq!(key.value(&response(404, "")).expect("no key yet"), Value::Null);
         let text = "Unexpected response code: 500 (No cluster leader)";
-        assert_eq!(key.value(&response(500, "No cluster leader\n")), Err(text.to_owned()));
-        assert!(key.value(&response(200, "[")).expect_err("no JSON").starts_with("decode the response: EOF"));
+        assert_eq!(error(&key, 500, "No cluster leader\n"), text);
+        assert!(error(&key, 200, "[").starts_with("decode the response: EOF"));
         let nodes = parse(json!({"type": "nodes"})).expect("a good watch");
-        assert_eq!(nodes.value(&response(404, "")), Err("Unexpected response code: 404 ()".to_owned()));
+        assert_eq!(error(&nodes, 404, ""), "Unexpected response code: 404 ()");
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::Value;
 
+use super::error::ResponseError;
 use super::plan::{Plan, Response};
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -30,7 +31,7 @@ impl Progress {
     }
 
     /// Takes a response. Returns its value, encoded as one line of JSON, if it is new. After an error call [`Self::fail`].
-    pub fn accept(&mut self, plan: &Plan, response: &Response) -> Result<Option<Bytes>, String> {
+    pub fn accept(&mut self, plan: &Plan, response: &Response) -> Result<Option<Bytes>, ResponseError> {
         let mut value = plan.value(response)?;
         self.failures = 0;
         // An index that went back is that of a restored snapshot or of another server. Indexes of events have no order.
@@ -42,7 +43,7 @@ impl Progress {
                 return Ok(None);
             }
         }
-        let mut line = shared_go::json::encode(&value, false).map_err(|error| format!("encode the value: {error}"))?;
+        let mut line = shared_go::json::encode(&value, false).map_err(ResponseError::Encode)?;
         line.push(b'\n');
         if self.value.as_ref().is_some_and(|before| *before == line) {
             return Ok(None);
@@ -120,7 +121,7 @@ mod tests {
         assert!(progress.accept(&plan, &bad).is_err());
         let pauses: Vec<u64> = (0..9).map(|_| progress.fail().as_secs()).collect();
         assert_eq!((pauses, progress.index()), (vec![1, 2, 4, 8, 16, 32, 60, 60, 60], None));
-        assert_eq!(progress.accept(&plan, &response(6, &value)), Ok(None));
+        assert_eq!(progress.accept(&plan, &response(6, &value)).expect("a good response"), None);
         assert_eq!(progress.fail(), PAUSE_MIN);
     }
 
@@ -151,8 +152,8 @@ mod tests {
             assert!(progress.accept(&plan, &response(5, &value)).expect("a good response").is_some());
             progress.restart(&plan);
             assert_eq!(
-                progress.accept(&plan, &response(5, &value)).map(|new| new.is_some()),
-                Ok(is_repeated),
+                progress.accept(&plan, &response(5, &value)).expect("a good response").is_some(),
+                is_repeated,
                 "{kind}"
             );
         }

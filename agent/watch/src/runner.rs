@@ -115,7 +115,7 @@ impl Watch {
                 }
                 Some((_, Err(error))) => {
                     let retry = progress.fail();
-                    tracing::error!(target: "agent.watch.watch", r#type = %plan.name, error,
+                    tracing::error!(target: "agent.watch.watch", r#type = %plan.name, %error,
                         retry = %shared_go::duration::format(retry), "Watch errored");
                     retry
                 }

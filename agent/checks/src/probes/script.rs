@@ -17,15 +17,15 @@ pub(crate) async fn run(
 ) -> (CheckStatus, String) {
     let mut script = match (Program { words: args, descriptors, ..Program::default() }).start() {
         Ok(started) => started,
-        Err(problem) => {
-            warn!(target: "agent", check = %id, error = %problem, "Check failed to start");
-            return (CheckStatus::Critical, problem);
+        Err(error) => {
+            warn!(target: "agent", check = %id, error = %error, "Check failed to start");
+            return (CheckStatus::Critical, error.to_string());
         }
     };
     let mut tail = Tail::new(output_max);
     match timeout(limit, script.ended(&mut tail)).await {
         Ok(Ok(exit)) => (status(exit.code()), tail.into_output()),
-        Ok(Err(problem)) => (CheckStatus::Critical, problem.to_string()),
+        Ok(Err(error)) => (CheckStatus::Critical, error.to_string()),
         Err(_) => timed_out(id, limit, &tail.into_output()),
     }
 }

@@ -9,6 +9,7 @@ mod semaphore;
 use std::process::Stdio;
 use std::time::Duration;
 
+use agent_runtime::subprocess;
 use rustix::process::Signal;
 use serde_json::Value;
 use shared_go::flags::{Flag, Kind};
@@ -306,7 +307,7 @@ async fn end_child(options: &Options<'_>, mut child: Child) {
     report(&ended);
 }
 
-fn report(ended: &Result<(), String>) {
+fn report(ended: &Result<(), subprocess::Error>) {
     if let Err(error) = ended {
         print_error(&format!("Error running handler: {error}"));
     }

@@ -112,7 +112,9 @@ impl Settings {
             None => shell_words(&job.command).to_vec(),
         };
         tracing::info!(target: "agent", script = words.last().map_or("", String::as_str), "remote exec script");
-        let mut command = Program { words: &words, descriptors: self.descriptors, ..Program::default() }.start()?;
+        let mut command = Program { words: &words, descriptors: self.descriptors, ..Program::default() }
+            .start()
+            .map_err(|error| error.to_string())?;
         self.send_output(announcement, job, &mut command).await?;
         let exit = command.ended(&mut Tail::new(0)).await.map_err(|error| error.to_string())?;
         // Go: -1 after a signal.

@@ -1,5 +1,6 @@
 //! Handlers that are HTTP servers. They get the value as the body of a request, which is never repeated.
 
+use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -17,22 +18,57 @@ use crate::definition::HttpHandler;
 /// The part of a response that is read. Its end is logged.
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
+/// Why a handler did not respond, in the words of Go.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HttpError {
+    #[error("set up the client: {0}")]
+    Client(Arc<reqwest::Error>),
+    #[error("net/http: invalid method {0:?}")]
+    InvalidMethod(String),
+    #[error("net/http: invalid header field name {0:?}")]
+    InvalidHeaderName(String),
+    #[error("net/http: invalid header field value for key {0:?}")]
+    InvalidHeaderValue(String),
+    #[error("{0}: unsupported protocol scheme \"\"")]
+    InvalidUrl(Operation),
+    /// The handler may have got the value.
+    #[error("{0}: {1}")]
+    Failed(Operation, Failure),
+    /// The handler may have got the value.
+    #[error("{0}: context deadline exceeded")]
+    Timeout(Operation),
+}
+
+/// A request as Go names it in errors: `Post "URL"`.
+#[derive(Debug)]
+pub(super) struct Operation {
+    method: String,
+    url: String,
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (first, rest) = self.method.split_at(self.method.chars().next().map_or(0, char::len_utf8));
+        write!(f, "{first}{} {:?}", rest.to_lowercase(), self.url)
+    }
+}
+
 /// One client that verifies certificates and one that does not, built when first needed.
 #[derive(Default)]
-pub(super) struct Clients([OnceLock<Result<Client, String>>; 2]);
+pub(super) struct Clients([OnceLock<Result<Client, Arc<reqwest::Error>>>; 2]);
 
 impl Clients {
-    fn get(&self, skip_verify: bool) -> Result<&Client, String> {
+    fn get(&self, skip_verify: bool) -> Result<&Client, HttpError> {
         let client = self.0[usize::from(skip_verify)].get_or_init(|| {
             let verifier = if skip_verify { Verifier::insecure() } else { Verifier::system() };
             let tls = Arc::new(verifier).into_config().with_no_client_auth();
             let builder = Client::builder().pool_max_idle_per_host(0).tls_backend_preconfigured(tls);
-            builder.build().map_err(|error| format!("set up the client: {error}"))
+            builder.build().map_err(Arc::new)
         });
-        client.as_ref().map_err(Clone::clone)
+        client.as_ref().map_err(|error| HttpError::Client(Arc::clone(error)))
     }
 
-    /// Sends the value and returns the status of the response. Errors have the texts of Go.
+    /// Sends the value and returns the status of the response.
     pub(super) async fn send(
         &self,
         handler: &HttpHandler,
@@ -40,18 +76,16 @@ impl Clients {
         index: u64,
         value: Bytes,
         tail: &mut Tail,
-    ) -> Result<StatusCode, String> {
+    ) -> Result<StatusCode, HttpError> {
         let (method, url) = (&handler.method, &handler.url);
-        let (first, rest) = method.split_at(method.chars().next().map_or(0, char::len_utf8));
-        let failed = |reason: String| format!("{first}{} {url:?}: {reason}", rest.to_lowercase());
-        let target = Url::parse(url).map_err(|_| failed("unsupported protocol scheme \"\"".to_owned()))?;
+        let operation = || Operation { method: method.clone(), url: url.clone() };
+        let target = Url::parse(url).map_err(|_| HttpError::InvalidUrl(operation()))?;
         let address = shared_go::addr::host_port(
             target.host_str().unwrap_or_default().trim_matches(['[', ']']),
             target.port_or_known_default().unwrap_or(80),
         );
         let host = target.host_str().unwrap_or_default().to_owned();
-        let method = Method::from_bytes(method.as_bytes())
-            .map_err(|_| format!("net/http: invalid method {:?}", handler.method))?;
+        let method = Method::from_bytes(method.as_bytes()).map_err(|_| HttpError::InvalidMethod(method.clone()))?;
         let request = self.get(handler.tls_skip_verify)?.request(method, target).headers(headers(handler, index)?);
         let exchange = async {
             let response = request.body(value).send().await?;
@@ -60,24 +94,26 @@ impl Clients {
             Ok(status)
         };
         match timeout(limit, exchange).await {
-            Ok(result) => {
-                result.map_err(|error: reqwest::Error| failed(Failure::from_chain(&error, &address, &host).to_string()))
-            }
-            Err(_) => Err(failed("context deadline exceeded".to_owned())),
+            Ok(result) => result.map_err(|error: reqwest::Error| {
+                HttpError::Failed(operation(), Failure::from_chain(&error, &address, &host))
+            }),
+            Err(_) => Err(HttpError::Timeout(operation())),
         }
     }
 }
 
 /// Consul: configured headers are added to its own.
-fn headers(handler: &HttpHandler, index: u64) -> Result<HeaderMap, String> {
+fn headers(handler: &HttpHandler, index: u64) -> Result<HeaderMap, HttpError> {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(HeaderName::from_static(query::INDEX), index.into());
     for (name, values) in &handler.headers {
-        let invalid = |what: &str| format!("net/http: invalid header field {what} {name:?}");
-        let header = HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid("name"))?;
+        let header = HeaderName::from_bytes(name.as_bytes()).map_err(|_| HttpError::InvalidHeaderName(name.clone()))?;
         for value in values {
-            headers.append(&header, HeaderValue::from_str(value).map_err(|_| invalid("value for key"))?);
+            headers.append(
+                &header,
+                HeaderValue::from_str(value).map_err(|_| HttpError::InvalidHeaderValue(name.clone()))?,
+            );
         }
     }
     Ok(headers)

@@ -8,8 +8,8 @@ use agent_runtime::subprocess::shell_words;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
-use self::http::Clients;
-use self::program::Programs;
+use self::http::{Clients, HttpError};
+use self::program::{ProgramError, Programs};
 use super::definition::{Definition, Handler};
 
 /// Consul: the bytes of output that are logged.
@@ -55,15 +55,15 @@ impl Caller {
     }
 }
 
-fn log_program(watch_handler: &str, result: &Result<(), String>, tail: Tail) {
+fn log_program(watch_handler: &str, result: &Result<(), ProgramError>, tail: Tail) {
     if let Err(error) = result {
-        tracing::error!(target: "agent", watch_handler, error, "Failed to run watch handler");
+        tracing::error!(target: "agent", watch_handler, %error, "Failed to run watch handler");
     }
     tracing::debug!(target: "agent", watch_handler, output = tail.into_output(), "watch handler output");
 }
 
 /// Returns whether the server accepted the value.
-fn log_response(watch: &str, result: &Result<reqwest::StatusCode, String>, tail: Tail) -> bool {
+fn log_response(watch: &str, result: &Result<reqwest::StatusCode, HttpError>, tail: Tail) -> bool {
     let output = tail.into_output();
     match result {
         Ok(status) if status.is_success() => {
@@ -71,7 +71,7 @@ fn log_response(watch: &str, result: &Result<reqwest::StatusCode, String>, tail:
             return true;
         }
         Ok(status) => tracing::error!(target: "agent", watch, %status, output, "http watch handler failed with output"),
-        Err(error) => tracing::error!(target: "agent", watch, error, "Failed to invoke http watch handler"),
+        Err(error) => tracing::error!(target: "agent", watch, %error, "Failed to invoke http watch handler"),
     }
     false
 }

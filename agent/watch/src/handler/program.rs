@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agent_runtime::output_tail::Tail;
-use agent_runtime::subprocess::{Program, failure};
+use agent_runtime::subprocess::{self, Program, check_exit};
 use bytes::Bytes;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
@@ -15,6 +15,17 @@ const STARTING_MAX: usize = 16;
 const STARTING_TIME: Duration = Duration::from_secs(2);
 /// How long a program has to end once it was asked to. Then it is killed.
 const TERMINATION_TIME: Duration = Duration::from_secs(2);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ProgramError {
+    #[error(transparent)]
+    Failed(#[from] subprocess::Error),
+    #[error("timed out after {}", shared_go::duration::format(*.0))]
+    Timeout(Duration),
+    /// The program was terminated, or not started.
+    #[error("the agent ends")]
+    Shutdown,
+}
 
 pub(super) struct Programs {
     descriptors: Option<u64>,
@@ -34,10 +45,10 @@ impl Programs {
         input: Bytes,
         tail: &mut Tail,
         end: &CancellationToken,
-    ) -> Result<(), String> {
+    ) -> Result<(), ProgramError> {
         let permit = self.permit().await;
         if end.is_cancelled() {
-            return Err("the agent ends".to_owned());
+            return Err(ProgramError::Shutdown);
         }
         let environment = [("CONSUL_INDEX", index.to_string())];
         let mut program = Program { words, environment: &environment, input, descriptors: self.descriptors }.start()?;
@@ -47,12 +58,9 @@ impl Programs {
             let mut permit = Some(permit);
             loop {
                 tokio::select! {
-                    ended = &mut ended => return match ended {
-                        Ok(exit) => failure(exit).map_or(Ok(()), Err),
-                        Err(error) => Err(error.to_string()),
-                    },
-                    () = &mut deadline => break format!("timed out after {}", shared_go::duration::format(limit)),
-                    () = end.cancelled() => break "the agent ends".to_owned(),
+                    ended = &mut ended => return Ok(check_exit(ended)?),
+                    () = &mut deadline => break ProgramError::Timeout(limit),
+                    () = end.cancelled() => break ProgramError::Shutdown,
                     () = sleep(STARTING_TIME), if permit.is_some() => permit = None,
                 }
             }
@@ -79,7 +87,7 @@ mod tests {
     async fn run(programs: &Programs, script: &str, limit: Duration, end: &CancellationToken) -> (String, String) {
         let (words, mut tail) = (["sh", "-c", script].map(str::to_owned), Tail::new(20));
         let result = programs.run(&words, limit, 7, "value\n".into(), &mut tail, end).await;
-        (result.map_or_else(|error| error, |()| "ended".to_owned()), tail.into_output())
+        (result.map_or_else(|error| error.to_string(), |()| "ended".to_owned()), tail.into_output())
     }
 
     const LONG: Duration = Duration::from_secs(60);
