@@ -67,7 +67,7 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     let config = loaded.config.clone();
     let certificates = Certificates::open(&config.tls).map_err(|error| format!("==> {error}"))?;
     let telemetry = Telemetry::install(&config, &agent_config::host().hostname)
-        .map_err(|error| format!("==> failed to initialize telemetry: {error}"))?;
+        .map_err(|error| format!("==> failed to initialize telemetry: {}", shared_text::error::chain(&error)))?;
     let mut data = None;
     if let Some(path) = &config.data_dir {
         data = Some(

@@ -5,6 +5,7 @@
 //! (`consul.…`), all others start with `quorate.`.
 
 mod derived;
+mod error;
 mod line;
 pub mod logs;
 mod naming;
@@ -24,6 +25,7 @@ use parking_lot::{Mutex, MutexGuard};
 use shared_time::{Moment, WallTime};
 
 pub use self::derived::Role;
+pub use self::error::{AddressError, Error};
 use self::naming::Naming;
 use self::push::{Queue, Value};
 
@@ -137,7 +139,7 @@ impl Summary {
 
 impl Telemetry {
     /// Installs the recorder of this process. Later calls return the first one.
-    pub fn install(config: &Config, hostname: &str) -> Result<Self, String> {
+    pub fn install(config: &Config, hostname: &str) -> Result<Self, Error> {
         static INSTALLED: OnceLock<Telemetry> = OnceLock::new();
         if let Some(first) = INSTALLED.get() {
             return Ok(first.clone());
@@ -148,7 +150,7 @@ impl Telemetry {
         Ok(INSTALLED.get_or_init(|| telemetry).clone())
     }
 
-    fn open(config: &Config, hostname: &str) -> Result<Self, String> {
+    fn open(config: &Config, hostname: &str) -> Result<Self, Error> {
         let settings = &config.telemetry;
         let destinations = push::destinations(settings)?;
         let host = (!destinations.is_empty() && !settings.disable_hostname).then(|| hostname.to_owned());
@@ -158,7 +160,7 @@ impl Telemetry {
             push::start(protocol, address, Arc::clone(&naming), role)
         };
         let queues: Result<_, _> = destinations.into_iter().map(start).collect();
-        let queues = queues.map_err(|error| format!("start a thread: {error}"))?;
+        let queues = queues.map_err(Error::Thread)?;
         Ok(Self(Arc::new(Inner { table: Mutex::default(), naming, queues })))
     }
 

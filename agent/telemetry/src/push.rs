@@ -16,7 +16,7 @@ use shared_time::Moment;
 use super::derived::Role;
 use super::line::{Protocol, packets};
 use super::naming::Naming;
-use super::{Kind, Series};
+use super::{AddressError, Error, Kind, Series};
 
 /// Consul: how often the values are sent.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -60,11 +60,11 @@ impl Queue {
     }
 }
 
-/// The servers of the configuration. Consul: only an invalid address for DogStatsD is an error, with this text.
-pub(super) fn destinations(settings: &agent_config::Telemetry) -> Result<Vec<(Protocol, String)>, String> {
+/// The servers of the configuration. Consul: only an invalid address for DogStatsD is an error.
+pub(super) fn destinations(settings: &agent_config::Telemetry) -> Result<Vec<(Protocol, String)>, Error> {
     let dogstatsd = &settings.dogstatsd_addr;
     if !dogstatsd.is_empty() && !dogstatsd.starts_with(UNIX_SCHEME) {
-        check_port(dogstatsd).map_err(|error| format!("{error} (telemetry.dogstatsd_addr)"))?;
+        check_port(dogstatsd).map_err(Error::DogstatsdAddress)?;
     }
     let all = [
         (Protocol::Statsd, &settings.statsd_address),
@@ -75,14 +75,9 @@ pub(super) fn destinations(settings: &agent_config::Telemetry) -> Result<Vec<(Pr
     Ok(given.map(|(protocol, address)| (protocol, address.clone())).collect())
 }
 
-fn check_port(address: &str) -> Result<(), String> {
-    let Some((_, port)) = address.rsplit_once(':') else {
-        return Err(format!("address {address}: missing port in address, give it as host:port"));
-    };
-    match port.parse::<u16>() {
-        Ok(_) => Ok(()),
-        Err(_) => Err(format!("address {address}: invalid port, give the address as host:port")),
-    }
+fn check_port(address: &str) -> Result<(), AddressError> {
+    let (_, port) = address.rsplit_once(':').ok_or_else(|| AddressError::MissingPort(address.to_owned()))?;
+    port.parse::<u16>().map(drop).map_err(|_| AddressError::InvalidPort(address.to_owned()))
 }
 
 /// Starts the thread for a server. It ends when the queue is dropped.
@@ -244,7 +239,7 @@ mod tests {
     use super::*;
     use crate::Telemetry;
 
-    fn open(change: impl FnOnce(&mut agent_config::Telemetry)) -> Result<Telemetry, String> {
+    fn open(change: impl FnOnce(&mut agent_config::Telemetry)) -> Result<Telemetry, Error> {
         let mut config = Config::for_tests("n1");
         change(&mut config.telemetry);
         Telemetry::open(&config, "vm")
@@ -327,7 +322,10 @@ mod tests {
     #[test]
     fn only_dogstatsd_needs_a_valid_address_at_the_start() {
         let refused = |address: &str| {
-            open(|settings| address.clone_into(&mut settings.dogstatsd_addr)).map(|_| ()).expect_err("invalid")
+            open(|settings| address.clone_into(&mut settings.dogstatsd_addr))
+                .map(|_| ())
+                .expect_err("invalid")
+                .to_string()
         };
         let missing = "address 127.0.0.1: missing port in address, give it as host:port (telemetry.dogstatsd_addr)";
         assert_eq!(refused("127.0.0.1"), missing);
