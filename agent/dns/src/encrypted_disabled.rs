@@ -7,17 +7,16 @@ use agent_runtime::tasks::Tasks;
 use agent_tls::Certificates;
 use tokio::net::TcpListener;
 
+use super::error::ConfigError;
 use super::handle::Handle;
 use super::responder::Context;
 
 pub enum Encrypted {}
 
-pub fn encrypted_addresses(listen: &Listen) -> Result<Vec<(Encrypted, SocketAddr)>, String> {
+pub fn encrypted_addresses(listen: &Listen) -> Result<Vec<(Encrypted, SocketAddr)>, ConfigError> {
     let ports = [("ports.dns_tls", &listen.dns_tls), ("ports.dns_https", &listen.dns_https)];
     match ports.into_iter().find(|(_, addresses)| !addresses.is_empty()) {
-        Some((key, _)) => {
-            Err(format!("{key}: this build lacks encrypted DNS; remove the key, or run the program agent"))
-        }
+        Some((key, _)) => Err(ConfigError::EncryptionDisabled { key }),
         None => Ok(Vec::new()),
     }
 }

@@ -15,6 +15,7 @@ mod domain;
 mod encrypted;
 #[cfg(not(feature = "encrypted-dns"))]
 mod encrypted_disabled;
+mod error;
 mod handle;
 mod lookup;
 mod record;
@@ -37,6 +38,7 @@ pub use counters::Counters;
 pub use encrypted::{Encrypted, encrypted_addresses, serve_encrypted};
 #[cfg(not(feature = "encrypted-dns"))]
 pub use encrypted_disabled::{Encrypted, encrypted_addresses, serve_encrypted};
+pub use error::{ConfigError, RecursorError};
 pub use handle::Handle;
 pub use recursor::recursors;
 pub use responder::Context;

@@ -47,7 +47,7 @@ fn answer() -> Message {
 
 #[track_caller]
 fn check_address(text: &str, expected: Result<(&str, u16), &str>) {
-    let found = parse_address(text);
+    let found = parse_address(text).map_err(|error| error.to_string());
     let found = found.as_ref().map(|(host, port)| (host.as_str(), *port)).map_err(String::as_str);
     assert_eq!(found, expected, "{text}");
 }

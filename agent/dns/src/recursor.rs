@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use super::counters::Counters;
 use super::domain::Name;
+use super::error::{ConfigError, RecursorError};
 use super::record::Record;
 use super::request::Request;
 use super::upstream::{self, Verdict};
@@ -41,26 +42,26 @@ pub(super) struct Recursors {
 }
 
 /// Resolves the configured recursors to socket addresses. Hosts may be names.
-pub async fn recursors(configured: &[String]) -> Result<Vec<SocketAddr>, String> {
+pub async fn recursors(configured: &[String]) -> Result<Vec<SocketAddr>, ConfigError> {
     let mut found = Vec::new();
     for text in configured {
-        let invalid = |reason: String| format!("Invalid recursor address: {reason}");
-        let (host, port) = upstream::parse_address(text).map_err(invalid)?;
-        let address = match host.parse::<IpAddr>() {
-            Ok(ip) => Some(SocketAddr::new(ip, port)),
-            Err(_) => {
-                let looked_up = timeout(TIMEOUT_DEFAULT, tokio::net::lookup_host((host.as_str(), port))).await;
-                let addresses = looked_up
-                    .map_err(|_| invalid(format!("lookup {host}: i/o timeout")))?
-                    .map_err(|error| invalid(format!("lookup {host}: {error}")))?;
-                // Go's order: an IPv4 address first, if there is one.
-                let (four, six): (Vec<_>, Vec<_>) = addresses.partition(SocketAddr::is_ipv4);
-                four.first().or(six.first()).copied()
-            }
-        };
-        found.push(address.ok_or_else(|| invalid(format!("lookup {host}: no such host")))?);
+        found.push(resolve(text).await.map_err(ConfigError::Recursor)?);
     }
     Ok(found)
+}
+
+async fn resolve(text: &str) -> Result<SocketAddr, RecursorError> {
+    let (host, port) = upstream::parse_address(text)?;
+    if let Ok(ip) = host.parse::<IpAddr>() {
+        return Ok(SocketAddr::new(ip, port));
+    }
+    let addresses = timeout(TIMEOUT_DEFAULT, tokio::net::lookup_host((host.as_str(), port)))
+        .await
+        .map_err(|_| RecursorError::LookupTimeout(host.clone()))?
+        .map_err(|cause| RecursorError::Lookup { host: host.clone(), cause })?;
+    // Go's order: an IPv4 address first, if there is one.
+    let (four, six): (Vec<_>, Vec<_>) = addresses.partition(SocketAddr::is_ipv4);
+    four.first().or(six.first()).copied().ok_or(RecursorError::NoSuchHost(host))
 }
 
 /// The queries in flight to recursors.

@@ -418,7 +418,7 @@ impl Responder {
         {
             return Ok(cached);
         }
-        // Asked before and after the read, in case the rights change meanwhile.
+        // Asked before and after the read, in case the permissions change meanwhile.
         let is_whole = self.backend.reads_whole(&query);
         let Reply { index, answer: Answer::Health(instances), .. } = self.read(live, query.clone()).await? else {
             return Err(Error::Mismatch);

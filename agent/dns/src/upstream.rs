@@ -8,6 +8,7 @@ use hickory_proto::op::Message;
 use hickory_proto::rr::RData;
 
 use super::domain::Name;
+use super::error::RecursorError;
 use super::record::{Data, Record};
 use super::request::{HEADER_LENGTH, Request, TYPE_OPT, skip_name};
 use super::wire::{self, Response, ResponseCode};
@@ -32,27 +33,27 @@ pub(super) enum Verdict {
 }
 
 /// Parses the address of a recursor: `10.0.0.1`, `10.0.0.1:53`, `::1`, `[::1]:53`, `dns.example.com`.
-pub(super) fn parse_address(text: &str) -> Result<(String, u16), String> {
+pub(super) fn parse_address(text: &str) -> Result<(String, u16), RecursorError> {
     if text.parse::<std::net::Ipv6Addr>().is_ok() {
         return Ok((text.to_owned(), PORT));
     }
     let (host, port) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((host, "")) => (host, None),
-        Some((host, rest)) => (host, Some(rest.strip_prefix(':').ok_or("missing port in address")?)),
+        Some((host, rest)) => (host, Some(rest.strip_prefix(':').ok_or(RecursorError::MissingPort)?)),
         None => match text.split_once(':') {
             Some((host, port)) => (host, Some(port)),
             None => (text, None),
         },
     };
     if port.is_some_and(|port| port.contains(':')) {
-        return Err(format!("address {text}: too many colons in address"));
+        return Err(RecursorError::TooManyColons(text.to_owned()));
     }
     let port = match port {
         None => PORT,
         Some(port) if port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) => {
-            return Err(format!("address tcp/{port}: unknown port"));
+            return Err(RecursorError::UnknownPort(port.to_owned()));
         }
-        Some(port) => port.parse().map_err(|_| format!("address {port}: invalid port"))?,
+        Some(port) => port.parse().map_err(|_| RecursorError::InvalidPort(port.to_owned()))?,
     };
     match host {
         // Consul: an empty host is the local one, as in Go.

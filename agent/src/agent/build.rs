@@ -176,7 +176,9 @@ async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Socke
         dns.push(bound.map_err(|(network, error)| StartError(listen_text(network, address, &error)))?);
     }
     let mut encrypted_dns = Vec::new();
-    for (protocol, address) in agent_dns::encrypted_addresses(&config.listen).map_err(StartError)? {
+    for (protocol, address) in
+        agent_dns::encrypted_addresses(&config.listen).map_err(|error| StartError(error.to_string()))?
+    {
         encrypted_dns.push((protocol, listen(address).map_err(StartError)?));
     }
     let mut http = Vec::new();
@@ -188,7 +190,7 @@ async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Socke
         https.push(listen(address).map_err(StartError)?);
     }
     let http_unix = bind_unix(config).map_err(StartError)?;
-    let recursors = agent_dns::recursors(&config.dns.recursors).await.map_err(StartError)?;
+    let recursors = agent_dns::recursors(&config.dns.recursors).await.map_err(|error| StartError(error.to_string()))?;
     Ok((rpc, edges::Sockets { dns, encrypted_dns, recursors, http, http_unix, https }))
 }
 

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::connections::{IDLE_TIMEOUT, serve_connections};
+use super::error::ConfigError;
 use super::handle::Handle;
 use super::responder::Context;
 
@@ -26,7 +27,7 @@ pub enum Encrypted {
 }
 
 /// The configured addresses with their protocols. Only a build without these protocols returns an error.
-pub fn encrypted_addresses(listen: &Listen) -> Result<Vec<(Encrypted, SocketAddr)>, String> {
+pub fn encrypted_addresses(listen: &Listen) -> Result<Vec<(Encrypted, SocketAddr)>, ConfigError> {
     let of = |protocol, addresses| without_redundant(addresses).into_iter().map(move |address| (protocol, address));
     Ok(of(Encrypted::Tls, &listen.dns_tls).chain(of(Encrypted::Https, &listen.dns_https)).collect())
 }

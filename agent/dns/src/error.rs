@@ -1,0 +1,31 @@
+//! Why the configuration of DNS cannot be used. The agent does not start, or a reload keeps the old settings.
+
+use std::io;
+
+/// Consul: the texts, which include their causes.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    #[error("Invalid recursor address: {0}")]
+    Recursor(RecursorError),
+    /// Only in a build without the feature `encrypted-dns`.
+    #[error("{key}: this build lacks encrypted DNS; remove the key, or run the program agent")]
+    EncryptionDisabled { key: &'static str },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RecursorError {
+    #[error("missing port in address")]
+    MissingPort,
+    #[error("address {0}: too many colons in address")]
+    TooManyColons(String),
+    #[error("address tcp/{0}: unknown port")]
+    UnknownPort(String),
+    #[error("address {0}: invalid port")]
+    InvalidPort(String),
+    #[error("lookup {0}: i/o timeout")]
+    LookupTimeout(String),
+    #[error("lookup {host}: {cause}")]
+    Lookup { host: String, cause: io::Error },
+    #[error("lookup {0}: no such host")]
+    NoSuchHost(String),
+}
