@@ -1,20 +1,27 @@
 //! Arguments whose data may come from elsewhere.
 
-use std::io::Read;
-use std::path::Path;
+use std::io::{self, Read};
+use std::path::PathBuf;
 
 use shared_client::open_text;
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoadError {
+    #[error("Failed to read file: {}", open_text(.path, .cause))]
+    File { path: PathBuf, cause: io::Error },
+    #[error("Failed to read stdin: {0}")]
+    Stdin(io::Error),
+}
+
 /// Reads the data of an argument: `@FILE`, `-` for standard input, or the text itself.
-pub(super) fn load(argument: &str) -> Result<Vec<u8>, String> {
+pub(super) fn load(argument: &str) -> Result<Vec<u8>, LoadError> {
     if let Some(path) = argument.strip_prefix('@') {
-        let path = Path::new(path);
-        return std::fs::read(path).map_err(|error| format!("Failed to read file: {}", open_text(path, &error)));
+        return std::fs::read(path).map_err(|cause| LoadError::File { path: path.into(), cause });
     }
     if argument == "-" {
         let mut data = Vec::new();
-        let read = std::io::stdin().lock().read_to_end(&mut data);
-        return read.map(|_| data).map_err(|error| format!("Failed to read stdin: {error}"));
+        let read = io::stdin().lock().read_to_end(&mut data);
+        return read.map(|_| data).map_err(LoadError::Stdin);
     }
     Ok(argument.as_bytes().to_vec())
 }

@@ -87,13 +87,15 @@ fn version(call: &Call) -> Output {
 }
 
 fn keygen() -> Output {
-    gossip_key().map_or_else(Output::failure, |key| Output::success(key + "\n"))
+    Output::from_result(gossip_key().map(|key| Output::success(key + "\n")))
 }
 
 /// A new gossip encryption key in base64.
-pub(super) fn gossip_key() -> Result<String, String> {
+pub(super) fn gossip_key() -> Result<String, Output> {
     let mut key = [0_u8; 32];
-    rand::rngs::OsRng.try_fill_bytes(&mut key).map_err(|error| format!("Error reading random data: {error}"))?;
+    rand::rngs::OsRng
+        .try_fill_bytes(&mut key)
+        .map_err(|error| Output::failure(format!("Error reading random data: {error}")))?;
     Ok(base64::engine::general_purpose::STANDARD.encode(key))
 }
 

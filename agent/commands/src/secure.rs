@@ -5,9 +5,9 @@ use std::path::Path;
 
 use agent_config::CERTIFICATES_DIR;
 use agent_tls::pki::{self, Pair, Request, Role, Validity};
-use shared_client::open_text;
 use shared_go::flags::{Flag, Kind};
 
+use super::tls::FileError;
 use super::{Call, Command, Entry, Group, Output, Target, offline, tls};
 
 pub(super) const GROUP: Group = Group {
@@ -44,6 +44,15 @@ const INIT: Command = Command {
 const AUTHORITY_DAYS: u32 = 3_650;
 const SERVERS_MAX: u32 = 99;
 
+/// Why the directory is incomplete. The files written so far remain.
+#[derive(Debug, thiserror::Error)]
+enum WriteError {
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error(transparent)]
+    Sign(#[from] pki::Error),
+}
+
 /// Everything that the files have in common.
 struct Plan<'a> {
     directory: &'a Path,
@@ -70,7 +79,7 @@ fn init(call: &Call) -> Result<Output, Output> {
         address: quotable(call, "address")?,
         dc: tls::label(call, "dc")?,
         domain: tls::label(call, "domain")?,
-        gossip_key: offline::gossip_key().map_err(Output::failure)?,
+        gossip_key: offline::gossip_key()?,
         authority,
         validity,
     };
@@ -89,7 +98,7 @@ fn quotable<'a>(call: &'a Call, flag: &str) -> Result<&'a str, Output> {
 }
 
 impl Plan<'_> {
-    fn write(&self, servers: u32) -> Result<(), String> {
+    fn write(&self, servers: u32) -> Result<(), WriteError> {
         create_dir(self.directory)?;
         let authority = self.folder("authority")?;
         tls::save(&self.authority, &authority.join("ca.pem"), &authority.join("ca-key.pem"))?;
@@ -101,16 +110,16 @@ impl Plan<'_> {
         let pair = self.sign(Role::Cli)?;
         tls::save(&pair, &operator.join("cli.pem"), &operator.join("cli-key.pem"))?;
         tls::write_new(&operator.join("ca.pem"), &self.authority.certificate, 0o644)?;
-        tls::write_new(&operator.join("environment"), &self.environment(), 0o600)
+        Ok(tls::write_new(&operator.join("environment"), &self.environment(), 0o600)?)
     }
 
-    fn folder(&self, name: &str) -> Result<std::path::PathBuf, String> {
+    fn folder(&self, name: &str) -> Result<std::path::PathBuf, FileError> {
         let path = self.directory.join(name);
         create_dir(&path)?;
         Ok(path)
     }
 
-    fn sign(&self, role: Role) -> Result<Pair, String> {
+    fn sign(&self, role: Role) -> Result<Pair, pki::Error> {
         let kind = match role {
             Role::Server => "server",
             Role::Client => "client",
@@ -119,16 +128,16 @@ impl Plan<'_> {
         let name = format!("{kind}.{}.{}", self.dc, self.domain);
         let request = Request { role, name, dns_names: Vec::new(), addresses: Vec::new() };
         let (certificate, key) = (self.authority.certificate.as_bytes(), self.authority.key.as_bytes());
-        pki::sign(certificate, key, &request, self.validity).map_err(|error| error.to_string())
+        pki::sign(certificate, key, &request, self.validity)
     }
 
     /// Writes the folder of an agent: `secure.hcl`, and its certificates in a directory where no configuration is looked for.
-    fn agent(&self, name: &str, role: Role) -> Result<(), String> {
+    fn agent(&self, name: &str, role: Role) -> Result<(), WriteError> {
         let folder = self.folder(name)?;
         let certificates = self.folder(&format!("{name}/{CERTIFICATES_DIR}"))?;
         tls::save(&self.sign(role)?, &certificates.join("agent.pem"), &certificates.join("agent-key.pem"))?;
         tls::write_new(&certificates.join("ca.pem"), &self.authority.certificate, 0o644)?;
-        tls::write_new(&folder.join("secure.hcl"), &self.configuration(role), 0o600)
+        Ok(tls::write_new(&folder.join("secure.hcl"), &self.configuration(role), 0o600)?)
     }
 
     fn configuration(&self, role: Role) -> String {
@@ -195,8 +204,8 @@ export CONSUL_TLS_SERVER_NAME=server.{}.{}
 }
 
 /// Creates a directory that only its owner may enter. It must not exist.
-fn create_dir(path: &Path) -> Result<(), String> {
-    std::fs::DirBuilder::new().mode(0o700).create(path).map_err(|error| open_text(path, &error))
+fn create_dir(path: &Path) -> Result<(), FileError> {
+    std::fs::DirBuilder::new().mode(0o700).create(path).map_err(|cause| FileError { path: path.to_owned(), cause })
 }
 
 #[cfg(test)]

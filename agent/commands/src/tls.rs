@@ -1,9 +1,9 @@
 //! The commands `tls ca create` and `tls cert create`, which write certificates to the working directory.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use agent_tls::pki::{self, Pair, Request, Role, Validity};
 use shared_client::open_text;
@@ -102,6 +102,14 @@ const WARNING: &str = "==> WARNING: Server Certificates grants authority to beco
     that are not server nodes. Store them as securely as CA keys.
 ";
 
+/// A file or directory that could not be read or created.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", open_text(.path, .cause))]
+pub(super) struct FileError {
+    pub path: PathBuf,
+    pub cause: io::Error,
+}
+
 pub(super) fn validity(call: &Call) -> Result<Validity, Output> {
     let days = call.flags.text("days").parse().ok().filter(|days| (1..=DAYS_MAX).contains(days));
     let days = days.ok_or_else(|| Output::failure(format!("-days must be from 1 to {DAYS_MAX}")))?;
@@ -132,7 +140,7 @@ fn create_ca(call: &Call) -> Result<Output, Output> {
     });
     let pair = pki::create_ca(domains.as_deref(), validity)
         .map_err(|error| Output::failure(format!("Error creating the authority: {error}")))?;
-    save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::failure)?;
+    save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::from_error)?;
     Ok(Output::success(format!("==> Saved {certificate}\n==> Saved {key}\n")))
 }
 
@@ -140,30 +148,31 @@ fn create_certificate(call: &Call) -> Output {
     let mut shown = String::new();
     match try_create_certificate(call, &mut shown) {
         Ok(()) => Output::success(shown),
-        Err(error) => Output { stdout: shown.into_bytes(), ..Output::failure(error) },
+        Err(failure) => Output { stdout: shown.into_bytes(), ..failure },
     }
 }
 
 /// Adds to `shown` what is printed even if an error follows.
-fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), String> {
-    let plain = |output: Output| output.stderr;
+fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output> {
     let roles = [("server", Role::Server), ("client", Role::Client), ("cli", Role::Cli)];
     let chosen: Vec<_> = roles.into_iter().filter(|(flag, _)| call.flags.is_on(flag)).collect();
-    let [(kind, role)] = chosen[..] else { return Err("Please provide either -server, -client, or -cli".to_owned()) };
+    let [(kind, role)] = chosen[..] else {
+        return Err(Output::failure("Please provide either -server, -client, or -cli"));
+    };
     let node = call.flags.given_text("node").filter(|node| !node.is_empty());
     if node.is_some() && role != Role::Server {
-        return Err("-node requires -server".to_owned());
+        return Err(Output::failure("-node requires -server"));
     }
-    let (domain, dc) = (label(call, "domain").map_err(plain)?, label(call, "dc").map_err(plain)?);
+    let (domain, dc) = (label(call, "domain")?, label(call, "dc")?);
     let or_default = |flag: &str, default: String| match call.flags.text(flag) {
         "" => default,
         given => given.to_owned(),
     };
     let ca = or_default("ca", format!("{domain}-agent-ca.pem"));
     let ca_key = or_default("key", format!("{domain}-agent-ca-key.pem"));
-    let read = |path: &str| std::fs::read(path).map_err(|error| open_text(Path::new(path), &error));
-    let authority = read(&ca).map_err(|error| format!("Error reading CA: {error}"))?;
-    let authority_key = read(&ca_key).map_err(|error| format!("Error reading CA key: {error}"))?;
+    let read = |path: &str| std::fs::read(path).map_err(|cause| FileError { path: path.into(), cause });
+    let authority = read(&ca).map_err(|error| Output::failure(format!("Error reading CA: {error}")))?;
+    let authority_key = read(&ca_key).map_err(|error| Output::failure(format!("Error reading CA key: {error}")))?;
     if role == Role::Server {
         *shown += WARNING;
     }
@@ -172,38 +181,43 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), String>
     let mut dns_names = call.flags.list("additional-dnsname").to_vec();
     dns_names.extend(node.map(|node| format!("{node}.{name}")));
     let request = Request { role, name, dns_names, addresses: addresses(call)? };
-    let pair = pki::sign(&authority, &authority_key, &request, validity(call).map_err(plain)?)
-        .map_err(|error| format!("Error signing with {ca} and {ca_key}: {error}"))?;
+    let pair = pki::sign(&authority, &authority_key, &request, validity(call)?)
+        .map_err(|error| Output::failure(format!("Error signing with {ca} and {ca_key}: {error}")))?;
     let (certificate, key) = free_names(&format!("{dc}-{kind}-{domain}"))?;
-    save(&pair, Path::new(&certificate), Path::new(&key))?;
+    save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::from_error)?;
     *shown += &format!("==> Saved {certificate}\n==> Saved {key}\n");
     Ok(())
 }
 
-fn addresses(call: &Call) -> Result<Vec<IpAddr>, String> {
-    let parse = |text: &String| text.parse().map_err(|_| format!("-additional-ipaddress: {text:?} is no IP address"));
+fn addresses(call: &Call) -> Result<Vec<IpAddr>, Output> {
+    let parse = |text: &String| {
+        text.parse().map_err(|_| Output::failure(format!("-additional-ipaddress: {text:?} is no IP address")))
+    };
     call.flags.list("additional-ipaddress").iter().map(parse).collect()
 }
 
 /// The next names that no file has, for a certificate and its key.
-fn free_names(prefix: &str) -> Result<(String, String), String> {
+fn free_names(prefix: &str) -> Result<(String, String), Output> {
     let names = |number: u32| (format!("{prefix}-{number}.pem"), format!("{prefix}-{number}-key.pem"));
     let is_free = |(one, two): &(String, String)| !Path::new(one).exists() && !Path::new(two).exists();
-    (0..FILES_MAX).map(names).find(is_free).ok_or_else(|| format!("{prefix}-{FILES_MAX}.pem: too many certificates"))
+    (0..FILES_MAX)
+        .map(names)
+        .find(is_free)
+        .ok_or_else(|| Output::failure(format!("{prefix}-{FILES_MAX}.pem: too many certificates")))
 }
 
 /// Writes both files. Neither may exist.
-pub(super) fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), String> {
+pub(super) fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), FileError> {
     // Consul: everybody on the host may read the key.
     write_new(key, &pair.key, 0o600)?;
     write_new(certificate, &pair.certificate, 0o644)
 }
 
 /// Writes a file that does not exist yet.
-pub(super) fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), String> {
+pub(super) fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), FileError> {
     let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(|error| open_text(path, &error))
+    written.map_err(|cause| FileError { path: path.to_owned(), cause })
 }
 
 #[cfg(test)]
@@ -221,7 +235,7 @@ mod tests {
         let mode = |path: &Path| std::fs::metadata(path).expect("a file").permissions().mode() & 0o777;
         assert_eq!(mode(&key), 0o600);
         let again = save(&Pair { certificate: "d".to_owned(), key: "l".to_owned() }, &certificate, &key);
-        assert_eq!(again, Err(format!("open {}: file exists", key.display())));
+        assert_eq!(again.expect_err("it exists").to_string(), format!("open {}: file exists", key.display()));
         assert_eq!(std::fs::read_to_string(&key).expect("a file"), "k");
     }
 

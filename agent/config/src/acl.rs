@@ -1,4 +1,4 @@
-//! The settings of access control: the block `acl` and its names before Consul 1.4.
+//! The ACL settings: the block `acl` and its names before Consul 1.4.
 //!
 //! `builder` calls [`read`]. The root checks the policies with [`Acl::policies`], as late as Consul does.
 
@@ -28,20 +28,29 @@ pub struct Acl {
     pub tokens: AclTokens,
 }
 
+/// The name of a policy that does not exist, with Consul's text.
+#[derive(Debug, thiserror::Error)]
+pub enum PolicyError {
+    #[error("Unsupported default ACL policy: {0}")]
+    Default(String),
+    #[error("Unsupported down ACL policy: {0}")]
+    Down(String),
+}
+
 impl Acl {
-    /// The policies for requests that no rule decides, and for times without a server. The error has Consul's text.
-    pub fn policies(&self) -> Result<(DefaultPolicy, DownPolicy), String> {
+    /// The policies for requests that no rule decides, and for times without a server.
+    pub fn policies(&self) -> Result<(DefaultPolicy, DownPolicy), PolicyError> {
         let default = match self.default_policy.as_str() {
             "allow" => DefaultPolicy::Allow,
             "deny" => DefaultPolicy::Deny,
-            other => return Err(format!("Unsupported default ACL policy: {other}")),
+            other => return Err(PolicyError::Default(other.to_owned())),
         };
         let down = match self.down_policy.as_str() {
             "allow" => DownPolicy::Allow,
             "deny" => DownPolicy::Deny,
             "extend-cache" => DownPolicy::ExtendCache,
             "async-cache" => DownPolicy::AsyncCache,
-            other => return Err(format!("Unsupported down ACL policy: {other}")),
+            other => return Err(PolicyError::Down(other.to_owned())),
         };
         Ok((default, down))
     }
@@ -49,7 +58,7 @@ impl Acl {
 
 /// Reads the settings. The new name of a key counts before the old one.
 pub(super) fn read(v: &mut Values<'_>) -> Acl {
-    // Consul: the old key for the datacenter switches access control on.
+    // Consul: the old key for the datacenter enables ACLs.
     let is_on_by_datacenter = v.text_if_set("acl_datacenter").is_some();
     Acl {
         enabled: v.bool_if_set("acl.enabled").unwrap_or(is_on_by_datacenter),

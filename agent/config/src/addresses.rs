@@ -6,17 +6,44 @@ use std::net::IpAddr;
 
 use super::{Host, Interface, sockaddr};
 
+/// Consul's texts, without the key.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AddressError {
+    #[error("error parsing {text:?}: {cause}")]
+    Template { text: String, cause: sockaddr::TemplateError },
+    #[error("invalid ip address: {0}")]
+    NotIp(String),
+}
+
+/// Why there is no address to advertise, with Consul's texts. `kind` is `private IPv4` or `public IPv6`.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DetectionError {
+    #[error("No {kind} address found")]
+    None { kind: &'static str },
+    #[error("Multiple {kind} addresses found. Please configure one with 'bind' and/or 'advertise'.")]
+    Several { kind: &'static str, found: Vec<Interface> },
+}
+
+impl DetectionError {
+    /// Lists the candidates, which Consul's text does not. Empty if there are none.
+    pub(super) fn candidates(&self) -> String {
+        let Self::Several { found, .. } = self else { return String::new() };
+        let each: Vec<_> = found.iter().map(|one| format!("{} ({})", one.addr, one.name)).collect();
+        format!("found {}", each.join(", "))
+    }
+}
+
 /// Expands the templates of a text and splits the result at white space.
-/// The error is Consul's text without the key: `error parsing "{{ x }}": …`.
-pub(super) fn words(text: &str, host: &Host) -> Result<Vec<String>, String> {
-    let expanded = sockaddr::expand(text, host).map_err(|error| format!("error parsing {text:?}: {error}"))?;
+pub(super) fn words(text: &str, host: &Host) -> Result<Vec<String>, AddressError> {
+    let expanded =
+        sockaddr::expand(text, host).map_err(|cause| AddressError::Template { text: text.to_owned(), cause })?;
     Ok(expanded.split_whitespace().map(str::to_owned).collect())
 }
 
 /// Parses an IP address with or without brackets.
-pub(super) fn parse_ip(word: &str) -> Result<IpAddr, String> {
+pub(super) fn parse_ip(word: &str) -> Result<IpAddr, AddressError> {
     let bare = word.strip_prefix('[').and_then(|word| word.strip_suffix(']')).unwrap_or(word);
-    bare.parse().map_err(|_| format!("invalid ip address: {word}"))
+    bare.parse().map_err(|_| AddressError::NotIp(word.to_owned()))
 }
 
 /// Interfaces that are up. Loopback is included only when there is no other.
@@ -27,21 +54,16 @@ fn active_interfaces(host: &Host) -> Vec<&Interface> {
 }
 
 /// The address to advertise when the agent binds all addresses: the only private IPv4 or the only public IPv6 address.
-/// The error is Consul's text, and the candidates if there are several.
-pub(super) fn detect_advertised(bind: IpAddr, host: &Host) -> Result<IpAddr, (String, String)> {
+pub(super) fn detect_advertised(bind: IpAddr, host: &Host) -> Result<IpAddr, DetectionError> {
     let (kind, wanted): (_, fn(IpAddr) -> bool) = match bind {
         IpAddr::V4(_) => ("private IPv4", |addr| addr.is_ipv4() && is_private(addr)),
         IpAddr::V6(_) => ("public IPv6", is_public_v6),
     };
     let found: Vec<_> = active_interfaces(host).into_iter().filter(|one| wanted(one.addr)).collect();
     match found.as_slice() {
-        [] => Err((format!("No {kind} address found"), String::new())),
+        [] => Err(DetectionError::None { kind }),
         [one] => Ok(one.addr),
-        all => {
-            let text = format!("Multiple {kind} addresses found. Please configure one with 'bind' and/or 'advertise'.");
-            let each: Vec<_> = all.iter().map(|one| format!("{} ({})", one.addr, one.name)).collect();
-            Err((text, format!("found {}", each.join(", "))))
-        }
+        _ => Err(DetectionError::Several { kind, found: found.into_iter().cloned().collect() }),
     }
 }
 
@@ -79,8 +101,8 @@ mod tests {
     #[track_caller]
     fn check_detected(bind: &str, addrs: &str, expected: Result<&str, &str>) {
         let found = detect_advertised(bind.parse().expect("an address"), &host(addrs)).map(|addr| addr.to_string());
-        let found = found.as_deref().map_err(|(text, _)| text.as_str());
-        assert_eq!(found, expected, "{bind} on {addrs}");
+        let found = found.map_err(|error| error.to_string());
+        assert_eq!(found.as_deref().map_err(String::as_str), expected, "{bind} on {addrs}");
     }
 
     #[test]
@@ -90,9 +112,9 @@ mod tests {
         check_detected("0.0.0.0", "lo=127.0.0.1 eth0=10.1.1.1 eth0=fe80::1", Ok("10.1.1.1"));
         check_detected("0.0.0.0", "lo=127.0.0.1 eth0=10.1.1.1 eth1=192.168.1.1", Err(several));
         check_detected("0.0.0.0", "lo=127.0.0.1 eth0=10.1.1.1 docker0-=172.17.0.1", Ok("10.1.1.1"));
-        let (_, found) = detect_advertised([0, 0, 0, 0].into(), &host("eth0=10.1.1.1 docker0=172.17.0.1"))
+        let error = detect_advertised([0, 0, 0, 0].into(), &host("eth0=10.1.1.1 docker0=172.17.0.1"))
             .expect_err("two addresses");
-        assert_eq!(found, "found 10.1.1.1 (eth0), 172.17.0.1 (docker0)");
+        assert_eq!(error.candidates(), "found 10.1.1.1 (eth0), 172.17.0.1 (docker0)");
         check_detected("0.0.0.0", "lo=127.0.0.1 eth0=9.9.9.9", Err("No private IPv4 address found"));
         check_detected("0.0.0.0", "lo=127.0.0.1 eth0=fe80::1", Err("No private IPv4 address found"));
         check_detected("0.0.0.0", "eth0=9.9.9.9 eth0=172.16.0.1", Ok("172.16.0.1"));
@@ -105,7 +127,7 @@ mod tests {
 
     #[test]
     fn addresses_parse_with_and_without_brackets() {
-        let read = |word: &str| parse_ip(word).map(|addr| addr.to_string());
+        let read = |word: &str| parse_ip(word).map(|addr| addr.to_string()).map_err(|error| error.to_string());
         assert_eq!(read("10.1.1.1").as_deref(), Ok("10.1.1.1"));
         assert_eq!(read("[::2]").as_deref(), Ok("::2"));
         assert_eq!(read("localhost"), Err("invalid ip address: localhost".to_owned()));

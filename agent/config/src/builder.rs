@@ -200,8 +200,9 @@ impl Addresses {
             }
             Some(addr) => addr,
             None if bind.is_unspecified() && v.problems.iter().all(|p| p.key != "advertise_addr") => {
-                addresses::detect_advertised(bind, v.host).unwrap_or_else(|(error, found)| {
-                    v.refuse_with_reason("bind_addr", error, &found);
+                addresses::detect_advertised(bind, v.host).unwrap_or_else(|error| {
+                    let found = error.candidates();
+                    v.refuse_with_reason("bind_addr", error.to_string(), &found);
                     PLACEHOLDER
                 })
             }
@@ -236,7 +237,7 @@ fn bind_addr(v: &mut Values<'_>) -> Option<IpAddr> {
             v.refuse_with_reason("bind_addr", text, &format!("found {}", several.join(", ")));
             return None;
         }
-        Err(error) => error.clone(),
+        Err(error) => error.to_string(),
     };
     v.refuse_with_reason("bind_addr", "bind_addr cannot be empty", &reason);
     None
@@ -585,7 +586,7 @@ fn encryption_key(v: &mut Values<'_>) -> Option<EncryptKey> {
     let reason = match shared_go::base64::decode(text.as_bytes()) {
         Ok(key) if matches!(key.len(), 16 | 24 | 32) => return Some(EncryptKey(key)),
         Ok(_) => "key size must be 16, 24 or 32 bytes".to_owned(),
-        Err(reason) => reason,
+        Err(error) => error.to_string(),
     };
     let text = format!("encrypt has invalid key: {reason}");
     // Without the value: it is a secret.

@@ -24,7 +24,7 @@ pub(super) fn merge(document: &Document, settings: &mut Settings) -> Result<(), 
     let mut bad = BadFile::new(&document.name);
     match parse(document) {
         Ok(object) => Reader { document, settings, bad: &mut bad }.block("", &object),
-        Err(syntax) => bad.syntax = Some(syntax),
+        Err(syntax) => bad.syntax = Some(syntax.to_string()),
     }
     if bad.is_good() { Ok(()) } else { Err(bad) }
 }
@@ -79,21 +79,32 @@ impl Document {
     }
 }
 
-fn parse(document: &Document) -> Result<Map<String, Value>, String> {
+#[derive(Debug, thiserror::Error)]
+enum SyntaxError<'a> {
+    #[error(transparent)]
+    Hcl(agent_hcl::SyntaxError),
+    #[error("{}", json_error(.text, .cause))]
+    Json { text: &'a str, cause: serde_json::Error },
+    /// Has the JSON type of the document.
+    #[error("json: cannot unmarshal {0} into Go value of type map[string]interface {{}}")]
+    NotObject(&'static str),
+}
+
+fn parse(document: &Document) -> Result<Map<String, Value>, SyntaxError<'_>> {
     if document.text.is_empty() {
         return Ok(Map::new());
     }
     match document.notation() {
-        Format::Hcl => agent_hcl::parse(&document.text).map_err(|error| error.to_string()),
+        Format::Hcl => agent_hcl::parse(&document.text).map_err(SyntaxError::Hcl),
         Format::Json => match serde_json::from_str(&document.text) {
             Ok(Value::Object(object)) => Ok(object),
             Ok(Value::Null) => Ok(Map::new()),
             Ok(other) => {
                 let kind = if other.is_array() { "array" } else { go_type(&other, Format::Json) };
                 let kind = if kind == "float64" { "number" } else { kind };
-                Err(format!("json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}"))
+                Err(SyntaxError::NotObject(kind))
             }
-            Err(error) => Err(json_error(&document.text, &error)),
+            Err(cause) => Err(SyntaxError::Json { text: &document.text, cause }),
         },
     }
 }

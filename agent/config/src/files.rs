@@ -1,4 +1,4 @@
-//! Reads configuration files and directories. The only file of this module that touches the file system.
+//! Reads configuration files and directories. The only file of this package that touches the file system.
 //!
 //! `load` parses the texts.
 
@@ -90,18 +90,30 @@ fn read_file(path: &str, format: Option<Format>, files: &mut Files) {
     }
 }
 
-fn read_text(path: &str) -> Result<String, String> {
-    let size = std::fs::metadata(path).map_err(|error| go_error(&error))?.len();
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error("{}", go_error(.0))]
+    Io(std::io::Error),
+    #[error("file has {size} bytes, limit is {FILE_BYTES_MAX}")]
+    TooLarge { size: u64 },
+    #[error("file has more than {FILE_BYTES_MAX} bytes")]
+    PipeTooLong,
+    #[error(transparent)]
+    Encoding(#[from] shared_text::encoding::Error),
+}
+
+fn read_text(path: &str) -> Result<String, ReadError> {
+    let size = std::fs::metadata(path).map_err(ReadError::Io)?.len();
     if size > FILE_BYTES_MAX {
-        return Err(format!("file has {size} bytes, limit is {FILE_BYTES_MAX}"));
+        return Err(ReadError::TooLarge { size });
     }
     // A named pipe reports no size: read it up to the limit.
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| go_error(&error))? as u64 > FILE_BYTES_MAX {
-        return Err(format!("file has more than {FILE_BYTES_MAX} bytes"));
+    if read.map_err(ReadError::Io)? as u64 > FILE_BYTES_MAX {
+        return Err(ReadError::PipeTooLong);
     }
-    shared_text::encoding::decode(bytes)
+    Ok(shared_text::encoding::decode(bytes)?)
 }
 
 /// Path, inode, size and modification time of each file. Differs after a file was written, added or removed.

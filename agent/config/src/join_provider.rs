@@ -1,12 +1,11 @@
 //! PURE: the providers that find members for `retry_join`, with their arguments. `configuration.md` lists the same; a
-//! test compares them. `discovery::providers` has the code of each.
+//! test compares them. `agent_discovery` has the code of each.
 //!
 //! Names, defaults and values are those of Consul's cloud auto-join. `endpoint` and its kin are ours for most providers.
 
-use std::time::Duration;
-
 use shared_go::duration;
 
+use super::join_error::{ArgumentError, JoinTargetError};
 use super::lookup;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -335,7 +334,7 @@ pub(super) fn names() -> String {
 }
 
 /// Finds a provider, or says which one may be meant.
-pub(super) fn find(name: &str) -> Result<&'static Provider, String> {
+pub(super) fn find(name: &str) -> Result<&'static Provider, JoinTargetError> {
     if let Some(provider) = PROVIDERS.iter().find(|provider| provider.name == name) {
         return Ok(provider);
     }
@@ -346,22 +345,27 @@ pub(super) fn find(name: &str) -> Result<&'static Provider, String> {
     let by_title = PROVIDERS.iter().find(is_called).map(|provider| provider.name);
     let by_name = || lookup::most_similar(PROVIDERS.iter().map(|it| (it.name, strsim::jaro_winkler(&lower, it.name))));
     Err(match by_title.or_else(by_name) {
-        _ if name.is_empty() => format!("provider= needs a name: {}", names()),
-        Some(near) => format!("unknown provider {name}: did you mean {near}?"),
-        None => format!("unknown provider {name}: use one of {}", names()),
+        _ if name.is_empty() => JoinTargetError::NoProvider,
+        Some(similar) => JoinTargetError::MisspelledProvider { name: name.to_owned(), similar },
+        None => JoinTargetError::UnknownProvider(name.to_owned()),
     })
 }
 
 impl Provider {
-    pub(super) fn find_argument(&self, name: &str) -> Result<&'static Argument, String> {
+    pub(super) fn find_argument(&self, name: &str) -> Result<&'static Argument, JoinTargetError> {
         if let Some(argument) = self.argument(name) {
             return Ok(argument);
         }
         let scored = self.arguments.iter().map(|it| (it.name, strsim::jaro_winkler(name, it.name)));
-        let names = || self.arguments.iter().map(|argument| argument.name).collect::<Vec<_>>().join(", ");
-        let hint = lookup::most_similar(scored)
-            .map_or_else(|| format!("it has {}", names()), |near| format!("did you mean {near}?"));
-        Err(format!("the provider {} has no setting {name}: {hint}", self.name))
+        let similar = lookup::most_similar(scored);
+        let (provider, name) = (self.name, name.to_owned());
+        Err(match similar {
+            Some(similar) => JoinTargetError::MisspelledArgument { provider, name, similar },
+            None => {
+                let known = self.arguments.iter().map(|argument| argument.name).collect();
+                JoinTargetError::UnknownArgument { provider, name, known }
+            }
+        })
     }
 
     pub fn argument(&self, name: &str) -> Option<&'static Argument> {
@@ -370,17 +374,14 @@ impl Provider {
 }
 
 impl Kind {
-    /// Returns what a wrong value should be.
-    pub fn check(self, value: &str) -> Result<(), String> {
+    pub fn check(self, value: &str) -> Result<(), ArgumentError> {
         match self {
-            Self::Bool if parse_bool(value).is_none() => Err("must be true or false".to_owned()),
-            Self::Duration => duration::parse(value).map(|_: Duration| ()).map_err(|error| error.to_string()),
-            Self::Pattern => regex_lite::Regex::new(value).map(|_| ()).map_err(|error| error.to_string()),
-            Self::Service if !(value.ends_with("._tcp") || value.ends_with("._udp")) => {
-                Err("must end in ._tcp or ._udp".to_owned())
-            }
-            Self::LocalDomain if value.trim_matches('.') != "local" => Err("must be local".to_owned()),
-            Self::OneOf(values) if !values.contains(&value) => Err(format!("must be {}", values.join(" or "))),
+            Self::Bool if parse_bool(value).is_none() => Err(ArgumentError::NotOneOf(&["true", "false"])),
+            Self::Duration => Ok(duration::parse(value).map(drop)?),
+            Self::Pattern => Ok(regex_lite::Regex::new(value).map(drop)?),
+            Self::Service if !(value.ends_with("._tcp") || value.ends_with("._udp")) => Err(ArgumentError::NotService),
+            Self::LocalDomain if value.trim_matches('.') != "local" => Err(ArgumentError::NotOneOf(&["local"])),
+            Self::OneOf(values) if !values.contains(&value) => Err(ArgumentError::NotOneOf(values)),
             _ => Ok(()),
         }
     }

@@ -1,8 +1,9 @@
-//! PURE: an entry of `retry_join`: an address, or a provider that finds addresses. `builder` parses entries, `discovery`
-//! asks the providers.
+//! PURE: an entry of `retry_join`: an address, or a provider that finds addresses. `builder` parses entries,
+//! `agent_discovery` asks the providers.
 
 use std::fmt;
 
+use super::join_error::JoinTargetError;
 use super::join_provider::{self, Provider, is_secret, parse_bool};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,28 +32,26 @@ impl ProviderEntry {
     }
 
     /// Refuses combinations that no single argument rules out.
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), JoinTargetError> {
         let (name, set) = (self.provider.name, |argument| self.value(argument).is_some());
         let is_off = |argument| self.value(argument).and_then(parse_bool) == Some(false);
         if name == "mdns" && is_off("v4") && is_off("v6") {
-            return Err("v4 and v6 cannot both be false".to_owned());
+            return Err(JoinTargetError::MdnsNoFamily);
         }
         if name == "aws"
             && self.value("service") == Some("ecs")
             && self.value("addr_type").unwrap_or("private_v4") != "private_v4"
         {
-            return Err("service=ecs finds only addresses of the type private_v4".to_owned());
+            return Err(JoinTargetError::EcsAddressType);
         }
         let (tags, scale_set) = (["tag_name", "tag_value"].map(set), ["resource_group", "vm_scale_set"].map(set));
         if name == "azure"
             && !matches!((tags, scale_set), ([true, true], [false, false]) | ([false, false], [true, true]))
         {
-            return Err(
-                "provider=azure needs either tag_name and tag_value, or resource_group and vm_scale_set".to_owned()
-            );
+            return Err(JoinTargetError::AzureSelector);
         }
         if name == "gce" && (set("label_key") != set("label_value") || !(set("label_key") || set("tag_value"))) {
-            return Err("provider=gce needs tag_value=…, or label_key and label_value".to_owned());
+            return Err(JoinTargetError::GceSelector);
         }
         Ok(())
     }
@@ -86,7 +85,7 @@ impl JoinTarget {
         join_provider::names()
     }
 
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, JoinTargetError> {
         if !names_provider(text) {
             return Ok(Self::Address(text.to_owned()));
         }
@@ -100,19 +99,19 @@ impl JoinTarget {
             if value.is_empty() {
                 continue;
             }
-            argument.kind.check(&value).map_err(|error| format!("{}: {error}", shown(&name, &value)))?;
+            argument
+                .kind
+                .check(&value)
+                .map_err(|cause| JoinTargetError::InvalidArgument { pair: shown(&name, &value), cause })?;
             entry.values.push((argument.name, value));
         }
         // The provider itself reports a missing argument that an environment variable may replace.
         let is_missing = |name: &str| entry.value(name).is_none();
         let required =
             provider.arguments.iter().filter(|argument| argument.is_required && argument.variables.is_empty());
-        let missing: Vec<_> = required
-            .filter(|argument| is_missing(argument.name))
-            .map(|argument| format!("{}=…", argument.name))
-            .collect();
+        let missing: Vec<_> = required.map(|argument| argument.name).filter(|name| is_missing(name)).collect();
         if !missing.is_empty() {
-            return Err(format!("provider={} needs {}", provider.name, missing.join(" and ")));
+            return Err(JoinTargetError::MissingArguments { provider: provider.name, names: missing });
         }
         entry.check()?;
         Ok(Self::Provider(entry))
@@ -158,20 +157,19 @@ fn shown(name: &str, value: &str) -> String {
 }
 
 /// Parses `key=value key="a value" …`. A repeated key is an error. Errors quote no values.
-fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
+fn pairs(text: &str) -> Result<Vec<(String, String)>, JoinTargetError> {
     let mut pairs: Vec<(String, String)> = Vec::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {
         let Some((key, value)) = split_key(rest) else {
-            let place = pairs.last().map_or_else(|| "at the beginning".to_owned(), |(key, _)| format!("after {key}=…"));
-            return Err(format!("{place}: expected key=value; a value with spaces needs double quotes"));
+            return Err(JoinTargetError::NotPair { after: pairs.pop().map(|(key, _)| key) });
         };
         let key = key.to_owned();
         // Spaces may surround the sign, but `a= b=c` has an empty value.
         let is_key_next = !value.trim_start().starts_with(['"', '\'']) && split_key(value.trim_start()).is_some();
         let is_empty = is_key_next && rest[key.len()..].starts_with('=');
         let value = if is_empty { value } else { value.trim_start() };
-        let unclosed = || format!("missing closing quote after {key}=");
+        let unclosed = || JoinTargetError::UnclosedQuote(key.clone());
         let (value, after) = match value.chars().next() {
             Some('"') => unquote(&value[1..]).ok_or_else(unclosed)?,
             // Consul's documentation recommends them for Azure.
@@ -184,7 +182,7 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
             }
         };
         if pairs.iter().any(|(known, _)| *known == key) {
-            return Err(format!("{key} is set twice"));
+            return Err(JoinTargetError::Repeated(key));
         }
         pairs.push((key, value));
         rest = after.trim_start();
@@ -230,7 +228,7 @@ mod tests {
 
     #[track_caller]
     fn refused(text: &str, words: &str) {
-        let error = JoinTarget::parse(text).expect_err("an error");
+        let error = JoinTarget::parse(text).expect_err("an error").to_string();
         assert!(error.contains(words), "{text}: {error}");
     }
 
@@ -313,7 +311,7 @@ mod tests {
         for text in
             ["provider=os password=a hunter2", "provider=os tag_key=a password=\"hunter2", "provider=aws tokn=hunter2"]
         {
-            let error = JoinTarget::parse(text).expect_err("invalid");
+            let error = JoinTarget::parse(text).expect_err("invalid").to_string();
             assert!(!error.contains("hunter2") && !without_secrets(text).contains("hunter2"), "{text}: {error}");
         }
     }

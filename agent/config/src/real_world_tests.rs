@@ -203,7 +203,7 @@ fn access_control_has_old_names_and_the_new_ones_count_before_them() {
     let new = "acl { token_ttl = \"5s\" down_policy = \"maybe\" tokens { default = \"n\" } }";
     let acl = loads(&format!("{BIND} {old} {new}"), &[]).acl;
     assert_eq!((acl.enabled, acl.token_ttl.as_secs(), &*acl.tokens.default), (false, 5, "n"));
-    assert_eq!(acl.policies(), Err("Unsupported down ACL policy: maybe".to_owned()));
+    assert_eq!(acl.policies().expect_err("no such policy").to_string(), "Unsupported down ACL policy: maybe");
     assert!(!format!("{acl:?}").contains("\"n\""), "{acl:?}");
 }
 

@@ -1,7 +1,7 @@
 //! The TLS settings: those of the RPC port and those of HTTPS, from Consul's keys and from the blocks of later releases.
 //!
 //! `ca_file` and the other keys of Consul 1.8.7 apply to both. `tls.defaults` overrides them, and `tls.internal_rpc` and
-//! `tls.https` override that for their interface. `tls::Certificates` reads the files.
+//! `tls.https` override that for their interface. `agent_tls::Certificates` reads the files.
 
 use std::path::PathBuf;
 

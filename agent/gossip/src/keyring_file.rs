@@ -56,7 +56,7 @@ fn to_json(keys: &[Key]) -> String {
 }
 
 fn from_json(bytes: Vec<u8>) -> Result<Vec<Key>, String> {
-    let text = shared_text::encoding::decode(bytes)?;
+    let text = shared_text::encoding::decode(bytes).map_err(|error| error.to_string())?;
     let keys = || -> Option<Vec<Key>> {
         let texts: Vec<String> = serde_json::from_str(&text).ok()?;
         texts.iter().map(|text| Key::new(&STANDARD.decode(text).ok()?).ok()).collect()

@@ -101,7 +101,7 @@ pub(super) fn parse(body: &[u8], datacenter: &str) -> Result<Transaction, Error>
     let mut transaction = Transaction { is_query: true, ..Transaction::default() };
     for fields in list {
         let value = fields.get("KV").and_then(|kv| kv["Value"].as_str()).unwrap_or_default();
-        let value = shared_go::base64::decode(value.as_bytes()).map_err(Error::ParseBody)?;
+        let value = shared_go::base64::decode(value.as_bytes()).map_err(|error| Error::ParseBody(error.to_string()))?;
         transaction.add(fields, value.into(), datacenter);
     }
     Ok(transaction)

@@ -217,7 +217,8 @@ fn missing(path: &Path, content: &[u8], wanted: &str) -> String {
         [0x30, 0x81..=0x84, ..] => {
             format!("it is DER: convert it to PEM with openssl {command} -inform der -in {}", path.display())
         }
-        _ => shared_text::encoding::decode(content.to_vec()).err().unwrap_or_else(|| "it is not PEM".to_owned()),
+        _ => shared_text::encoding::decode(content.to_vec())
+            .map_or_else(|error| error.to_string(), |_| "it is not PEM".to_owned()),
     };
     format!("{}: no {wanted} in this file: {cause}", path.display())
 }

@@ -130,7 +130,7 @@ impl Configuration {
     pub fn load(path: Option<&Path>) -> Result<Self> {
         let Some(place) = path.map(Path::to_owned).or_else(default_path) else { return Ok(Self::default()) };
         let text = match std::fs::read(&place) {
-            Ok(bytes) => encoding::decode(bytes),
+            Ok(bytes) => encoding::decode(bytes).map_err(|error| error.to_string()),
             Err(error) if error.kind() == ErrorKind::NotFound && path.is_none() => return Ok(Self::default()),
             Err(error) if path.is_some() => return Err(eyre!("read {}: {error}", place.display())),
             Err(error) => Err(error.to_string()),

@@ -30,7 +30,8 @@ pub(crate) fn edit(name: &str, text: &str) -> Result<Option<String>, String> {
     let edited = match String::from_utf8(edited) {
         Ok(edited) => edited,
         Err(fault) => {
-            let reason = encoding::decode(fault.into_bytes()).err().unwrap_or_else(|| "it is not UTF-8".to_owned());
+            let reason = encoding::decode(fault.into_bytes())
+                .map_or_else(|error| error.to_string(), |_| "it is not UTF-8".to_owned());
             return Err(format!("the edited text was not accepted: {reason}"));
         }
     };

@@ -2,6 +2,18 @@
 
 const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
 
+/// A file that is not UTF-8. The text follows the name of the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// `UTF-16` or `UTF-32`.
+    #[error("it is {0} text: save it as UTF-8")]
+    Wide(&'static str),
+    #[error("it is Latin-1 or another encoding (byte 0x{byte:02X} in line {line}): save it as UTF-8")]
+    InvalidByte { byte: u8, line: usize },
+    #[error("it is not a text file")]
+    Binary,
+}
+
 /// Removes the invisible byte-order mark of UTF-8 that some editors write.
 pub fn strip_mark(bytes: &mut Vec<u8>) {
     if bytes.starts_with(UTF_8_MARK) {
@@ -9,8 +21,8 @@ pub fn strip_mark(bytes: &mut Vec<u8>) {
     }
 }
 
-/// Decodes UTF-8 with or without a byte-order mark. The error names other encodings.
-pub fn decode(mut bytes: Vec<u8>) -> Result<String, String> {
+/// Decodes UTF-8 with or without a byte-order mark.
+pub fn decode(mut bytes: Vec<u8>) -> Result<String, Error> {
     strip_mark(&mut bytes);
     let wide = match bytes.as_slice() {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Some("UTF-32"),
@@ -19,16 +31,16 @@ pub fn decode(mut bytes: Vec<u8>) -> Result<String, String> {
         _ => None,
     };
     if let Some(encoding) = wide {
-        return Err(format!("it is {encoding} text: save it as UTF-8"));
+        return Err(Error::Wide(encoding));
     }
     let text = String::from_utf8(bytes).map_err(|fault| {
         let (good, rest) = fault.as_bytes().split_at(fault.utf8_error().valid_up_to());
         if fault.as_bytes().iter().any(|byte| matches!(byte, 0..=8 | 14..=26)) {
-            return "it is not a text file".to_owned();
+            return Error::Binary;
         }
         let line = good.iter().filter(|byte| **byte == b'\n').count() + 1;
         let byte = rest.first().copied().unwrap_or_default();
-        format!("it is Latin-1 or another encoding (byte 0x{byte:02X} in line {line}): save it as UTF-8")
+        Error::InvalidByte { byte, line }
     })?;
     // Some old programs end lines with CR alone. Unconverted, a comment would reach to the end of the file.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
@@ -40,7 +52,10 @@ mod tests {
 
     #[track_caller]
     fn check(bytes: &[u8], expected: Result<&str, &str>) {
-        assert_eq!(decode(bytes.to_vec()), expected.map(str::to_owned).map_err(str::to_owned));
+        assert_eq!(
+            decode(bytes.to_vec()).map_err(|error| error.to_string()),
+            expected.map(str::to_owned).map_err(str::to_owned)
+        );
     }
 
     #[test]

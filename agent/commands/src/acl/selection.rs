@@ -39,8 +39,26 @@ impl Kind {
     }
 }
 
+/// `kind` is `token`, `policy` or `role`.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SelectionError {
+    #[error(transparent)]
+    Request(#[from] shared_client::Error),
+    #[error("No such {kind} ID with prefix: {prefix}")]
+    UnknownPrefix { kind: &'static str, prefix: String },
+    #[error("Partial {kind} ID is not unique")]
+    AmbiguousPrefix { kind: &'static str },
+    #[error("No such {kind} with name {name}")]
+    UnknownName { kind: &'static str, name: String },
+}
+
 /// Returns the whole ID for its beginning.
-pub(super) async fn complete_id(call: &Call, client: &Client, kind: Kind, start: &str) -> Result<String, String> {
+pub(super) async fn complete_id(
+    call: &Call,
+    client: &Client,
+    kind: Kind,
+    start: &str,
+) -> Result<String, SelectionError> {
     if kind == Kind::Token && start == "anonymous" {
         return Ok(ANONYMOUS_TOKEN.to_owned());
     }
@@ -48,12 +66,12 @@ pub(super) async fn complete_id(call: &Call, client: &Client, kind: Kind, start:
         return Ok(start.to_owned());
     }
     let (path, field) = kind.list();
-    let found: Vec<Value> = call.scoped(client.get(path)).json().await.map_err(|error| error.to_string())?;
+    let found: Vec<Value> = call.scoped(client.get(path)).json().await?;
     let mut ids = found.iter().filter_map(|one| one[field].as_str()).filter(|id| id.starts_with(start));
     match (ids.next(), ids.next()) {
         (Some(id), None) => Ok(id.to_owned()),
-        (None, _) => Err(format!("No such {} ID with prefix: {start}", kind.name())),
-        _ => Err(format!("Partial {} ID is not unique", kind.name())),
+        (None, _) => Err(SelectionError::UnknownPrefix { kind: kind.name(), prefix: start.to_owned() }),
+        _ => Err(SelectionError::AmbiguousPrefix { kind: kind.name() }),
     }
 }
 
@@ -63,11 +81,11 @@ pub(super) async fn token_id(call: &Call, client: &Client) -> Result<String, Out
     id.map_err(|error| Output::failure(format!("Error determining token ID: {error}")))
 }
 
-async fn id_of_name(call: &Call, client: &Client, kind: Kind, name: &str) -> Result<String, String> {
+async fn id_of_name(call: &Call, client: &Client, kind: Kind, name: &str) -> Result<String, SelectionError> {
     let (path, field) = kind.list();
-    let found: Vec<Value> = call.scoped(client.get(path)).json().await.map_err(|error| error.to_string())?;
+    let found: Vec<Value> = call.scoped(client.get(path)).json().await?;
     let found = found.iter().find(|one| one["Name"].as_str() == Some(name)).and_then(|one| one[field].as_str());
-    found.map(str::to_owned).ok_or_else(|| format!("No such {} with name {name}", kind.name()))
+    found.map(str::to_owned).ok_or_else(|| SelectionError::UnknownName { kind: kind.name(), name: name.to_owned() })
 }
 
 /// The object that `-id` or `-name` selects. Consul: `-id` counts first.
@@ -122,7 +140,7 @@ pub(super) fn has_any(call: &Call, flags: &[&str]) -> bool {
     flags.iter().any(|flag| !call.flags.list(flag).is_empty())
 }
 
-/// The rights that a command grants to a token or role.
+/// The permissions that a command grants to a token or role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Grants {
     pub(super) policies: Vec<Link>,

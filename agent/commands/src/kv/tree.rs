@@ -48,6 +48,30 @@ struct Entry {
     partition: Option<String>,
 }
 
+/// Why data is not an export. Nothing is imported then.
+#[derive(Debug, thiserror::Error)]
+enum ImportError {
+    #[error("invalid UTF-16 text")]
+    Utf16,
+    #[error(transparent)]
+    Encoding(#[from] shared_text::encoding::Error),
+    #[error("unexpected end of JSON input")]
+    Truncated,
+    #[error(transparent)]
+    Json(serde_json::Error),
+    #[error("entry {number}: {cause}")]
+    Entry { number: usize, cause: EntryError },
+}
+
+#[derive(Debug, thiserror::Error)]
+enum EntryError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// `kind` is `namespace` or `partition`.
+    #[error("key {key} is in the {kind} {name}, a feature of Consul Enterprise: remove that field")]
+    Enterprise { key: String, kind: &'static str, name: String },
+}
+
 async fn export(call: &Call) -> Result<Output, Output> {
     let prefix = without_slash(call.at_most_one()?.unwrap_or_default());
     let client = call.client()?;
@@ -89,26 +113,26 @@ async fn import(call: &Call) -> Result<Output, Output> {
     let mut output = Output::default();
     for Entry { key, flags, value, .. } in entries {
         let written = async {
-            let error = |e: String| format!("Error base 64 decoding value for key {key}: {e}");
+            let error = |e| Output::failure(format!("Error base 64 decoding value for key {key}: {e}"));
             let data = decode(value.unwrap_or_default().as_bytes()).map_err(error)?;
-            check_key(&key).map_err(|e| format!("Error! Failed writing data for key {key}: {e}"))?;
+            check_key(&key).map_err(|e| Output::failure(format!("Error! Failed writing data for key {key}: {e}")))?;
             let request = put_request(call, &client, &key, flags.unwrap_or(0)).body(data);
-            request.send().await.map_err(|e| format!("Error! Failed writing data for key {key}: {e}"))
+            request.send().await.map_err(|e| Output::failure(format!("Error! Failed writing data for key {key}: {e}")))
         };
         match written.await {
             Ok(_) => output.stdout.extend(format!("Imported: {key}\n").into_bytes()),
             // The output still lists the keys that were written before the error.
-            Err(error) => return Err(Output { stderr: error, code: 1, ..output }),
+            Err(failure) => return Err(Output { stdout: output.stdout, ..failure }),
         }
     }
     Ok(output)
 }
 
-fn entries(data: Vec<u8>) -> Result<Vec<Entry>, String> {
+fn entries(data: Vec<u8>) -> Result<Vec<Entry>, ImportError> {
     let text = text(data)?;
     let error = |error: serde_json::Error| match error.is_eof() {
-        true => "unexpected end of JSON input".to_owned(),
-        false => error.to_string(),
+        true => ImportError::Truncated,
+        false => ImportError::Json(error),
     };
     // Like Go, check the syntax of the whole text before the fields.
     serde_json::from_str::<serde::de::IgnoredAny>(&text).map_err(error)?;
@@ -116,35 +140,32 @@ fn entries(data: Vec<u8>) -> Result<Vec<Entry>, String> {
     let objects: Vec<Map<String, Value>> = serde_json::from_str(&text).map_err(error)?;
     (1..)
         .zip(objects)
-        .map(|(number, object)| entry(object).map_err(|reason| format!("entry {number}: {reason}")))
+        .map(|(number, object)| entry(object).map_err(|cause| ImportError::Entry { number, cause }))
         .collect()
 }
 
-fn entry(object: Map<String, Value>) -> Result<Entry, String> {
+fn entry(object: Map<String, Value>) -> Result<Entry, EntryError> {
     // Like Go, match names in any case.
     let object = object.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
-    let entry: Entry = serde_json::from_value(object).map_err(|error| error.to_string())?;
+    let entry: Entry = serde_json::from_value(object)?;
     for (kind, name) in [("namespace", &entry.namespace), ("partition", &entry.partition)] {
         if let Some(name) = name.as_deref().filter(|name| !["", "default"].contains(name)) {
-            let key = &entry.key;
-            return Err(format!(
-                "key {key} is in the {kind} {name}, a feature of Consul Enterprise: remove that field"
-            ));
+            return Err(EntryError::Enterprise { key: entry.key.clone(), kind, name: name.to_owned() });
         }
     }
     Ok(entry)
 }
 
 /// Decodes UTF-8, and UTF-16 with a byte order mark, which PowerShell writes when it redirects output.
-fn text(data: Vec<u8>) -> Result<String, String> {
+fn text(data: Vec<u8>) -> Result<String, ImportError> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        String::from_utf16(&units).map_err(|_| "invalid UTF-16 text".to_owned())
+        String::from_utf16(&units).map_err(|_| ImportError::Utf16)
     };
     match data.as_slice() {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        _ => shared_text::encoding::decode(data),
+        _ => Ok(shared_text::encoding::decode(data)?),
     }
 }
 
@@ -167,7 +188,7 @@ mod tests {
 
     #[track_caller]
     fn refused(data: &[u8], reason: &str) {
-        assert_eq!(entries(data.to_vec()).map(|read| read.len()), Err(reason.to_owned()));
+        assert_eq!(entries(data.to_vec()).map(|read| read.len()).expect_err(reason).to_string(), reason);
     }
 
     #[test]

@@ -80,9 +80,15 @@ async fn put(call: &Call) -> Result<Output, Output> {
     Ok(Output::success(format!("Success! {success}: {key}\n")))
 }
 
-pub(super) fn check_key(key: &str) -> Result<(), String> {
+#[derive(Debug, thiserror::Error)]
+#[error("Invalid key. Key must not begin with a '/': {key}")]
+pub(super) struct LeadingSlash {
+    key: String,
+}
+
+pub(super) fn check_key(key: &str) -> Result<(), LeadingSlash> {
     match key.starts_with('/') {
-        true => Err(format!("Invalid key. Key must not begin with a '/': {key}")),
+        true => Err(LeadingSlash { key: key.to_owned() }),
         false => Ok(()),
     }
 }

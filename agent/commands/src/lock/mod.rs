@@ -3,6 +3,7 @@
 //! `mutex` and `semaphore` are the two kinds, with the keys and flags of Consul's client, so that both programs can
 //! compete. When the session may be lost, the child ends before another holder can start one.
 
+mod error;
 mod mutex;
 mod semaphore;
 
@@ -16,6 +17,7 @@ use shared_go::flags::{Flag, Kind};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
+use self::error::LockError;
 use self::mutex::Mutex;
 use self::semaphore::Semaphore;
 use super::child::{Child, Orphans, Signals};
@@ -63,10 +65,11 @@ const GRACE_TIME: Duration = Duration::from_secs(5);
 /// Time for the agent to release the lock, and to remove its key.
 const CLEAN_UP_TIME: Duration = Duration::from_secs(10);
 
-/// Why a lock was not removed.
-enum CleanUpError {
+/// The outcome of an attempt to remove the key of a lock.
+enum CleanUp {
+    /// The key is gone.
+    Done,
     InUse,
-    Failed(String),
 }
 
 enum Lock<'a> {
@@ -76,7 +79,7 @@ enum Lock<'a> {
 
 impl Lock<'_> {
     /// Notifies `taken` whenever it has to wait for others.
-    async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), String> {
+    async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), LockError> {
         match self {
             Self::Mutex(mutex) => mutex.acquire(session, taken).await,
             Self::Semaphore(semaphore) => semaphore.acquire(session, taken).await,
@@ -91,7 +94,7 @@ impl Lock<'_> {
         }
     }
 
-    async fn release(&self, session: &str) -> Result<(), String> {
+    async fn release(&self, session: &str) -> Result<(), LockError> {
         match self {
             Self::Mutex(mutex) => mutex.release(session).await,
             Self::Semaphore(semaphore) => semaphore.release(session).await,
@@ -99,7 +102,7 @@ impl Lock<'_> {
     }
 
     /// Removes the key if nobody uses it.
-    async fn clean_up(&self) -> Result<(), CleanUpError> {
+    async fn clean_up(&self) -> Result<CleanUp, LockError> {
         match self {
             Self::Mutex(mutex) => mutex.clean_up().await,
             Self::Semaphore(semaphore) => semaphore.clean_up().await,
@@ -197,7 +200,7 @@ async fn acquire<'a>(
     lock: &Lock<'_>,
     signals: &mut Signals,
 ) -> Result<Session<'a>, Output> {
-    let failed = |error: String| Output::failure(format!("Lock acquisition failed: {error}"));
+    let failed = |error: LockError| Output::failure(format!("Lock acquisition failed: {error}"));
     let stopped = || Output::failure("Shutdown triggered or timeout during lock acquisition");
     let taken = Notify::new();
     let mut stop = std::pin::pin!(async {
@@ -218,7 +221,7 @@ async fn acquire<'a>(
     loop {
         let creation = Session::create(requests, &options.session_name, matches!(lock, Lock::Semaphore(_)));
         let session = tokio::select! {
-            created = creation => created.map_err(|error| failed(format!("failed to create session: {error}")))?,
+            created = creation => created.map_err(LockError::request("create session")).map_err(failed)?,
             () = &mut stop => return Err(stopped()),
         };
         let error = tokio::select! {
@@ -315,15 +318,13 @@ fn report(ended: &Result<(), subprocess::Error>) {
 
 /// Releases the lock, and removes its key if nobody waits for it.
 async fn finish(options: &Options<'_>, lock: &Lock<'_>, session: &str) -> Result<(), Output> {
-    let failed = |what: &str, error: String| Output::failure(format!("Lock {what} failed: {error}"));
-    let late = || "the agent does not respond".to_owned();
+    let failed = |what: &str, error: LockError| Output::failure(format!("Lock {what} failed: {error}"));
     let released = timeout(CLEAN_UP_TIME, lock.release(session)).await;
-    released.unwrap_or_else(|_| Err(late())).map_err(|error| failed("release", error))?;
+    released.unwrap_or(Err(LockError::Timeout)).map_err(|error| failed("release", error))?;
     let cleaned = timeout(CLEAN_UP_TIME, lock.clean_up()).await;
-    match cleaned.unwrap_or_else(|_| Err(CleanUpError::Failed(late()))) {
-        Ok(()) => options.say("Cleanup succeeded"),
-        Err(CleanUpError::InUse) => options.say("Cleanup aborted, lock in use"),
-        Err(CleanUpError::Failed(error)) => return Err(failed("cleanup", error)),
+    match cleaned.unwrap_or(Err(LockError::Timeout)).map_err(|error| failed("cleanup", error))? {
+        CleanUp::Done => options.say("Cleanup succeeded"),
+        CleanUp::InUse => options.say("Cleanup aborted, lock in use"),
     }
     Ok(())
 }

@@ -5,12 +5,12 @@ use shared_client::Error;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::CleanUpError;
+use super::CleanUp;
+use super::error::LockError;
 use crate::requests::{RETRY_PAUSE, Requests, Scope, is_done, is_temporary, join};
 
 /// Consul: marks the key of a lock.
 const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
-const CONFLICT: &str = "Existing key does not match lock use";
 
 pub(super) struct Mutex<'a> {
     requests: &'a Requests<'a>,
@@ -22,14 +22,14 @@ impl<'a> Mutex<'a> {
         Self { requests, key: join(prefix, ".lock") }
     }
 
-    pub(super) async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), String> {
+    pub(super) async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), LockError> {
         let mut watch = Requests::watch();
         let mut was_refused = false;
         loop {
             let entries = self.requests.read_patiently(&self.key, Scope::Key, &mut watch).await;
-            let entries = entries.map_err(|error| format!("failed to read lock: {error}"))?;
+            let entries = entries.map_err(LockError::request("read lock"))?;
             match entries.first() {
-                Some(entry) if entry.flags != FLAGS => return Err(CONFLICT.to_owned()),
+                Some(entry) if entry.flags != FLAGS => return Err(LockError::NotLock),
                 Some(KvPair { session: Some(holder), .. }) if holder == session => return Ok(()),
                 Some(KvPair { session: Some(_), .. }) => {
                     was_refused = false;
@@ -45,7 +45,9 @@ impl<'a> Mutex<'a> {
             }
             match self.write("acquire", session).await {
                 Ok(true) => return Ok(()),
-                Err(error) if !is_temporary(&error) => return Err(format!("failed to acquire lock: {error}")),
+                Err(cause) if !is_temporary(&cause) => {
+                    return Err(LockError::Request { action: "acquire lock", cause });
+                }
                 _ => was_refused = true,
             }
             watch.reset();
@@ -63,23 +65,22 @@ impl<'a> Mutex<'a> {
         self.requests.lost(&self.key, Scope::Key, retries, is_held).await;
     }
 
-    pub(super) async fn release(&self, session: &str) -> Result<(), String> {
+    pub(super) async fn release(&self, session: &str) -> Result<(), LockError> {
         let released = self.write("release", session).await;
-        released.map(drop).map_err(|error| format!("failed to release lock: {error}"))
+        released.map(drop).map_err(LockError::request("release lock"))
     }
 
-    pub(super) async fn clean_up(&self) -> Result<(), CleanUpError> {
-        let failed = |what: &str, error: Error| CleanUpError::Failed(format!("failed to {what} lock: {error}"));
+    pub(super) async fn clean_up(&self) -> Result<CleanUp, LockError> {
         let entries = self.requests.read(&self.key, Scope::Key, &mut Requests::watch()).await;
-        let Some(entry) = entries.map_err(|error| failed("read", error))?.pop() else { return Ok(()) };
+        let Some(entry) = entries.map_err(LockError::request("read lock"))?.pop() else { return Ok(CleanUp::Done) };
         if entry.flags != FLAGS {
-            return Err(CleanUpError::Failed(CONFLICT.to_owned()));
+            return Err(LockError::NotLock);
         }
         if entry.session.is_some() {
-            return Err(CleanUpError::InUse);
+            return Ok(CleanUp::InUse);
         }
         let request = self.requests.delete(&format!("/v1/kv/{}", self.key)).query("cas", entry.modify_index);
-        let is_removed = is_done(request).await.map_err(|error| failed("remove", error))?;
-        if is_removed { Ok(()) } else { Err(CleanUpError::InUse) }
+        let is_removed = is_done(request).await.map_err(LockError::request("remove lock"))?;
+        Ok(if is_removed { CleanUp::Done } else { CleanUp::InUse })
     }
 }

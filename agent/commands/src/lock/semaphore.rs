@@ -8,12 +8,12 @@ use shared_api::kv::KvPair;
 use shared_client::Error;
 use tokio::sync::Notify;
 
-use super::CleanUpError;
+use super::CleanUp;
+use super::error::LockError;
 use crate::requests::{Requests, Scope, is_done, is_temporary, join, value};
 
 /// Consul: marks the keys of a semaphore.
 const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
-const CONFLICT: &str = "Existing key does not match semaphore use";
 
 pub(super) struct Semaphore<'a> {
     requests: &'a Requests<'a>,
@@ -32,18 +32,17 @@ struct Slots {
 }
 
 impl Slots {
-    /// The living holders, and the index of the key `.lock`: 0 if there is none.
-    fn read(entries: &[KvPair], key: &str, limit: i64) -> Result<(Self, u64), String> {
+    /// The holders that still have a session, and the index of the key `.lock`: 0 if there is none.
+    fn read(entries: &[KvPair], key: &str, limit: i64) -> Result<(Self, u64), LockError> {
         let Some(entry) = entries.iter().find(|entry| entry.key == key) else {
             return Ok((Self { limit, holders: BTreeMap::new() }, 0));
         };
         if entry.flags != FLAGS {
-            return Err(CONFLICT.to_owned());
+            return Err(LockError::NotSemaphore);
         }
-        let mut slots: Self =
-            serde_json::from_slice(&value(entry)).map_err(|error| format!("lock decoding failed: {error}"))?;
+        let mut slots: Self = serde_json::from_slice(&value(entry)).map_err(LockError::InvalidSemaphore)?;
         if slots.limit != limit {
-            return Err(format!("semaphore limit conflict (lock: {}, local: {limit})", slots.limit));
+            return Err(LockError::LimitConflict { stored: slots.limit, local: limit });
         }
         slots.holders.retain(|holder, _| entries.iter().any(|entry| entry.session.as_ref() == Some(holder)));
         Ok((slots, entry.modify_index))
@@ -67,21 +66,20 @@ impl<'a> Semaphore<'a> {
         join(&self.prefix, ".lock")
     }
 
-    fn slots(&self, entries: &[KvPair]) -> Result<(Slots, u64), String> {
+    fn slots(&self, entries: &[KvPair]) -> Result<(Slots, u64), LockError> {
         Slots::read(entries, &self.key(), self.limit)
     }
 
-    pub(super) async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), String> {
+    pub(super) async fn acquire(&self, session: &str, taken: &Notify) -> Result<(), LockError> {
         let own_key = self.requests.put(&format!("/v1/kv/{}{session}", self.prefix));
         let made = is_done(own_key.query("acquire", session).query("flags", FLAGS)).await;
-        if !made.map_err(|error| format!("failed to make contender entry: {error}"))? {
-            return Err("failed to make contender entry: its key is locked".to_owned());
+        if !made.map_err(LockError::request("make contender entry"))? {
+            return Err(LockError::ContenderLocked);
         }
         let mut watch = Requests::watch();
         loop {
             let entries = self.requests.read_patiently(&self.prefix, Scope::Tree, &mut watch).await;
-            let (mut slots, index) =
-                self.slots(&entries.map_err(|error| format!("failed to read prefix: {error}"))?)?;
+            let (mut slots, index) = self.slots(&entries.map_err(LockError::request("read prefix"))?)?;
             if slots.has(session) {
                 return Ok(());
             }
@@ -92,7 +90,7 @@ impl<'a> Semaphore<'a> {
             slots.holders.insert(session.to_owned(), true);
             match self.write(&slots, index).await {
                 Ok(true) => return Ok(()),
-                Err(error) if !is_temporary(&error) => return Err(format!("failed to update lock: {error}")),
+                Err(cause) if !is_temporary(&cause) => return Err(LockError::Request { action: "update lock", cause }),
                 // Another contender was faster, or the outcome is unknown.
                 _ => watch.reset(),
             }
@@ -109,38 +107,34 @@ impl<'a> Semaphore<'a> {
         self.requests.lost(&self.prefix, Scope::Tree, retries, is_held).await;
     }
 
-    pub(super) async fn release(&self, session: &str) -> Result<(), String> {
+    pub(super) async fn release(&self, session: &str) -> Result<(), LockError> {
         loop {
             let entries = self.requests.read(&self.prefix, Scope::Tree, &mut Requests::watch()).await;
-            let (mut slots, index) =
-                self.slots(&entries.map_err(|error| format!("failed to read prefix: {error}"))?)?;
+            let (mut slots, index) = self.slots(&entries.map_err(LockError::request("read prefix"))?)?;
             if slots.holders.remove(session).is_none() {
                 break;
             }
-            if self.write(&slots, index).await.map_err(|error| format!("failed to update lock: {error}"))? {
+            if self.write(&slots, index).await.map_err(LockError::request("update lock"))? {
                 break;
             }
         }
         let removed = self.requests.delete(&format!("/v1/kv/{}{session}", self.prefix)).send().await;
-        removed.map(drop).map_err(|error| format!("failed to remove contender entry: {error}"))
+        removed.map(drop).map_err(LockError::request("remove contender entry"))
     }
 
-    pub(super) async fn clean_up(&self) -> Result<(), CleanUpError> {
+    pub(super) async fn clean_up(&self) -> Result<CleanUp, LockError> {
         let entries = self.requests.read(&self.prefix, Scope::Tree, &mut Requests::watch()).await;
-        let entries = entries.map_err(|error| CleanUpError::Failed(format!("failed to read prefix: {error}")))?;
-        let (slots, index) = self.slots(&entries).map_err(CleanUpError::Failed)?;
+        let entries = entries.map_err(LockError::request("read prefix"))?;
+        let (slots, index) = self.slots(&entries)?;
         if index == 0 {
-            return Ok(());
+            return Ok(CleanUp::Done);
         }
         if !slots.holders.is_empty() {
-            return Err(CleanUpError::InUse);
+            return Ok(CleanUp::InUse);
         }
         let request = self.requests.delete(&format!("/v1/kv/{}", self.key())).query("cas", index);
-        match is_done(request).await {
-            Ok(true) => Ok(()),
-            Ok(false) => Err(CleanUpError::InUse),
-            Err(error) => Err(CleanUpError::Failed(format!("failed to remove semaphore: {error}"))),
-        }
+        let is_removed = is_done(request).await.map_err(LockError::request("remove semaphore"))?;
+        Ok(if is_removed { CleanUp::Done } else { CleanUp::InUse })
     }
 }
 
@@ -170,9 +164,9 @@ mod tests {
     fn other_uses_of_the_key_are_refused_with_consuls_text() {
         let check = |flags, value, expected: &str| {
             let error = Slots::read(&[entry("p/.lock", None, flags, value)], "p/.lock", 3).expect_err("a conflict");
-            assert_eq!(error, expected);
+            assert_eq!(error.to_string(), expected);
         };
-        check(5, "", CONFLICT);
+        check(5, "", "Existing key does not match semaphore use");
         check(FLAGS, r#"{"Limit":2,"Holders":{}}"#, "semaphore limit conflict (lock: 2, local: 3)");
         check(FLAGS, "", "lock decoding failed: EOF while parsing a value at line 1 column 0");
     }

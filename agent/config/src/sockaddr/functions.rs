@@ -1,5 +1,6 @@
 //! The template functions: their arguments and their results.
 
+use super::error::{FunctionError, TemplateError};
 use super::interfaces::{self, attribute, matcher, sort};
 use crate::{Host, Interface};
 
@@ -11,43 +12,41 @@ pub(super) enum Value {
 }
 
 impl Value {
-    pub(super) fn into_text(self) -> Result<String, String> {
+    pub(super) fn into_text(self) -> Result<String, TemplateError> {
         match self {
             Value::Text(text) => Ok(text),
             Value::Number(number) => Ok(number.to_string()),
-            Value::Interfaces(_) => {
-                Err("the pipeline ends in a list of interfaces: add | attr \"address\" or | join \"address\" \" \""
-                    .to_owned())
-            }
+            Value::Interfaces(_) => Err(TemplateError::NotText),
         }
     }
 }
 
 /// Calls a function. A piped value is the last argument.
-pub(super) fn call(name: &str, arguments: Vec<Value>, host: &Host) -> Result<Value, String> {
+pub(super) fn call(name: &str, arguments: Vec<Value>, host: &Host) -> Result<Value, TemplateError> {
     let count = arguments.len();
     let mut arguments = arguments.into_iter();
     let arguments = (arguments.next(), arguments.next(), arguments.next());
-    let failed = |error: String| format!("error calling {name}: {error}");
+
     let Some(wanted) = arity(name) else { return Err(unknown(name)) };
     if count != wanted {
-        return Err(format!("wrong number of args for {name}: want {wanted} got {count}"));
+        return Err(TemplateError::ArgumentCount { function: name.to_owned(), wanted, count });
     }
     match name.starts_with("Get") {
-        true => source(name, &arguments, host, &failed),
-        false => transform(name, arguments, &failed),
+        true => source(name, &arguments, host),
+        false => transform(name, arguments),
     }
 }
 
 type Arguments = (Option<Value>, Option<Value>, Option<Value>);
 
 /// Runs a function that starts a pipeline: it returns interfaces, or their addresses as text.
-fn source(name: &str, arguments: &Arguments, host: &Host, failed: &dyn Fn(String) -> String) -> Result<Value, String> {
+fn source(name: &str, arguments: &Arguments, host: &Host) -> Result<Value, TemplateError> {
     use Value::{Interfaces, Text};
+    let failed = call_error(name);
     match (name, arguments) {
         ("GetAllInterfaces", _) => Ok(Interfaces(host.interfaces.clone())),
         ("GetDefaultInterfaces", _) => match interfaces::default(host) {
-            found if found.is_empty() => Err(failed("No default interface found".to_owned())),
+            found if found.is_empty() => Err(failed(FunctionError::NoDefaultInterface)),
             found => Ok(Interfaces(found)),
         },
         ("GetPrivateInterfaces", _) => Ok(Interfaces(interfaces::private(host))),
@@ -62,17 +61,18 @@ fn source(name: &str, arguments: &Arguments, host: &Host, failed: &dyn Fn(String
             Ok(first(&found))
         }
         ("GetInterfaceIPs", (Some(Text(pattern)), ..)) => Ok(all(&interfaces::named(pattern, host).map_err(failed)?)),
-        _ => Err(wrong_kind(name)),
+        _ => Err(TemplateError::ArgumentKind(name.to_owned())),
     }
 }
 
-fn wrong_kind(name: &str) -> String {
-    format!("wrong kind of argument for {name}")
+fn call_error(function: &str) -> impl Fn(FunctionError) -> TemplateError + Copy {
+    move |cause| TemplateError::Call { function: function.to_owned(), cause }
 }
 
 /// Runs a function that filters, sorts, changes or formats a list of interfaces.
-fn transform(name: &str, arguments: Arguments, failed: &dyn Fn(String) -> String) -> Result<Value, String> {
+fn transform(name: &str, arguments: Arguments) -> Result<Value, TemplateError> {
     use Value::{Interfaces, Number, Text};
+    let failed = call_error(name);
     match (name, arguments) {
         ("sort", (Some(Text(by)), Some(Interfaces(list)), _)) => Ok(Interfaces(sort(list, &by).map_err(failed)?)),
         ("include", (Some(Text(selector)), Some(Text(value)), Some(Interfaces(list)))) => {
@@ -87,7 +87,7 @@ fn transform(name: &str, arguments: Arguments, failed: &dyn Fn(String) -> String
             match &*by {
                 "name" => list.dedup_by(|a, b| a.name == b.name),
                 "address" => list.dedup_by(|a, b| a.addr == b.addr),
-                other => return Err(failed(format!("unsupported unique constraint {other:?}"))),
+                other => return Err(failed(FunctionError::UnknownConstraint(other.to_owned()))),
             }
             Ok(Interfaces(list))
         }
@@ -98,7 +98,7 @@ fn transform(name: &str, arguments: Arguments, failed: &dyn Fn(String) -> String
         ("offset", (Some(Number(by)), Some(Interfaces(mut list)), _)) => {
             let distance = usize::try_from(by.unsigned_abs()).unwrap_or(usize::MAX);
             if distance > list.len() {
-                return Err(failed(format!("offset ({distance}) exceeds the number of interfaces ({})", list.len())));
+                return Err(failed(FunctionError::OffsetTooLarge { distance, count: list.len() }));
             }
             Ok(Interfaces(list.split_off(if by < 0 { list.len() - distance } else { distance })))
         }
@@ -116,12 +116,12 @@ fn transform(name: &str, arguments: Arguments, failed: &dyn Fn(String) -> String
             let values: Result<Vec<_>, _> = list.iter().map(|one| attribute(one, &attr)).collect();
             Ok(Text(values.map_err(failed)?.join(&separator)))
         }
-        _ => Err(wrong_kind(name)),
+        _ => Err(TemplateError::ArgumentKind(name.to_owned())),
     }
 }
 
 /// Keeps matching interfaces. With several networks or RFCs, the matches of the first one come first.
-fn include(mut list: Vec<Interface>, selector: &str, value: &str) -> Result<Vec<Interface>, String> {
+fn include(mut list: Vec<Interface>, selector: &str, value: &str) -> Result<Vec<Interface>, FunctionError> {
     let is_ordered = matches!(&*selector.to_lowercase(), "network" | "rfc" | "rfcs");
     let values: Vec<_> = if is_ordered { value.split('|').collect() } else { vec![value] };
     let mut kept = Vec::new();
@@ -152,12 +152,12 @@ fn arity(name: &str) -> Option<usize> {
     })
 }
 
-fn unknown(name: &str) -> String {
+fn unknown(name: &str) -> TemplateError {
     match name {
         "with" | "range" | "if" | "else" | "end" | "define" | "template" | "block" => {
-            format!("{{{{ {name} }}}} is not supported in address templates: write one pipeline")
+            TemplateError::ControlStructure(name.to_owned())
         }
-        _ => format!("function {name:?} not defined"),
+        _ => TemplateError::UnknownFunction(name.to_owned()),
     }
 }
 

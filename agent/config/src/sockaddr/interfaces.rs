@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use regex_lite::Regex;
 use shared_go::network::Network;
 
+use super::error::FunctionError;
 use crate::{Host, Interface};
 
 /// Special-purpose networks. Consul includes all of 2001::/16, though RFC 6890 only reserves 2001::/23.
@@ -74,7 +75,7 @@ pub(super) fn by_range(host: &Host, is_private: bool) -> Vec<Interface> {
 }
 
 /// Interfaces whose name matches the pattern. The widest network comes first.
-pub(super) fn named(pattern: &str, host: &Host) -> Result<Vec<Interface>, String> {
+pub(super) fn named(pattern: &str, host: &Host) -> Result<Vec<Interface>, FunctionError> {
     let matches = matcher("name", pattern)?;
     Ok(widest_first(host.interfaces.iter().filter(|one| matches(one)).cloned().collect()))
 }
@@ -86,7 +87,7 @@ fn widest_first(mut list: Vec<Interface>) -> Vec<Interface> {
 }
 
 /// Sorts by criteria such as `default,-type,size`.
-pub(super) fn sort(mut list: Vec<Interface>, by: &str) -> Result<Vec<Interface>, String> {
+pub(super) fn sort(mut list: Vec<Interface>, by: &str) -> Result<Vec<Interface>, FunctionError> {
     let mut criteria = Vec::new();
     for text in by.split(',') {
         let criterion = text.trim().to_lowercase();
@@ -103,7 +104,7 @@ pub(super) fn sort(mut list: Vec<Interface>, by: &str) -> Result<Vec<Interface>,
             "port" => |_, _| Ordering::Equal,
             "private" => |a, b| is_in(RFC_6890, b.addr).cmp(&is_in(RFC_6890, a.addr)),
             "type" => |a, b| a.addr.is_ipv6().cmp(&b.addr.is_ipv6()),
-            _ => return Err(format!("unknown sort type: {text:?}")),
+            _ => return Err(FunctionError::UnknownSortType(text.to_owned())),
         };
         criteria.push((matches!(name, "address" | "size"), is_descending, compare));
     }
@@ -122,12 +123,16 @@ pub(super) fn sort(mut list: Vec<Interface>, by: &str) -> Result<Vec<Interface>,
 type Matcher = Box<dyn Fn(&Interface) -> bool>;
 
 /// Returns the filter for `include` and `exclude`. `|` separates several values, of which one has to match.
-pub(super) fn matcher(selector: &str, value: &str) -> Result<Matcher, String> {
+pub(super) fn matcher(selector: &str, value: &str) -> Result<Matcher, FunctionError> {
     let each = || value.split('|').map(str::trim);
     match &*selector.to_lowercase() {
         kind @ ("name" | "address") => {
             let is_name = kind == "name";
-            let pattern = Regex::new(value).map_err(|fault| format!("bad {kind} pattern {value:?}: {fault}"))?;
+            let pattern = Regex::new(value).map_err(|cause| FunctionError::InvalidPattern {
+                selector: kind.to_owned(),
+                pattern: value.to_owned(),
+                cause,
+            })?;
             Ok(Box::new(move |one| match is_name {
                 true => pattern.is_match(&one.name),
                 false => pattern.is_match(&one.addr.to_string()),
@@ -139,7 +144,7 @@ pub(super) fn matcher(selector: &str, value: &str) -> Result<Matcher, String> {
                 match FLAGS.iter().find(|(known, _)| *known == name) {
                     Some((_, bit)) => bits |= bit,
                     None if SCOPES.contains(&&*name) => scopes.push(name),
-                    None => return Err(format!("Unknown interface flag: {name:?}")),
+                    None => return Err(FunctionError::UnknownFlag(name)),
                 }
             }
             // Consul: the interface must have all of its own flags, or its address one of the flags in SCOPES.
@@ -150,7 +155,7 @@ pub(super) fn matcher(selector: &str, value: &str) -> Result<Matcher, String> {
             let whole = |text: &str| format!("{text}/{}", if text.contains(':') { 128 } else { 32 });
             let block = |text: &str| Network::parse(text).or_else(|| Network::parse(&whole(text)));
             let blocks: Result<Vec<_>, _> =
-                each().map(|text| block(text).ok_or_else(|| format!("invalid network {text:?}"))).collect();
+                each().map(|text| block(text).ok_or_else(|| FunctionError::InvalidNetwork(text.to_owned()))).collect();
             let blocks = blocks?;
             Ok(Box::new(move |one| blocks.iter().any(|block| block.contains(one.addr))))
         }
@@ -161,22 +166,22 @@ pub(super) fn matcher(selector: &str, value: &str) -> Result<Matcher, String> {
         "rfc" | "rfcs" => {
             let known = |text: &str| RFCS.iter().find(|(number, _)| *number == text).map(|(_, blocks)| *blocks);
             let lists: Result<Vec<_>, _> =
-                each().map(|text| known(text).ok_or_else(|| format!("unsupported RFC {text}"))).collect();
+                each().map(|text| known(text).ok_or_else(|| FunctionError::UnknownRfc(text.to_owned()))).collect();
             let lists = lists?;
             Ok(Box::new(move |one| lists.iter().any(|blocks| is_in(blocks, one.addr))))
         }
         "size" => {
-            let prefix: u8 = value.parse().map_err(|_| format!("invalid size {value:?}: give the bits of the mask"))?;
+            let prefix: u8 = value.parse().map_err(|_| FunctionError::InvalidSize(value.to_owned()))?;
             Ok(Box::new(move |one| one.prefix == prefix))
         }
         "type" => {
             let types: Vec<String> = each().map(str::to_lowercase).collect();
             if let Some(unknown) = types.iter().find(|one| !matches!(&***one, "ip" | "ipv4" | "ipv6" | "unix")) {
-                return Err(format!("unsupported type {unknown:?}"));
+                return Err(FunctionError::UnknownType(unknown.clone()));
             }
             Ok(Box::new(move |one| types.iter().any(|name| name == "ip" || *name == family(one).to_lowercase())))
         }
-        _ => Err(format!("invalid selector {selector:?}")),
+        _ => Err(FunctionError::UnknownSelector(selector.to_owned())),
     }
 }
 
@@ -244,30 +249,31 @@ impl Bits {
 }
 
 /// Changes an address. `address` adds to it, `network` adds to the first or last address of its network.
-pub(super) fn math(one: &mut Interface, operation: &str, value: &str) -> Result<(), String> {
+pub(super) fn math(one: &mut Interface, operation: &str, value: &str) -> Result<(), FunctionError> {
     let bits = Bits::of(one.addr);
     let hosts = bits.host_mask(one.prefix);
     let by = || {
         let is_signed = value.starts_with(['+', '-']);
         let number = value.parse::<i64>().ok().filter(|_| is_signed);
-        number.ok_or_else(|| format!("{operation} needs a signed number such as \"+1\", not {value:?}"))
+        number.ok_or_else(|| FunctionError::NotSigned { operation: operation.to_owned(), value: value.to_owned() })
     };
     one.addr = match operation {
         "address" => bits.at(bits.value.wrapping_add_signed(by()?.into()) & bits.host_mask(0)),
         "network" => bits.at((bits.value & !hosts) | (0_u128.wrapping_add_signed(by()?.into()) & hosts)),
         "mask" => {
-            let prefix: u8 = value.parse().ok().filter(|n| u32::from(*n) <= bits.width).ok_or("invalid mask")?;
+            let prefix: u8 =
+                value.parse().ok().filter(|n| u32::from(*n) <= bits.width).ok_or(FunctionError::InvalidMask)?;
             let network = bits.at(bits.value & !bits.host_mask(prefix));
             one.prefix = one.prefix.min(prefix);
             network
         }
-        _ => return Err(format!("unsupported math operation: {operation:?}")),
+        _ => return Err(FunctionError::UnknownOperation(operation.to_owned())),
     };
     Ok(())
 }
 
 /// Formats one attribute.
-pub(super) fn attribute(one: &Interface, name: &str) -> Result<String, String> {
+pub(super) fn attribute(one: &Interface, name: &str) -> Result<String, FunctionError> {
     let bits = Bits::of(one.addr);
     let hosts = bits.host_mask(one.prefix);
     let (first, last) = (bits.value & !hosts, bits.value | hosts);
@@ -291,6 +297,6 @@ pub(super) fn attribute(one: &Interface, name: &str) -> Result<String, String> {
         "mask_bits" => one.prefix.to_string(),
         "size" => hosts.saturating_add(1).to_string(),
         "port" => "0".to_owned(),
-        _ => return Err(format!("unsupported attribute name {name:?}")),
+        _ => return Err(FunctionError::UnknownAttribute(name.to_owned())),
     })
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::error::TemplateError;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Token {
     /// The name of a function.
@@ -40,7 +42,7 @@ pub(super) struct Action<'a> {
 }
 
 /// Parses an action. `text` starts after its `{{`.
-pub(super) fn action(text: &str) -> Result<Action<'_>, String> {
+pub(super) fn action(text: &str) -> Result<Action<'_>, TemplateError> {
     let trimmed = text.strip_prefix('-').filter(|rest| rest.starts_with(char::is_whitespace));
     let mut action = Action {
         tokens: Vec::new(),
@@ -51,7 +53,7 @@ pub(super) fn action(text: &str) -> Result<Action<'_>, String> {
     };
     if let Some(comment) = action.rest.trim_start().strip_prefix("/*") {
         action.is_comment = true;
-        action.rest = comment.split_once("*/").ok_or("unclosed comment")?.1;
+        action.rest = comment.split_once("*/").ok_or(TemplateError::UnclosedComment)?.1;
     }
     loop {
         let rest = action.rest.trim_start();
@@ -69,8 +71,8 @@ pub(super) fn action(text: &str) -> Result<Action<'_>, String> {
     }
 }
 
-fn token(text: &str) -> Result<(Token, &str), String> {
-    let Some(first) = text.chars().next() else { return Err("unclosed action: }} is missing".to_owned()) };
+fn token(text: &str) -> Result<(Token, &str), TemplateError> {
+    let Some(first) = text.chars().next() else { return Err(TemplateError::UnclosedAction) };
     let after = &text[first.len_utf8()..];
     match first {
         '|' => Ok((Token::Pipe, after)),
@@ -78,14 +80,14 @@ fn token(text: &str) -> Result<(Token, &str), String> {
         ')' => Ok((Token::Close, after)),
         '"' => quoted(after),
         '`' => {
-            let (raw, after) = after.split_once('`').ok_or("unterminated raw quoted string")?;
+            let (raw, after) = after.split_once('`').ok_or(TemplateError::UnclosedRawString)?;
             Ok((Token::Text(raw.to_owned()), after))
         }
         '.' if !after.starts_with(char::is_alphanumeric) => Ok((Token::Dot, after)),
         c if c.is_ascii_digit() || c == '-' || c == '+' => {
             let end = after.find(|c: char| !c.is_ascii_digit()).unwrap_or(after.len());
             let (number, after) = text.split_at(end + 1);
-            let number = number.parse().map_err(|_| format!("bad number syntax: {number:?}"))?;
+            let number = number.parse().map_err(|_| TemplateError::InvalidNumber(number.to_owned()))?;
             Ok((Token::Number(number), after))
         }
         c if c.is_alphabetic() || c == '_' => {
@@ -93,13 +95,13 @@ fn token(text: &str) -> Result<(Token, &str), String> {
                 text.split_at(text.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(text.len()));
             Ok((Token::Name(name.to_owned()), after))
         }
-        '$' => Err("variables are not supported in address templates: write one pipeline".to_owned()),
-        c => Err(format!("unexpected {c:?} in the template")),
+        '$' => Err(TemplateError::Variable),
+        c => Err(TemplateError::UnexpectedCharacter(c)),
     }
 }
 
 /// Parses a string in double quotes. `text` starts after the opening one.
-fn quoted(text: &str) -> Result<(Token, &str), String> {
+fn quoted(text: &str) -> Result<(Token, &str), TemplateError> {
     let mut value = String::new();
     let mut chars = text.char_indices();
     while let Some((at, c)) = chars.next() {
@@ -110,11 +112,11 @@ fn quoted(text: &str) -> Result<(Token, &str), String> {
                 Some((_, c @ ('"' | '\\'))) => value.push(c),
                 Some((_, 't')) => value.push('\t'),
                 Some((_, 'n')) => value.push('\n'),
-                Some((_, c)) => return Err(format!("unknown escape \\{c} in a quoted string: use backquotes")),
+                Some((_, c)) => return Err(TemplateError::UnknownEscape(c)),
                 None => break,
             },
             c => value.push(c),
         }
     }
-    Err("unterminated quoted string".to_owned())
+    Err(TemplateError::UnclosedString)
 }

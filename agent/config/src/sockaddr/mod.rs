@@ -3,12 +3,14 @@
 //! `addresses` calls [`expand`]. Each `{{ … }}` holds one pipeline in the syntax of Go's `text/template`.
 //! Variables and control structures (`with`, `range`, `if`) are not supported.
 
+mod error;
 mod functions;
 mod interfaces;
 mod lexer;
 #[cfg(test)]
 mod tests;
 
+pub(super) use self::error::TemplateError;
 use self::functions::{Value, call};
 use self::lexer::{Token, action};
 use super::Host;
@@ -17,7 +19,7 @@ use super::Host;
 const DEPTH_MAX: usize = 16;
 
 /// Replaces each pipeline in `text` by its result.
-pub(super) fn expand(text: &str, host: &Host) -> Result<String, String> {
+pub(super) fn expand(text: &str, host: &Host) -> Result<String, TemplateError> {
     let mut expanded = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("{{") {
@@ -28,7 +30,7 @@ pub(super) fn expand(text: &str, host: &Host) -> Result<String, String> {
             let mut pipeline = Pipeline { tokens: &action.tokens, host, depth: 0 };
             let value = pipeline.run()?;
             if let Some(token) = pipeline.tokens.first() {
-                return Err(format!("unexpected {token} in the template"));
+                return Err(TemplateError::UnexpectedToken(token.to_string()));
             }
             expanded += &value.into_text()?;
         }
@@ -52,7 +54,7 @@ impl Pipeline<'_> {
     }
 
     /// Runs commands separated by `|`. Each gets the result of the previous one as its last argument.
-    fn run(&mut self) -> Result<Value, String> {
+    fn run(&mut self) -> Result<Value, TemplateError> {
         let mut piped = None;
         loop {
             let result = self.command(piped)?;
@@ -64,16 +66,16 @@ impl Pipeline<'_> {
         }
     }
 
-    fn command(&mut self, piped: Option<Value>) -> Result<Value, String> {
+    fn command(&mut self, piped: Option<Value>) -> Result<Value, TemplateError> {
         let first = match self.next() {
-            None => return Err("missing value for command".to_owned()),
+            None => return Err(TemplateError::EmptyCommand),
             Some(Token::Name(name)) => name,
             Some(other) => {
                 let shown = other.to_string();
                 let value = self.operand(other)?;
                 let is_alone =
                     piped.is_none() && matches!(self.tokens.first(), None | Some(Token::Pipe | Token::Close));
-                return if is_alone { Ok(value) } else { Err(format!("can't give argument to non-function {shown}")) };
+                return if is_alone { Ok(value) } else { Err(TemplateError::NotFunction(shown)) };
             }
         };
         let mut arguments = Vec::new();
@@ -85,7 +87,7 @@ impl Pipeline<'_> {
         call(&first, arguments, self.host)
     }
 
-    fn operand(&mut self, token: Token) -> Result<Value, String> {
+    fn operand(&mut self, token: Token) -> Result<Value, TemplateError> {
         match token {
             Token::Name(name) => call(&name, Vec::new(), self.host),
             Token::Text(text) => Ok(Value::Text(text)),
@@ -94,16 +96,16 @@ impl Pipeline<'_> {
             Token::Open => {
                 self.depth += 1;
                 if self.depth > DEPTH_MAX {
-                    return Err("the template is nested too deeply".to_owned());
+                    return Err(TemplateError::TooDeep);
                 }
                 let value = self.run()?;
                 self.depth -= 1;
                 match self.next() {
                     Some(Token::Close) => Ok(value),
-                    _ => Err("unclosed left paren".to_owned()),
+                    _ => Err(TemplateError::UnclosedParenthesis),
                 }
             }
-            Token::Pipe | Token::Close => Err(format!("unexpected {token} in the template")),
+            Token::Pipe | Token::Close => Err(TemplateError::UnexpectedToken(token.to_string())),
         }
     }
 }

@@ -25,7 +25,7 @@ fn host() -> Host {
 
 #[track_caller]
 fn check(template: &str, expected: &str) {
-    assert_eq!(expand(template, &host()).as_deref(), Ok(expected), "{template}");
+    assert_eq!(expand(template, &host()).expect(template), expected, "{template}");
 }
 
 /// Checks which addresses a filter leaves of all interfaces.
@@ -36,8 +36,8 @@ fn check_filter(filter: &str, expected: &str) {
 
 #[track_caller]
 fn refused(template: &str, expected: &str) {
-    let fault = expand(template, &host()).expect_err(template);
-    assert!(fault.contains(expected), "{template}: {fault}");
+    let error = expand(template, &host()).expect_err(template).to_string();
+    assert!(error.contains(expected), "{template}: {error}");
 }
 
 #[test]

@@ -106,9 +106,9 @@ pub(super) enum Error {
 impl Error {
     pub(super) fn invalid_file(
         path: impl Into<PathBuf>,
-        source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+        source: impl std::error::Error + Send + Sync + 'static,
     ) -> Self {
-        Self::InvalidFile { path: path.into(), source: source.into() }
+        Self::InvalidFile { path: path.into(), source: Box::new(source) }
     }
 }
 

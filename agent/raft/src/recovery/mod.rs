@@ -69,7 +69,7 @@ impl Recovery {
         if bytes.len() as u64 > BYTES_MAX {
             return Err(refuse(dir, &format!("it has more than {BYTES_MAX} bytes")));
         }
-        let text = shared_text::encoding::decode(bytes).map_err(|why| refuse(dir, &why))?;
+        let text = shared_text::encoding::decode(bytes).map_err(|error| refuse(dir, &error.to_string()))?;
         Ok(Some(Self { dir: dir.to_owned(), text }))
     }
 

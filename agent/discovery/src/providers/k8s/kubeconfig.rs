@@ -49,7 +49,7 @@ pub(super) enum KubeconfigError {
     #[error("the cluster of {context} has no server")]
     NoServer { context: String },
     #[error("{key}")]
-    InvalidBase64 { key: String, source: Box<dyn std::error::Error + Send + Sync> },
+    InvalidBase64 { key: String, source: shared_go::base64::Error },
 }
 
 pub(super) fn parse(text: &str) -> Result<Kubeconfig, KubeconfigError> {
@@ -105,7 +105,7 @@ fn content(value: &Yaml, key: &str) -> Result<Option<Content>, KubeconfigError> 
     match (value[name.as_str()].as_str(), value[key].as_str()) {
         (Some(data), _) => shared_go::base64::decode(data.as_bytes())
             .map(|data| Some(Content::Data(data)))
-            .map_err(|error| KubeconfigError::InvalidBase64 { key: name, source: error.into() }),
+            .map_err(|source| KubeconfigError::InvalidBase64 { key: name, source }),
         (None, path) => Ok(path.map(|path| Content::File(path.into()))),
     }
 }

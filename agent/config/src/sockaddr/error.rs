@@ -1,0 +1,81 @@
+//! Why a template cannot be expanded. The texts are those of Go's `text/template` and of go-sockaddr where they have one.
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TemplateError {
+    #[error("unclosed action: }}}} is missing")]
+    UnclosedAction,
+    #[error("unclosed comment")]
+    UnclosedComment,
+    #[error("unclosed left paren")]
+    UnclosedParenthesis,
+    #[error("unterminated quoted string")]
+    UnclosedString,
+    #[error("unterminated raw quoted string")]
+    UnclosedRawString,
+    #[error("unknown escape \\{0} in a quoted string: use backquotes")]
+    UnknownEscape(char),
+    #[error("bad number syntax: {0:?}")]
+    InvalidNumber(String),
+    #[error("unexpected {0:?} in the template")]
+    UnexpectedCharacter(char),
+    /// Has the token as Go prints it.
+    #[error("unexpected {0} in the template")]
+    UnexpectedToken(String),
+    #[error("variables are not supported in address templates: write one pipeline")]
+    Variable,
+    /// Has the keyword, such as `range`.
+    #[error("{{{{ {0} }}}} is not supported in address templates: write one pipeline")]
+    ControlStructure(String),
+    #[error("the template is nested too deeply")]
+    TooDeep,
+    #[error("missing value for command")]
+    EmptyCommand,
+    /// Has the token as Go prints it.
+    #[error("can't give argument to non-function {0}")]
+    NotFunction(String),
+    #[error("function {0:?} not defined")]
+    UnknownFunction(String),
+    #[error("wrong number of args for {function}: want {wanted} got {count}")]
+    ArgumentCount { function: String, wanted: usize, count: usize },
+    #[error("wrong kind of argument for {0}")]
+    ArgumentKind(String),
+    #[error("error calling {function}: {cause}")]
+    Call { function: String, cause: FunctionError },
+    #[error("the pipeline ends in a list of interfaces: add | attr \"address\" or | join \"address\" \" \"")]
+    NotText,
+}
+
+/// Why a function refuses its arguments.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FunctionError {
+    #[error("No default interface found")]
+    NoDefaultInterface,
+    #[error("unsupported unique constraint {0:?}")]
+    UnknownConstraint(String),
+    #[error("offset ({distance}) exceeds the number of interfaces ({count})")]
+    OffsetTooLarge { distance: usize, count: usize },
+    #[error("unknown sort type: {0:?}")]
+    UnknownSortType(String),
+    #[error("invalid selector {0:?}")]
+    UnknownSelector(String),
+    #[error("bad {selector} pattern {pattern:?}: {cause}")]
+    InvalidPattern { selector: String, pattern: String, cause: regex_lite::Error },
+    #[error("Unknown interface flag: {0:?}")]
+    UnknownFlag(String),
+    #[error("invalid network {0:?}")]
+    InvalidNetwork(String),
+    #[error("unsupported RFC {0}")]
+    UnknownRfc(String),
+    #[error("invalid size {0:?}: give the bits of the mask")]
+    InvalidSize(String),
+    #[error("unsupported type {0:?}")]
+    UnknownType(String),
+    #[error("unsupported math operation: {0:?}")]
+    UnknownOperation(String),
+    #[error("{operation} needs a signed number such as \"+1\", not {value:?}")]
+    NotSigned { operation: String, value: String },
+    #[error("invalid mask")]
+    InvalidMask,
+    #[error("unsupported attribute name {0:?}")]
+    UnknownAttribute(String),
+}
