@@ -18,7 +18,7 @@ use super::Output;
 const REST_TIME: Duration = Duration::from_secs(1);
 const REST_PAUSE: Duration = Duration::from_millis(20);
 const KILL_ROUNDS_MAX: u32 = 100;
-/// The state in `/proc` of a process that has ended and was not waited for.
+/// The state in `/proc` of a process that has exited and was not waited for.
 const ZOMBIE: &str = "Z";
 
 /// Signals that do not end a process, or that report a fault of this one.
@@ -110,7 +110,7 @@ impl Child {
         child.map(Self).map_err(|cause| subprocess::Error::Start { program: program.clone(), cause })
     }
 
-    /// None when it has ended.
+    /// None when it has exited.
     pub(super) fn id(&self) -> Option<u32> {
         self.0.id()
     }
@@ -129,7 +129,7 @@ impl Child {
 
     pub(super) fn signal(&self, signal: Signal) {
         if let Some(pid) = self.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)) {
-            // It may have ended already.
+            // It may have exited already.
             let _ = kill_process(pid, signal);
         }
     }
@@ -162,18 +162,18 @@ impl Orphans {
         std::future::pending().await
     }
 
-    /// Ends them all, and kills those that take longer than `time`. To be called when the child has ended.
+    /// Ends them all, and kills those that take longer than `time`. To be called when the child has exited.
     pub(super) async fn end(&self, time: Duration) {
         let ended = async {
             let mut asked = Vec::new();
             loop {
-                // Each round finds the children of those that have ended.
+                // Each round finds the children of those that have exited.
                 let running = self.running();
                 if running.is_empty() {
                     return;
                 }
                 for pid in running.iter().filter(|pid| !asked.contains(*pid)) {
-                    // It may have ended already.
+                    // It may have exited already.
                     let _ = kill_process(*pid, Signal::TERM);
                 }
                 asked = running;
@@ -201,7 +201,7 @@ impl Orphans {
     fn signal(&self, signal: Signal) -> usize {
         let running = self.running();
         for pid in &running {
-            // It may have ended already.
+            // It may have exited already.
             let _ = kill_process(*pid, signal);
         }
         running.len()

@@ -14,12 +14,12 @@ const fn value(name: &'static str, help: &'static str) -> Flag {
 const AGENT: &[Flag] = &[
     value(
         "ca-file",
-        "File with trusted certificate authorities in PEM format. Can also be set with the environment variable \
+        "File with trusted CA certificates in PEM format. Can also be set with the environment variable \
          CONSUL_CACERT.",
     ),
     value(
         "ca-path",
-        "Directory of trusted certificate authorities in PEM format. Can also be set with CONSUL_CAPATH.",
+        "Directory of trusted CA certificates in PEM format. Can also be set with CONSUL_CAPATH.",
     ),
     value(
         "client-cert",

@@ -1,6 +1,6 @@
 //! Consul's commands, with its names, flags, texts and exit codes.
 //!
-//! `cli` finds a command in [`COMMANDS`], runs it and prints its [`Output`]. Commands talk to an agent over HTTP
+//! The agent's `cli` finds a command in [`COMMANDS`], runs it and prints its [`Output`]. Commands talk to an agent over HTTP
 //! ([`shared_client`]).
 
 mod acl;

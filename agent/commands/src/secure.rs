@@ -1,4 +1,4 @@
-//! The command `secure init`: writes certificates, a gossip key and configuration that close a cluster.
+//! The command `secure init`: writes certificates, a gossip key and configuration that secure a cluster.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
@@ -12,10 +12,10 @@ use super::{Call, Command, Entry, Group, Output, Target, offline, tls};
 
 pub(super) const GROUP: Group = Group {
     path: "secure",
-    synopsis: "Closes a cluster: TLS, gossip key, access control",
+    synopsis: "Secures a cluster: TLS, gossip key, ACLs",
     arguments: "[options]",
-    description: "  Prepares everything that a cluster needs to be closed to strangers.\n\n      \
-            $ {program} secure init closed",
+    description: "  Prepares the TLS certificates, gossip key and ACL settings of a cluster.\n\n      \
+            $ {program} secure init secrets",
     commands: &[Entry::Command(&INIT)],
 };
 
@@ -25,7 +25,7 @@ const INIT: Command = Command {
     arguments: "[options] DIRECTORY",
     description: "  Writes a new directory with a folder for each server, one for the clients and\n  \
             one for operators: certificates, a gossip key, and configuration that demands\n  \
-            them, with access control that denies by default. Prints what to copy where.\n  \
+            them, with ACLs that deny by default. Prints what to copy where.\n  \
             Nothing is sent, and no running agent changes.",
     flags: &[
         Flag::new("address", Kind::String, "Address of a server, for the folder of the operators.")
@@ -40,8 +40,8 @@ const INIT: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(init(call)) }),
 };
 
-/// Days for which the authority is valid. Agents get new certificates from it.
-const AUTHORITY_DAYS: u32 = 3_650;
+/// Days for which the CA certificate is valid. Agents get new certificates from it.
+const CA_DAYS: u32 = 3_650;
 const SERVERS_MAX: u32 = 99;
 
 /// Why the directory is incomplete. The files written so far remain.
@@ -61,7 +61,7 @@ struct Plan<'a> {
     dc: &'a str,
     domain: &'a str,
     gossip_key: String,
-    authority: Pair,
+    ca: Pair,
     validity: Validity,
 }
 
@@ -71,8 +71,8 @@ fn init(call: &Call) -> Result<Output, Output> {
     let servers = call.flags.text("servers").parse().ok().filter(|count| (1..=SERVERS_MAX).contains(count));
     let servers: u32 = servers.ok_or_else(|| Output::failure(format!("-servers must be from 1 to {SERVERS_MAX}")))?;
     let validity = tls::validity(call)?;
-    let authority = pki::create_ca(None, Validity { days: AUTHORITY_DAYS, ..validity })
-        .map_err(|error| Output::failure(format!("Error creating the authority: {error}")))?;
+    let ca = pki::create_ca(None, Validity { days: CA_DAYS, ..validity })
+        .map_err(|error| Output::failure(format!("Error creating the CA: {error}")))?;
     let plan = Plan {
         directory,
         config_dir: quotable(call, "config-dir")?.trim_end_matches('/'),
@@ -80,7 +80,7 @@ fn init(call: &Call) -> Result<Output, Output> {
         dc: tls::label(call, "dc")?,
         domain: tls::label(call, "domain")?,
         gossip_key: offline::gossip_key()?,
-        authority,
+        ca,
         validity,
     };
     plan.write(servers).map_err(|error| Output::failure(format!("Error writing {}: {error}", directory.display())))?;
@@ -100,8 +100,8 @@ fn quotable<'a>(call: &'a Call, flag: &str) -> Result<&'a str, Output> {
 impl Plan<'_> {
     fn write(&self, servers: u32) -> Result<(), WriteError> {
         create_dir(self.directory)?;
-        let authority = self.folder("authority")?;
-        tls::save(&self.authority, &authority.join("ca.pem"), &authority.join("ca-key.pem"))?;
+        let ca = self.folder("authority")?;
+        tls::save(&self.ca, &ca.join("ca.pem"), &ca.join("ca-key.pem"))?;
         for number in 1..=servers {
             self.agent(&format!("server-{number}"), Role::Server)?;
         }
@@ -109,7 +109,7 @@ impl Plan<'_> {
         let operator = self.folder("operator")?;
         let pair = self.sign(Role::Cli)?;
         tls::save(&pair, &operator.join("cli.pem"), &operator.join("cli-key.pem"))?;
-        tls::write_new(&operator.join("ca.pem"), &self.authority.certificate, 0o644)?;
+        tls::write_new(&operator.join("ca.pem"), &self.ca.certificate, 0o644)?;
         Ok(tls::write_new(&operator.join("environment"), &self.environment(), 0o600)?)
     }
 
@@ -127,7 +127,7 @@ impl Plan<'_> {
         };
         let name = format!("{kind}.{}.{}", self.dc, self.domain);
         let request = Request { role, name, dns_names: Vec::new(), addresses: Vec::new() };
-        let (certificate, key) = (self.authority.certificate.as_bytes(), self.authority.key.as_bytes());
+        let (certificate, key) = (self.ca.certificate.as_bytes(), self.ca.key.as_bytes());
         pki::sign(certificate, key, &request, self.validity)
     }
 
@@ -136,7 +136,7 @@ impl Plan<'_> {
         let folder = self.folder(name)?;
         let certificates = self.folder(&format!("{name}/{CERTIFICATES_DIR}"))?;
         tls::save(&self.sign(role)?, &certificates.join("agent.pem"), &certificates.join("agent-key.pem"))?;
-        tls::write_new(&certificates.join("ca.pem"), &self.authority.certificate, 0o644)?;
+        tls::write_new(&certificates.join("ca.pem"), &self.ca.certificate, 0o644)?;
         Ok(tls::write_new(&folder.join("secure.hcl"), &self.configuration(role), 0o600)?)
     }
 
@@ -148,7 +148,7 @@ impl Plan<'_> {
             _ => "",
         };
         format!(
-            "# Closes this agent to strangers. Made by the command \"secure init\"; the key is a secret.
+            "# Secures this agent. Made by the command \"secure init\"; the key is a secret.
 datacenter = \"{dc}\"
 domain     = \"{domain}\"
 encrypt    = \"{gossip_key}\"
@@ -194,7 +194,7 @@ export CONSUL_TLS_SERVER_NAME=server.{}.{}
    and those of {directory}/client to {config_dir} of every client:
        sudo cp -r server-1/. {config_dir}/ && sudo chown -R quorate: {config_dir}
 2. Keep {directory}/operator on your own machine.
-3. Keep {directory}/authority offline: its key makes servers.
+3. Keep {directory}/authority offline: the CA key in it can sign server certificates.
 4. Restart the agents, the servers first.
 5. Make the first token, which may do everything. The manual's page on security goes on from here:
        cd {directory}/operator && . ./environment && {program} acl bootstrap
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn each_folder_has_a_valid_configuration_and_its_certificates() {
         let parent = tempfile::tempdir().expect("a directory");
-        let directory = parent.path().join("closed");
+        let directory = parent.path().join("secrets");
         let output = run(&directory.display().to_string());
         assert_eq!((output.code, output.stderr.as_str()), (0, ""));
         for (folder, role) in [("server-1", "server"), ("server-2", "server"), ("client", "client")] {

@@ -39,7 +39,7 @@ impl<'a> Session<'a> {
         Ok(Self { requests, id: created.id, renewed })
     }
 
-    /// Renews the session until it has ended, or may have ended unnoticed: `lease` after its last renewal.
+    /// Renews the session until it is invalidated, or may have expired unnoticed: `lease` after its last renewal.
     pub(super) async fn lost(&self, lease: Duration) {
         // The last renewal may be old already: the creation was slow, or the wait for a lock has just ended.
         let mut pause = RENEWAL_INTERVAL.saturating_sub(clock::now().since(self.renewed.get()));

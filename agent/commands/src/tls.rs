@@ -15,8 +15,8 @@ pub(super) const GROUP: Group = Group {
     path: "tls",
     synopsis: "Makes certificates for the agents of a cluster",
     arguments: "<subcommand> [options]",
-    description: "  Makes a certificate authority, and the certificates that it signs for servers,\n  \
-            clients and operators. Files go to the working directory.\n\n      \
+    description: "  Makes a certificate authority (CA), and the certificates that it signs for\n  \
+            servers, clients and operators. Files go to the working directory.\n\n      \
             $ {program} tls ca create\n\n      \
             $ {program} tls cert create -server\n\n      \
             $ {program} tls cert create -client",
@@ -25,9 +25,9 @@ pub(super) const GROUP: Group = Group {
 
 const CA: Group = Group {
     path: "tls ca",
-    synopsis: "Makes certificate authorities",
+    synopsis: "Makes certificate authorities (CAs)",
     arguments: "[options]",
-    description: "  Makes the authority that signs the certificates of a cluster.\n\n      \
+    description: "  Makes the CA that signs the certificates of a cluster.\n\n      \
             $ {program} tls ca create",
     commands: &[Entry::Command(&CA_CREATE)],
 };
@@ -36,14 +36,14 @@ const CERT: Group = Group {
     path: "tls cert",
     synopsis: "Makes certificates",
     arguments: "[options]",
-    description: "  Makes certificates that the authority of the cluster signs.\n\n      \
+    description: "  Makes certificates that the CA of the cluster signs.\n\n      \
             $ {program} tls cert create -server",
     commands: &[Entry::Command(&CERT_CREATE)],
 };
 
 const CA_CREATE: Command = Command {
     path: "tls ca create",
-    synopsis: "Makes a certificate authority",
+    synopsis: "Makes a CA certificate and its key",
     arguments: "[options]",
     description: "  Writes DOMAIN-agent-ca.pem, which every agent needs, and\n  \
             DOMAIN-agent-ca-key.pem, which signs certificates and belongs on no agent.\n  \
@@ -54,7 +54,7 @@ const CA_CREATE: Command = Command {
             Kind::List,
             "With -name-constraint: a further domain that certificates may have. Can be repeated.",
         ),
-        Flag::new("days", Kind::Int, "Days for which the authority is valid.").default("1825"),
+        Flag::new("days", Kind::Int, "Days for which the CA certificate is valid.").default("1825"),
         Flag::new("domain", Kind::String, "Domain of the cluster.").default("consul"),
         Flag::new(
             "name-constraint",
@@ -76,13 +76,13 @@ const CERT_CREATE: Command = Command {
     flags: &[
         Flag::new("additional-dnsname", Kind::List, "A further name beside localhost. Can be repeated."),
         Flag::new("additional-ipaddress", Kind::List, "A further address beside 127.0.0.1. Can be repeated."),
-        Flag::new("ca", Kind::String, "Certificate of the authority. The default is DOMAIN-agent-ca.pem."),
+        Flag::new("ca", Kind::String, "The CA certificate. The default is DOMAIN-agent-ca.pem."),
         Flag::new("cli", Kind::Bool, "Make a certificate for the command line."),
         Flag::new("client", Kind::Bool, "Make a certificate for a client."),
         Flag::new("days", Kind::Int, "Days for which the certificate is valid.").default("365"),
         Flag::new("dc", Kind::String, "Datacenter of the agent.").default("dc1"),
         Flag::new("domain", Kind::String, "Domain of the cluster.").default("consul"),
-        Flag::new("key", Kind::String, "Key of the authority. The default is DOMAIN-agent-ca-key.pem."),
+        Flag::new("key", Kind::String, "The private key of the CA. The default is DOMAIN-agent-ca-key.pem."),
         Flag::new("node", Kind::String, "With -server: adds the name NODE.server.DATACENTER.DOMAIN."),
         Flag::new("server", Kind::Bool, "Make a certificate for a server."),
     ],
@@ -139,7 +139,7 @@ fn create_ca(call: &Call) -> Result<Output, Output> {
         further.chain([domain.to_owned(), "localhost".to_owned()]).collect::<Vec<_>>()
     });
     let pair = pki::create_ca(domains.as_deref(), validity)
-        .map_err(|error| Output::failure(format!("Error creating the authority: {error}")))?;
+        .map_err(|error| Output::failure(format!("Error creating the CA: {error}")))?;
     save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::from_error)?;
     Ok(Output::success(format!("==> Saved {certificate}\n==> Saved {key}\n")))
 }
@@ -171,8 +171,8 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     let ca = or_default("ca", format!("{domain}-agent-ca.pem"));
     let ca_key = or_default("key", format!("{domain}-agent-ca-key.pem"));
     let read = |path: &str| std::fs::read(path).map_err(|cause| FileError { path: path.into(), cause });
-    let authority = read(&ca).map_err(|error| Output::failure(format!("Error reading CA: {error}")))?;
-    let authority_key = read(&ca_key).map_err(|error| Output::failure(format!("Error reading CA key: {error}")))?;
+    let ca_pem = read(&ca).map_err(|error| Output::failure(format!("Error reading CA: {error}")))?;
+    let ca_key_pem = read(&ca_key).map_err(|error| Output::failure(format!("Error reading CA key: {error}")))?;
     if role == Role::Server {
         *shown += WARNING;
     }
@@ -181,7 +181,7 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     let mut dns_names = call.flags.list("additional-dnsname").to_vec();
     dns_names.extend(node.map(|node| format!("{node}.{name}")));
     let request = Request { role, name, dns_names, addresses: addresses(call)? };
-    let pair = pki::sign(&authority, &authority_key, &request, validity(call)?)
+    let pair = pki::sign(&ca_pem, &ca_key_pem, &request, validity(call)?)
         .map_err(|error| Output::failure(format!("Error signing with {ca} and {ca_key}: {error}")))?;
     let (certificate, key) = free_names(&format!("{dc}-{kind}-{domain}"))?;
     save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::from_error)?;

@@ -16,7 +16,7 @@ use super::{Call, Command, Entry, Group, Output, Target, argument, failure};
 
 pub(super) const GROUP: Group = Group {
     path: "acl",
-    synopsis: "Manages access control",
+    synopsis: "Manages ACLs",
     arguments: "[options] [args]",
     description: "  Manages tokens, and the policies and roles that decide what they may do.\n\n  \
             Create the first token, and then one that may read all keys:\n\n      \

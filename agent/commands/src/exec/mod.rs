@@ -63,7 +63,7 @@ async fn exec(call: &Call) -> Result<Output, Output> {
     say(call, &format!("Created remote execution session: {}", session.id));
     let result = tokio::select! {
         result = run(call, &requests, &session, &job) => result,
-        () = session.lost(TTL_LEASE) => Err(Output::failure("The session has ended")),
+        () = session.lost(TTL_LEASE) => Err(Output::failure("The session has expired or was destroyed")),
         _ = signals.next() => Err(Output { code: 1, ..Output::default() }),
     };
     // First, so that no agent can write any more.
