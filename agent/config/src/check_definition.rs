@@ -107,6 +107,23 @@ pub struct Http {
     pub tls_skip_verify: bool,
 }
 
+/// An invalid definition of a check, with Consul's text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CheckError {
+    #[error("Interval and TTL cannot both be specified")]
+    IntervalAndTtl,
+    #[error("Interval must be > 0 for Script, HTTP, or TCP checks")]
+    NoInterval,
+    #[error("Interval cannot be set for Alias checks")]
+    AliasWithInterval,
+    #[error("TTL must be not be set for Alias checks")]
+    AliasWithTtl,
+    #[error("TTL must be > 0 for TTL checks")]
+    NoTtl,
+    #[error("MaxOutputMaxSize must be positive")]
+    NegativeOutputSize,
+}
+
 impl Check {
     pub fn is_script(&self) -> bool {
         !self.args.is_empty()
@@ -122,21 +139,21 @@ impl Check {
     }
 
     /// Consul: why the definition is invalid.
-    pub fn fault(&self) -> Option<&'static str> {
+    pub fn fault(&self) -> Option<CheckError> {
         let connects = [&self.http, &self.tcp, &self.udp, &self.grpc].iter().any(|target| !target.is_empty());
         let is_periodic = self.is_script() || connects;
         if !self.interval.is_zero() && !self.ttl.is_zero() {
-            Some("Interval and TTL cannot both be specified")
+            Some(CheckError::IntervalAndTtl)
         } else if is_periodic && self.interval.is_zero() {
-            Some("Interval must be > 0 for Script, HTTP, or TCP checks")
+            Some(CheckError::NoInterval)
         } else if is_periodic && self.is_alias() {
-            Some("Interval cannot be set for Alias checks")
+            Some(CheckError::AliasWithInterval)
         } else if self.is_alias() && !self.ttl.is_zero() {
-            Some("TTL must be not be set for Alias checks")
+            Some(CheckError::AliasWithTtl)
         } else if !is_periodic && !self.is_alias() && self.ttl.is_zero() {
-            Some("TTL must be > 0 for TTL checks")
+            Some(CheckError::NoTtl)
         } else if self.output_max_size < 0 {
-            Some("MaxOutputMaxSize must be positive")
+            Some(CheckError::NegativeOutputSize)
         } else {
             None
         }
@@ -306,7 +323,8 @@ mod tests {
 
     #[track_caller]
     fn check(check: &Check, kind: &str, fault: Option<&str>) {
-        assert_eq!((check.kind(), check.fault()), (kind, fault), "{check:?}");
+        let found = check.fault().map(|error| error.to_string());
+        assert_eq!((check.kind(), found.as_deref()), (kind, fault), "{check:?}");
     }
 
     #[test]

@@ -11,15 +11,47 @@ use serde_json::{Value, json};
 use super::definition_schema::{CHECK, CHECKS, SERVICE, SERVICES};
 use super::key::{Key, Support, is_off};
 use super::table::NO_MESH;
-use super::validate::metadata_error;
+use super::validate::{MetadataError, metadata_error};
 use super::values::Values;
 use super::{Checks, Notice};
-use crate::check_definition::{Check, assign_to_service};
-use crate::service_definition::{ServiceDefinition, validate_weights, with_ip_family_tags};
+use crate::check_definition::{Check, CheckError, assign_to_service};
+use crate::service_definition::{ServiceDefinition, WeightError, validate_weights, with_ip_family_tags};
 
 /// Consul's text.
 const NO_LOCAL_SCRIPTS: &str = "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or \
                                 'enable_local_script_checks' to true";
+
+#[derive(Debug, thiserror::Error)]
+enum DefinitionError {
+    #[error("Failed to register service \"\": Service name missing")]
+    NoServiceName,
+    #[error("service {service}: {key} is not supported yet")]
+    UnsupportedServiceKey { service: String, key: &'static str },
+    #[error("service {service}: invalid port: {port}")]
+    Port { service: String, port: Value },
+    #[error("service {service}: invalid port in tagged_addresses")]
+    TaggedPort { service: String },
+    #[error("invalid meta for service {service}: {cause}")]
+    Metadata { service: String, cause: MetadataError },
+    #[error("Invalid weight definition for service {service}: {cause}")]
+    Weights { service: String, cause: WeightError },
+    #[error("Failed to validate checks for service {service:?}: {cause}")]
+    ServiceCheck { service: String, cause: CheckError },
+    #[error("Failed to register service {service:?}: {NO_LOCAL_SCRIPTS}")]
+    ServiceScript { service: String },
+    #[error("Failed to register check '': CheckID missing")]
+    NoCheckId,
+    #[error("check '{check}': {key} is not supported yet")]
+    UnsupportedCheckKey { check: String, key: &'static str },
+    #[error("check '{check}': status cannot be {status:?}")]
+    Status { check: String, status: String },
+    #[error("check[].{key}: invalid duration: {text:?}: {cause}")]
+    Duration { key: &'static str, text: String, cause: shared_go::duration::ParseError },
+    #[error("Failed to register check '{check}': Check is not valid: {cause}")]
+    NodeCheck { check: String, cause: CheckError },
+    #[error("Failed to register check '{check}': {NO_LOCAL_SCRIPTS}")]
+    NodeScript { check: String },
+}
 
 /// Parses all services and node checks. Errors are added to `values`.
 pub(super) fn parse(values: &mut Values<'_>, settings: &Checks) -> (Vec<ServiceDefinition>, Vec<Check>) {
@@ -41,25 +73,22 @@ fn mesh_notice(service: &Value) -> Option<Notice> {
     (!keys.is_empty()).then_some(Notice { is_warning: true, text })
 }
 
-/// Refuses a definition that uses a feature which is not implemented.
-fn refuse_unsupported(value: &Value, table: &[Key], definition: &str) -> Result<(), String> {
+/// The first key of a definition that asks for a feature which is not implemented.
+fn unsupported_key(value: &Value, table: &[Key]) -> Option<&'static str> {
     let is_refused = |key: &&Key| matches!(key.support, Support::Refused(_)) && !is_off(&value[key.path]);
-    match table.iter().find(is_refused) {
-        Some(key) => Err(format!("{definition}: {} is not supported yet", key.path)),
-        None => Ok(()),
-    }
+    table.iter().find(is_refused).map(|key| key.path)
 }
 
 fn list<'a>(values: &Values<'a>, key: &str) -> &'a [Value] {
     values.settings.get(key).and_then(|setting| setting.value.as_array()).map_or(&[], Vec::as_slice)
 }
 
-fn parse_list<T>(values: &mut Values<'_>, key: &str, parse: impl Fn(&Value) -> Result<T, String>) -> Vec<T> {
+fn parse_list<T>(values: &mut Values<'_>, key: &str, parse: impl Fn(&Value) -> Result<T, DefinitionError>) -> Vec<T> {
     let mut parsed = Vec::new();
     for value in list(values, key) {
         match parse(value) {
             Ok(definition) => parsed.push(definition),
-            Err(text) => values.refuse_listed(key, text),
+            Err(error) => values.refuse_listed(key, error.to_string()),
         }
     }
     parsed
@@ -73,35 +102,40 @@ fn texts(value: &Value) -> Vec<String> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-fn duration(value: &Value, key: &str) -> Result<Duration, String> {
+fn duration(value: &Value, key: &'static str) -> Result<Duration, DefinitionError> {
     match value[key].as_str() {
         None => Ok(Duration::ZERO),
-        Some(text) => shared_go::duration::parse_signed(text)
-            .map_err(|error| format!("check[].{key}: invalid duration: {text:?}: {error}")),
+        Some(text) => shared_go::duration::parse_signed(text).map_err(|cause| DefinitionError::Duration {
+            key,
+            text: text.to_owned(),
+            cause,
+        }),
     }
 }
 
-fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, String> {
+fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, DefinitionError> {
     let name = text(value, "name");
     if name.is_empty() {
-        return Err(format!("Failed to register service {name:?}: Service name missing"));
+        return Err(DefinitionError::NoServiceName);
     }
-    refuse_unsupported(value, SERVICE, &format!("service {name}"))?;
-    let port = port(&value["port"]).ok_or_else(|| format!("service {name}: invalid port: {}", value["port"]))?;
+    if let Some(key) = unsupported_key(value, SERVICE) {
+        return Err(DefinitionError::UnsupportedServiceKey { service: name, key });
+    }
+    let port = port(&value["port"])
+        .ok_or_else(|| DefinitionError::Port { service: name.clone(), port: value["port"].clone() })?;
     let meta: BTreeMap<_, _> = (value["meta"].as_object().into_iter().flatten())
         .map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned()))
         .collect();
-    if let Some(error) = metadata_error(&meta) {
-        return Err(format!("invalid meta for service {name}: {error}"));
+    if let Some(cause) = metadata_error(&meta) {
+        return Err(DefinitionError::Metadata { service: name, cause });
     }
     let weight = |key: &str| value["weights"][key].as_i64().unwrap_or(1);
     let weights = validate_weights(weight("passing"), weight("warning"))
-        .map_err(|error| format!("Invalid weight definition for service {name}: {error}"))?;
+        .map_err(|cause| DefinitionError::Weights { service: name.clone(), cause })?;
     let address = text(value, "address");
     let mut tagged = BTreeMap::new();
     for (tag, entry) in value["tagged_addresses"].as_object().into_iter().flatten() {
-        let port =
-            self::port(&entry["port"]).ok_or_else(|| format!("service {name}: invalid port in tagged_addresses"))?;
+        let port = self::port(&entry["port"]).ok_or_else(|| DefinitionError::TaggedPort { service: name.clone() })?;
         tagged.insert(tag.clone(), (text(entry, "address"), port));
     }
     let fields = ServiceFields {
@@ -124,33 +158,33 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, String> {
 }
 
 /// The checks of `checks`, then that of `check`. Consul numbers them in this order.
-fn service_checks(value: &Value, fields: &ServiceFields, scripts: bool) -> Result<Vec<Check>, String> {
+fn service_checks(value: &Value, fields: &ServiceFields, scripts: bool) -> Result<Vec<Check>, DefinitionError> {
     let listed = value["checks"].as_array().into_iter().flatten();
     let mut checks = Vec::new();
     for definition in listed.chain(Some(&value["check"]).filter(|check| !check.is_null())) {
         let check = check(definition)?;
-        if let Some(error) = check.fault() {
-            return Err(format!("Failed to validate checks for service {:?}: {error}", fields.name));
+        if let Some(cause) = check.fault() {
+            return Err(DefinitionError::ServiceCheck { service: fields.name.clone(), cause });
         }
         if check.is_script() && !scripts {
-            return Err(format!("Failed to register service {:?}: {NO_LOCAL_SCRIPTS}", fields.name));
+            return Err(DefinitionError::ServiceScript { service: fields.name.clone() });
         }
         checks.push(check);
     }
     Ok(assign_to_service(fields, checks))
 }
 
-fn node_check(value: &Value, scripts: bool) -> Result<Check, String> {
+fn node_check(value: &Value, scripts: bool) -> Result<Check, DefinitionError> {
     let mut check = check(value)?;
-    let error = |reason: &str| format!("Failed to register check '{}': {reason}", check.name);
+
     if check.id.is_empty() && check.name.is_empty() {
-        return Err(error("CheckID missing"));
+        return Err(DefinitionError::NoCheckId);
     }
-    if let Some(reason) = check.fault() {
-        return Err(error(&format!("Check is not valid: {reason}")));
+    if let Some(cause) = check.fault() {
+        return Err(DefinitionError::NodeCheck { check: check.name, cause });
     }
     if check.is_script() && !scripts {
-        return Err(error(NO_LOCAL_SCRIPTS));
+        return Err(DefinitionError::NodeScript { check: check.name });
     }
     if check.id.is_empty() {
         check.id.clone_from(&check.name);
@@ -158,15 +192,17 @@ fn node_check(value: &Value, scripts: bool) -> Result<Check, String> {
     Ok(check)
 }
 
-fn check(value: &Value) -> Result<Check, String> {
+fn check(value: &Value) -> Result<Check, DefinitionError> {
     let name = text(value, "name");
-    refuse_unsupported(value, CHECK, &format!("check '{name}'"))?;
+    if let Some(key) = unsupported_key(value, CHECK) {
+        return Err(DefinitionError::UnsupportedCheckKey { check: name, key });
+    }
     let status = match text(value, "status").as_str() {
         "passing" => Some(CheckStatus::Passing),
         "warning" => Some(CheckStatus::Warning),
         "critical" => Some(CheckStatus::Critical),
         "" => None,
-        other => return Err(format!("check '{name}': status cannot be {other:?}")),
+        other => return Err(DefinitionError::Status { check: name, status: other.to_owned() }),
     };
     let number = |key: &str| value[key].as_i64().unwrap_or(0);
     let is = |key: &str| value[key].as_bool().unwrap_or(false);

@@ -58,7 +58,7 @@ pub use load::{Loaded, Notice, load, load_services, validate};
 pub use sections::*;
 pub use settings::Settings;
 pub use telemetry::Telemetry;
-pub use validate::{metadata_error, metadata_filter_error};
+pub use validate::{MetadataError, PairError, metadata_error, metadata_filter_error};
 
 pub use self::agent_flags::help;
 pub use self::host::host;

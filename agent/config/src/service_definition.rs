@@ -28,12 +28,23 @@ impl ServiceDefinition {
     }
 }
 
-/// Validates DNS weights and returns them as (passing, warning). The error is Consul's text.
-pub fn validate_weights(passing: i64, warning: i64) -> Result<(u32, u32), &'static str> {
+/// An invalid DNS weight, with Consul's text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WeightError {
+    #[error("Passing must be greater than 0")]
+    Passing,
+    #[error("Warning must be greater or equal than 0")]
+    Warning,
+    #[error("DNS Weight must be between 0 and 65535")]
+    TooLarge,
+}
+
+/// Validates DNS weights and returns them as (passing, warning).
+pub fn validate_weights(passing: i64, warning: i64) -> Result<(u32, u32), WeightError> {
     match (passing, warning) {
-        (..1, _) => Err("Passing must be greater than 0"),
-        (_, ..0) => Err("Warning must be greater or equal than 0"),
-        (65_536.., _) | (_, 65_536..) => Err("DNS Weight must be between 0 and 65535"),
+        (..1, _) => Err(WeightError::Passing),
+        (_, ..0) => Err(WeightError::Warning),
+        (65_536.., _) | (_, 65_536..) => Err(WeightError::TooLarge),
         (passing, warning) => Ok((passing as u32, warning as u32)),
     }
 }

@@ -132,36 +132,59 @@ fn node_meta(v: &mut Values<'_>, config: &Config) {
     }
 }
 
-/// Consul's error text for invalid metadata of a node or a service.
-pub fn metadata_error(meta: &BTreeMap<String, String>) -> Option<String> {
+/// Invalid metadata, with Consul's text.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MetadataError {
+    #[error("Node metadata cannot contain more than {META_PAIRS_MAX} key/value pairs")]
+    TooManyPairs,
+    #[error("Couldn't load metadata pair ('{key}', '{value}'): {cause}")]
+    Pair { key: String, value: String, cause: PairError },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PairError {
+    #[error("Key cannot be blank")]
+    BlankKey,
+    #[error("Key contains invalid characters")]
+    InvalidKey,
+    #[error("Key is too long (limit: {META_KEY_BYTES_MAX} characters)")]
+    KeyTooLong,
+    #[error("Key prefix 'consul-' is reserved for internal use")]
+    ReservedKey,
+    #[error("Value is too long (limit: {META_VALUE_BYTES_MAX} characters)")]
+    ValueTooLong,
+}
+
+/// Why the metadata of a node or a service is invalid.
+pub fn metadata_error(meta: &BTreeMap<String, String>) -> Option<MetadataError> {
     check_metadata(meta, false)
 }
 
 /// The same for metadata to filter by, which may have the keys that Consul reserves.
-pub fn metadata_filter_error(meta: &BTreeMap<String, String>) -> Option<String> {
+pub fn metadata_filter_error(meta: &BTreeMap<String, String>) -> Option<MetadataError> {
     check_metadata(meta, true)
 }
 
-fn check_metadata(meta: &BTreeMap<String, String>, allows_reserved: bool) -> Option<String> {
+fn check_metadata(meta: &BTreeMap<String, String>, allows_reserved: bool) -> Option<MetadataError> {
     let pair_error = |key: &str, value: &str| {
         let is_plain = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
         if key.is_empty() {
-            Some("Key cannot be blank".to_owned())
+            Some(PairError::BlankKey)
         } else if !key.bytes().all(is_plain) {
-            Some("Key contains invalid characters".to_owned())
+            Some(PairError::InvalidKey)
         } else if key.len() > META_KEY_BYTES_MAX {
-            Some(format!("Key is too long (limit: {META_KEY_BYTES_MAX} characters)"))
+            Some(PairError::KeyTooLong)
         } else if key.starts_with("consul-") && !allows_reserved {
-            Some("Key prefix 'consul-' is reserved for internal use".to_owned())
+            Some(PairError::ReservedKey)
         } else if value.len() > META_VALUE_BYTES_MAX {
-            Some(format!("Value is too long (limit: {META_VALUE_BYTES_MAX} characters)"))
+            Some(PairError::ValueTooLong)
         } else {
             None
         }
     };
     if meta.len() > META_PAIRS_MAX {
-        return Some(format!("Node metadata cannot contain more than {META_PAIRS_MAX} key/value pairs"));
+        return Some(MetadataError::TooManyPairs);
     }
     let mut errors = meta.iter().filter_map(|(key, value)| Some((key, value, pair_error(key, value)?)));
-    errors.next().map(|(key, value, error)| format!("Couldn't load metadata pair ('{key}', '{value}'): {error}"))
+    errors.next().map(|(key, value, cause)| MetadataError::Pair { key: key.clone(), value: value.clone(), cause })
 }

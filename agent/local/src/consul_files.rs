@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::check_report::CheckReport;
+use super::file_error::FileError;
 use super::record::StoredService;
 
 /// `services/HASH`
@@ -145,10 +146,10 @@ struct ReportFile {
     expires: i64,
 }
 
-pub(super) fn service(text: &[u8]) -> Result<StoredService, String> {
+pub(super) fn service(text: &[u8]) -> Result<StoredService, FileError> {
     let ServiceFile { service: given, token } = parse(text)?;
     if !given.socket_path.is_empty() {
-        return Err(format!("service {:?} listens on a Unix socket, which cannot be registered", given.id));
+        return Err(FileError::SocketService { id: given.id });
     }
     let weights = match given.weights {
         None => (1, 1),
@@ -176,7 +177,7 @@ pub(super) fn service(text: &[u8]) -> Result<StoredService, String> {
     Ok(StoredService { fields, token })
 }
 
-pub(super) fn check(text: &[u8]) -> Result<Check, String> {
+pub(super) fn check(text: &[u8]) -> Result<Check, FileError> {
     let CheckFile { check: entry, chk_type, token } = parse(text)?;
     let is_maintenance = chk_type.is_none();
     let given = chk_type.unwrap_or_default();
@@ -214,25 +215,25 @@ pub(super) fn check(text: &[u8]) -> Result<Check, String> {
         _ if is_maintenance => Ok(check),
         // Newer agents have kinds of checks whose fields this version does not know.
         Some(_) if check.probe() == Probe::Fixed && !entry.kind.is_empty() => {
-            Err(format!("check {:?} is of type {}, which is not built", check.id, entry.kind))
+            Err(FileError::UnknownCheckType { id: check.id, kind: entry.kind })
         }
-        Some(fault) => Err(format!("check {:?}: {fault}", check.id)),
+        Some(cause) => Err(FileError::InvalidCheck { id: check.id, cause }),
         None => Ok(check),
     }
 }
 
-pub(super) fn report(text: &[u8]) -> Result<CheckReport, String> {
+pub(super) fn report(text: &[u8]) -> Result<CheckReport, FileError> {
     let ReportFile { id, output, status: given, expires } = parse(text)?;
     Ok(CheckReport { id, status: status(&given)?, output, expires_at: expires.saturating_mul(1_000_000) })
 }
 
-fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, String> {
-    serde_json::from_slice(text).map_err(|problem| problem.to_string())
+fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, FileError> {
+    Ok(serde_json::from_slice(text)?)
 }
 
-fn status(text: &str) -> Result<CheckStatus, String> {
+fn status(text: &str) -> Result<CheckStatus, FileError> {
     let all = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];
-    all.into_iter().find(|status| status.as_str() == text).ok_or_else(|| format!("{text:?} is not a check status"))
+    all.into_iter().find(|status| status.as_str() == text).ok_or_else(|| FileError::InvalidStatus(text.to_owned()))
 }
 
 fn nanos(nanos: i64) -> Duration {
@@ -258,9 +259,12 @@ mod tests {
             enable_tag_override: true,
             ..ServiceFields::default()
         };
-        assert_eq!(service(text), Ok(StoredService { fields: expected, token: "s3".into() }));
+        assert_eq!(service(text).expect("a valid file"), StoredService { fields: expected, token: "s3".into() });
         let bare = br#"{"Token":"","Service":{"ID":"a","Service":"a","Tags":null,"Address":"","Meta":null,"Port":0}}"#;
-        assert_eq!(service(bare).map(|service| (service.fields.tags.len(), service.fields.weights)), Ok((0, (1, 1))));
+        assert_eq!(
+            service(bare).map(|service| (service.fields.tags.len(), service.fields.weights)).expect("a valid file"),
+            (0, (1, 1))
+        );
     }
 
     #[test]
@@ -278,7 +282,7 @@ mod tests {
             has_empty_meta: true,
             ..ServiceFields::default()
         };
-        assert_eq!(service(text).map(|service| service.fields), Ok(expected));
+        assert_eq!(service(text).map(|service| service.fields).expect("a valid file"), expected);
     }
 
     #[test]
@@ -301,25 +305,25 @@ mod tests {
             failures_before_critical: 3,
             ..Check::default()
         };
-        assert_eq!(check(text), Ok(expected));
+        assert_eq!(check(text).expect("a valid file"), expected);
     }
 
     #[test]
     fn a_maintenance_check_has_no_definition() {
         let text = br#"{"Check":{"Node":"c1","CheckID":"_service_maintenance:plain","Name":"Service Maintenance Mode","Status":"critical","Notes":"why","Output":"","ServiceID":"plain","ServiceName":"plain","ServiceTags":null,"Type":"maintenance","Definition":{},"CreateIndex":0,"ModifyIndex":0},"ChkType":null,"Token":"","Source":"local"}"#;
-        assert_eq!(check(text), Ok(Check::maintenance(Some("plain"), "why")));
+        assert_eq!(check(text).expect("a valid file"), Check::maintenance(Some("plain"), "why"));
     }
 
     #[track_caller]
-    fn refused<T: std::fmt::Debug>(outcome: Result<T, String>, why: &str) {
-        let reason = outcome.expect_err("refused");
+    fn refused<T: std::fmt::Debug>(outcome: Result<T, FileError>, why: &str) {
+        let reason = outcome.expect_err("refused").to_string();
         assert!(reason.contains(why), "{reason}");
     }
 
     #[test]
     fn a_docker_check_is_taken_over() {
         let docker = br#"{"Check":{"CheckID":"c","Name":"c","Type":"docker"},"ChkType":{"ScriptArgs":["a"],"DockerContainerID":"d","Interval":5}}"#;
-        assert_eq!(check(docker).map(|check| check.kind()), Ok("docker"));
+        assert_eq!(check(docker).map(|check| check.kind()).expect("a valid file"), "docker");
     }
 
     #[test]

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check_report::CheckReport;
 use super::consul_files;
+use super::file_error::FileError;
 use super::record::StoredService;
 
 /// The format that this version writes, and the newest it reads.
@@ -129,7 +130,7 @@ fn write<T: Serialize>(dir: &Path, id: &str, item: &T) -> io::Result<()> {
 
 /// Reads the files of a directory: ours end in `.json`, those of HashiCorp's agent have no extension and are parsed by
 /// `parse_consul`.
-fn load<T: DeserializeOwned>(dir: &Path, parse_consul: fn(&[u8]) -> Result<T, String>) -> Loaded<T> {
+fn load<T: DeserializeOwned>(dir: &Path, parse_consul: fn(&[u8]) -> Result<T, FileError>) -> Loaded<T> {
     let mut loaded = Loaded { items: Vec::new(), warnings: Vec::new(), paths: Vec::new() };
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
@@ -158,26 +159,24 @@ fn load<T: DeserializeOwned>(dir: &Path, parse_consul: fn(&[u8]) -> Result<T, St
     loaded
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let size = fs::metadata(path).map_err(|problem| problem.to_string())?.len();
+fn read(path: &Path) -> Result<Vec<u8>, FileError> {
+    let size = fs::metadata(path)?.len();
     if size > FILE_BYTES_MAX {
-        return Err(format!("{size} bytes are too many, the limit is {FILE_BYTES_MAX}"));
+        return Err(FileError::TooLarge { size, limit: FILE_BYTES_MAX });
     }
-    fs::read(path).map_err(|problem| problem.to_string())
+    Ok(fs::read(path)?)
 }
 
-fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, String> {
+fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, FileError> {
     let format = serde_json::from_slice::<Stored<serde::de::IgnoredAny>>(text).map(|stored| stored.format);
     match format {
-        Ok(format) if format > FORMAT => {
-            Err(format!("format {format} is not supported, this version reads up to {FORMAT}"))
-        }
-        _ => serde_json::from_slice::<Stored<T>>(text).map(|stored| stored.kept).map_err(|problem| problem.to_string()),
+        Ok(format) if format > FORMAT => Err(FileError::NewerFormat { format, supported: FORMAT }),
+        _ => Ok(serde_json::from_slice::<Stored<T>>(text)?.kept),
     }
 }
 
 /// Keeps a damaged file for the operator, under a name that is not read. Returns the warning.
-fn rename_damaged(path: &Path, why: &str) -> String {
+fn rename_damaged(path: &Path, why: &FileError) -> String {
     let bad = path.with_extension("bad");
     match fs::rename(path, &bad) {
         Ok(()) => format!("{} was not restored and is now {}: {why}", path.display(), bad.display()),

@@ -5,7 +5,7 @@
 //! (`diff`) to the catalog. It cannot reach the registry, so the two locks are always taken in this order. `new_servers`
 //! requests a sync when a server appears.
 //!
-//! The root starts this module and connects it to `checks`.
+//! The root starts this package and connects it to `agent_checks`.
 
 mod check_report;
 mod consul_files;
@@ -13,6 +13,7 @@ mod consul_files;
 mod convergence_tests;
 pub mod diff;
 mod events;
+mod file_error;
 mod files;
 mod group_commit;
 #[cfg(test)]
@@ -51,8 +52,8 @@ use tracing::info;
 use self::diff::LEADERS_SERVICE;
 pub use self::group_commit::Change;
 use self::group_commit::{CommitQueue, Outcome};
-pub use self::registry::RegistrationError;
 use self::registry::Registry;
+pub use self::registry::{DefinitionError, RegistrationError};
 use self::shared_state::SharedState;
 use self::sync::Syncer;
 
@@ -132,14 +133,14 @@ impl Local {
 
     /// Registers what files define and what requests registered in earlier runs. An error is for the operator: the
     /// agent does not start.
-    pub fn open(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), String> {
+    pub fn open(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), DefinitionError> {
         self.registry().restore(&self.0.shared, services, checks)?;
         self.0.shared.notify_changed();
         Ok(())
     }
 
     /// Replaces the definitions of files. An error changes nothing.
-    pub fn reload(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), String> {
+    pub fn reload(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), DefinitionError> {
         self.registry().define(services, checks, &record::Registrations::default())?;
         self.0.shared.notify_changed();
         Ok(())

@@ -51,6 +51,14 @@ pub enum RegistrationError {
     ShuttingDown,
 }
 
+/// A check of the configuration that cannot be registered, with Consul's text. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+#[error("Failed to register check '{check}': {cause}")]
+pub struct DefinitionError {
+    check: String,
+    cause: RegistrationError,
+}
+
 pub(super) struct Registry {
     shared: Arc<SharedState>,
     /// By their IDs.
@@ -164,7 +172,7 @@ impl Registry {
         services: &[ServiceDefinition],
         checks: &[Check],
         restored: &Registrations,
-    ) -> Result<(), String> {
+    ) -> Result<(), DefinitionError> {
         // If two definitions have one ID, the last one counts.
         let defined: BTreeMap<&str, &ServiceDefinition> =
             services.iter().map(|one| (one.fields.id.as_str(), one)).collect();
@@ -172,8 +180,8 @@ impl Registry {
         for check in checks.iter().filter(|check| !check.service_id.is_empty()) {
             let id = check.service_id.as_str();
             if !(defined.contains_key(id) || is_requested(id) || restored.services.contains_key(id)) {
-                let error = RegistrationError::UnknownServiceOfCheck(id.to_owned());
-                return Err(format!("Failed to register check '{}': {error}", check.name));
+                let cause = RegistrationError::UnknownServiceOfCheck(id.to_owned());
+                return Err(DefinitionError { check: check.name.clone(), cause });
             }
         }
         self.remove_undefined(&defined, checks);

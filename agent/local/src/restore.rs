@@ -9,7 +9,7 @@ use tracing::{debug, error, warn};
 use super::check_report::CheckReport;
 use super::journal::Journal;
 use super::record::{Registrations, StoredService};
-use super::registry::{InitialStatus, Registry};
+use super::registry::{DefinitionError, InitialStatus, Registry};
 use super::shared_state::SharedState;
 use super::state::Source;
 
@@ -20,7 +20,7 @@ impl Registry {
         shared: &SharedState,
         services: &[ServiceDefinition],
         checks: &[Check],
-    ) -> Result<(), String> {
+    ) -> Result<(), DefinitionError> {
         let Some(files) = &shared.files else {
             return self.define(services, checks, &Registrations::default());
         };

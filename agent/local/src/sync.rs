@@ -181,12 +181,12 @@ impl Syncer {
         writes
     }
 
-    /// The backend with the rights of the agent's own token.
+    /// The backend with the permissions of the agent's own token.
     fn own_backend(&self) -> Backend {
         self.backend.with_agent_token()
     }
 
-    /// The backend with the rights of the entry's token. Consul: without one, the node and its checks are written with
+    /// The backend with the permissions of the entry's token. Consul: without one, the node and its checks are written with
     /// the `agent` token, and services with the `default` one.
     fn backend_of(&self, entry: &EntryId) -> Backend {
         let state = self.shared.lock();

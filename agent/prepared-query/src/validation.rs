@@ -21,7 +21,7 @@ pub fn validate(query: &PreparedQueryFields) -> Result<(), String> {
         return invalid(format!("Bad NearestN '{}', must be >= 0", query.service.nearest_n));
     }
     if let Some(reason) = query.service.node_meta.as_ref().and_then(metadata_filter_error) {
-        return invalid(reason);
+        return invalid(reason.to_string());
     }
     match shared_go::duration::parse_signed(&query.dns_ttl) {
         _ if query.dns_ttl.is_empty() => {}

@@ -24,7 +24,7 @@ pub(super) fn open(
 ) -> Result<(Local, Checks), String> {
     let local = local(start, notices);
     let checks = connect_checks(start, &local, backend, workers);
-    local.open(&start.config.services, &start.config.node_checks)?;
+    local.open(&start.config.services, &start.config.node_checks).map_err(|error| error.to_string())?;
     Ok((local, checks))
 }
 

@@ -306,8 +306,9 @@ async fn reload(
         tracing::error!(target: "agent", error, "Reload config failed");
         error
     })?;
-    running.local.reload(&loaded.config.services, &loaded.config.node_checks).inspect_err(|text| {
-        tracing::error!(target: "agent", error = text, "Failed to reload services and checks, keeping the old ones");
+    running.local.reload(&loaded.config.services, &loaded.config.node_checks).map_err(|error| {
+        tracing::error!(target: "agent", %error, "Failed to reload services and checks, keeping the old ones");
+        error.to_string()
     })?;
     if config.dns != loaded.config.dns {
         let recursors = agent_dns::recursors(&loaded.config.dns.recursors).await.map_err(|reason| {

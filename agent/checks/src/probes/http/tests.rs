@@ -55,7 +55,8 @@ fn headers_of_a_check_are_sent_unchanged() {
         ("Content-Length", &["9"]),
     ]);
     sends(&own, "GET /", &["Host: other", AGENT, ACCEPT, "Range: bytes=0-", "X-b: 1", "X-b: gr\u{fc}n", CLOSE]);
-    let refused = |check: &Http| Request::new(check).and_then(|request| request.encode()).expect_err("no request");
+    let refused =
+        |check: &Http| Request::new(check).and_then(|request| request.encode()).expect_err("no request").to_string();
     assert_eq!(refused(&with(&[("X A", &["b"])])), "net/http: invalid header field name \"X A\"");
     let problem = "net/http: invalid header field value \"a\\nb\" for key X-A";
     assert_eq!(refused(&with(&[("X-A", &["a\nb"])])), problem);
