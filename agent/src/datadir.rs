@@ -12,8 +12,8 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use uuid::Uuid;
 
-/// The format that this version writes, and the newest that it reads.
-const FORMAT: u32 = 1;
+/// The format that this version writes, and the newest that it reads. 1 has positional records, 2 tagged ones too.
+const FORMAT: u32 = 2;
 /// Limit for the files that are read here. They hold an ID or a number.
 const SMALL_FILE_BYTES_MAX: u64 = 256;
 const NODE_ID: &str = "node-id";
@@ -93,8 +93,12 @@ impl DataDir {
             return Err(Error::Copy { path });
         }
         let lock = lock(&path)?;
-        check_format(&path)?;
+        let format = read_format(&path)?;
         let node_id = node_id(&path, configured)?;
+        // Before any other file gets the new format, so that an earlier version refuses the directory.
+        if format != Some(FORMAT) {
+            write_format(&path).map_err(|source| unusable(&path, "write its format", source))?;
+        }
         Ok(Self { path, node_id, _lock: lock })
     }
 
@@ -158,14 +162,14 @@ fn lock(path: &Path) -> Result<File, Error> {
     Ok(file)
 }
 
-fn check_format(path: &Path) -> Result<(), Error> {
+fn read_format(path: &Path) -> Result<Option<u32>, Error> {
     let name = path.join("format");
     let Some(text) = read_small(&name).map_err(|source| unusable(path, "read its format", source))? else {
-        return write_format(path).map_err(|source| unusable(path, "write its format", source));
+        return Ok(None);
     };
     match text.trim().parse::<u32>() {
         Ok(found) if found > FORMAT => Err(Error::Newer { path: path.to_path_buf(), found }),
-        Ok(_) => Ok(()),
+        Ok(found) => Ok(Some(found)),
         Err(_) => Err(Error::Unreadable { path: name, what: "a format number" }),
     }
 }
@@ -247,7 +251,8 @@ mod tests {
     #[test]
     fn an_unusable_data_directory_is_refused() {
         refuses(&[("raft/raft.db", "bolt")], None, "HashiCorp");
-        refuses(&[("format", "2\n")], None, "format 2, this version reads up to 1");
+        refuses(&[("format", "3\n")], None, "format 3, this version reads up to 2");
+        refuses(&[("format", "1\n"), ("node-id", "nobody")], None, "does not hold a node ID");
         refuses(&[("format", "new")], None, "does not hold a format number");
         refuses(&[("node-id", "nobody")], None, "does not hold a node ID");
         let found = Uuid::from_u128(1);
@@ -274,6 +279,14 @@ mod tests {
         server_id::write(dir.path(), id).expect("written");
         assert_eq!(DataDir::open(dir.path(), Some(id)).expect("opens").node_id(), id);
         assert_eq!(DataDir::open(dir.path(), None).expect("opens with the restored ID").node_id(), id);
+    }
+
+    #[test]
+    fn the_format_of_an_earlier_version_is_raised() {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join("format"), "1\n").expect("a file");
+        DataDir::open(dir.path(), None).expect("opens");
+        assert_eq!(fs::read_to_string(dir.path().join("format")).expect("there"), "2\n");
     }
 
     #[test]

@@ -75,7 +75,7 @@ impl Cluster {
         let handler: agent_rpc::Handler = Arc::new(move |call| match *text.lock() {
             Some(text) => {
                 let response = Response::from(failure::classify_consul_error(text).error().clone());
-                std::future::ready(Ok(payload::encode(FORMAT, &response))).boxed()
+                std::future::ready(Ok(payload::encode(&response))).boxed()
             }
             None => answer(call),
         });

@@ -153,7 +153,7 @@ pub(super) fn answer(view: &Store, query: &Query, token: &Authorizer) -> Option<
 pub(super) fn decide(request: &Request, view: &Store, token: &Authorizer) -> Decision {
     match request {
         // [`reading`] decides, once the answer is there.
-        Request::Read { .. } | Request::ReadWithSessions { .. } => Decision::Allowed,
+        Request::Read { .. } => Decision::Allowed,
         Request::Write(command) => command_decision(command, view, token),
         // Public.
         Request::RaftPeers { .. } => Decision::Allowed,

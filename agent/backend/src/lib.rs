@@ -69,7 +69,7 @@ pub use self::server_pool::ServerPool;
 pub use self::session_timers::{ActiveTimers, SessionTimers};
 pub use self::snapshot::{RestoreError, SnapshotReader};
 pub use self::watches::{WAITING_MAX, WatchCounts, Watches};
-use self::wire::{Envelope, FORMAT, Request, Response};
+use self::wire::{Envelope, Request, Response};
 
 /// The pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -401,9 +401,8 @@ impl Backend {
         Arc::new(move |call| {
             let backend = backend.clone();
             Box::pin(async move {
-                let Envelope { from_server, request } = payload::decode_untrusted(FORMAT, &call.payload)?;
+                let Envelope { from_server, request } = payload::decode_untrusted(&call.payload)?;
                 let (request, token) = request.split_token();
-                let (request, wants_sessions) = request.accept();
                 let is_write = matches!(request, Request::Write(_) | Request::Operate(_) | Request::RemovePeer(_));
                 let running = if is_write { backend.begin_sent_write() } else { None };
                 if is_write && running.is_none() {
@@ -411,15 +410,12 @@ impl Backend {
                 }
                 metrics::counter!("consul.rpc.request").increment(1);
                 let origin = if from_server { Origin::Server } else { Origin::Client };
-                let is_earlier_version = token.is_none();
                 let (token, executes) = token.unwrap_or_default();
                 let backend = Self { identity: Identity::sent(token.as_str(), executes), ..backend };
                 let completion = backend.execute(origin, request, None).await;
                 drop(running);
                 let response = completion.map_or_else(Response::from, Completion::into_response);
-                let response = if wants_sessions { response.with_sessions() } else { response };
-                let response = if is_earlier_version { response.for_earlier_versions() } else { response };
-                Ok(payload::encode(FORMAT, &response))
+                Ok(payload::encode(&response))
             })
         })
     }
@@ -558,9 +554,7 @@ fn mismatch() -> Error {
 
 fn kind_of(request: &Request) -> RequestKind {
     match request {
-        Request::Read { consistency, .. } | Request::ReadWithSessions { consistency, .. } => {
-            RequestKind::Read((*consistency).into())
-        }
+        Request::Read { consistency, .. } => RequestKind::Read((*consistency).into()),
         // The last one is never executed: its token is taken off first.
         Request::Write(_) | Request::Operate(_) | Request::RemovePeer(_) | Request::WithToken { .. } => {
             RequestKind::Write

@@ -102,9 +102,7 @@ impl LocalServer {
             return Err(refused("ACL support disabled".to_owned()));
         }
         let rights = if authorization::is_public(request) { Rights::ALL } else { rights };
-        if let Request::Read { query, consistency, min_index, wait_ms }
-        | Request::ReadWithSessions { query, consistency, min_index, wait_ms } = request
-        {
+        if let Request::Read { query, consistency, min_index, wait_ms } = request {
             let options = wire::options(*consistency, *min_index, *wait_ms);
             if let Query::Txn(reads) = query {
                 let view = self.store();
@@ -140,10 +138,9 @@ impl LocalServer {
     ) -> Result<Completion, AttemptError> {
         match request {
             // `execute` has answered these.
-            Request::Read { .. }
-            | Request::ReadWithSessions { .. }
-            | Request::WithToken { .. }
-            | Request::ExecuteQuery { .. } => Err(refused("the request is not a write".to_owned())),
+            Request::Read { .. } | Request::WithToken { .. } | Request::ExecuteQuery { .. } => {
+                Err(refused("the request is not a write".to_owned()))
+            }
             Request::Write(command) => {
                 let written = match command {
                     Command::Acl(acl) => match &**acl {

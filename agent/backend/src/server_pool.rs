@@ -29,7 +29,7 @@ use super::failure::{classify_remote_error, classify_rpc_error};
 use super::rate_limit::{RateLimit, TokenBucket};
 use super::route::AttemptError;
 use super::server_rotation::{Rotation, ServerEntry};
-use super::wire::{self, Envelope, FORMAT, Request, Response, TOKEN_FORMAT};
+use super::wire::{self, Envelope, Request, Response, TOKEN_FORMAT};
 use super::{Consistency, Error, Options, Reply, compatibility};
 
 /// Time for the network, added to the time for which a server may hold a request.
@@ -154,6 +154,11 @@ impl ServerPool {
         self.lock().known.iter().find(|server| server.id == id).map(|server| server.format)
     }
 
+    /// Whether every server that gossip knows reads this format of the state, be it alive or not.
+    pub(super) fn all_read(&self, format: u32) -> bool {
+        self.lock().known.iter().all(|server| server.format >= format)
+    }
+
     /// Sends the request to the first server of the rotation that understands it, and moves that to the end if it does
     /// not answer.
     pub(super) async fn send_to_any(
@@ -209,12 +214,12 @@ impl ServerPool {
             tokio::time::sleep(wait).await;
             return Ok(response);
         }
-        let sent = request.clone().for_server(format);
+        let sent = request.clone();
         let sent = match credentials.filter(|_| format >= TOKEN_FORMAT) {
             Some(credentials) => sent.with_token(&credentials.secret, credentials.executes),
             None => sent,
         };
-        let payload = payload::encode(FORMAT, &Envelope { from_server, request: sent });
+        let payload = payload::encode(&Envelope { from_server, request: sent });
         let (connections, within) = (&self.0.connections, response_time_max(request, options));
         let response = if let Some(_permit) = self.permit(request)? {
             connections.call_long(address, Service::Backend, payload, within).await
@@ -222,9 +227,9 @@ impl ServerPool {
             connections.call(address, Priority::Bulk, Service::Backend, payload, within).await
         };
         let bytes = response.map_err(classify_rpc_error)?;
-        match payload::decode(FORMAT, &bytes) {
+        match payload::decode(&bytes) {
             Ok(Response::Failed { hops, error }) => Err(classify_remote_error(wire::remote_error(hops, error))),
-            Ok(response) => Ok(response.merge_sessions()),
+            Ok(response) => Ok(response),
             Err(garbage) => {
                 Err(AttemptError::MaybeApplied(Error::Unreachable(format!("answer of {address}: {garbage}"))))
             }
@@ -293,7 +298,7 @@ impl ServerPool {
 
     /// The permit that a blocking query needs. None for other requests.
     fn permit(&self, request: &Request) -> Result<Option<SemaphorePermit<'_>>, AttemptError> {
-        if !matches!(request, Request::Read { min_index: 1.., .. } | Request::ReadWithSessions { min_index: 1.., .. }) {
+        if !matches!(request, Request::Read { min_index: 1.., .. }) {
             return Ok(None);
         }
         self.0.blocking_queries.try_acquire().map(Some).map_err(|_| {
@@ -408,12 +413,11 @@ fn response_time_max(request: &Request, options: &Options) -> Duration {
         Request::Write(_) | Request::Operate(_) | Request::RemovePeer(_) => hold + WRITE_TIME_MAX,
         // The server encodes its whole state before the first chunk.
         Request::OpenSnapshot { .. } | Request::ReadSnapshot { .. } => hold + WRITE_TIME_MAX,
-        Request::Read { min_index: 1.., wait_ms, .. } | Request::ReadWithSessions { min_index: 1.., wait_ms, .. } => {
+        Request::Read { min_index: 1.., wait_ms, .. } => {
             let wait = options.wait(Duration::from_millis(*wait_ms));
             hold + wait + wait / super::JITTER_FRACTION
         }
         Request::Read { .. }
-        | Request::ReadWithSessions { .. }
         | Request::RaftPeers { .. }
         | Request::Health
         | Request::RenewSession(_)

@@ -11,6 +11,7 @@ use std::time::Duration;
 use agent_archive::{Contents, StateError, Unused};
 use agent_runtime::clock;
 use agent_store::command::{Command, RestoreCommand};
+use agent_store::restore::downgrade_piece;
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -131,13 +132,15 @@ impl Backend {
         })
         .await?;
         let id = Uuid::new_v4();
-        // Servers of earlier versions restore an archive without access control.
+        let is_tagged = self.servers.all_read(agent_store::FORMAT);
         let begin = match contents.access_control {
+            _ if is_tagged => RestoreCommand::BeginFormat { id, format: agent_store::FORMAT },
+            // Servers of format 2 restore an archive without access control.
             0 => RestoreCommand::Begin { id },
             _ => RestoreCommand::BeginFormat { id, format: 3 },
         };
         self.write_step(begin).await?;
-        let restored = self.restore_pieces(id, archive, contents.clone()).await;
+        let restored = self.restore_pieces(id, archive, contents.clone(), is_tagged).await;
         if restored.is_err() {
             // The servers drop the pieces anyway after some time.
             let _ = self.write(Command::Restore(RestoreCommand::Abort { id })).await;
@@ -151,15 +154,23 @@ impl Backend {
         self.local.as_ref().map_or(0, |server| server.store().restore_index())
     }
 
-    async fn restore_pieces(&self, id: Uuid, archive: File, contents: Contents) -> Result<(), RestoreError> {
+    async fn restore_pieces(
+        &self,
+        id: Uuid,
+        archive: File,
+        contents: Contents,
+        is_tagged: bool,
+    ) -> Result<(), RestoreError> {
         let (sender, mut pieces) = mpsc::channel::<Bytes>(1);
         let (handle, last_index) = (Handle::current(), contents.last_index);
         let reading = blocking(move || {
             read(&archive, &contents, |piece| handle.block_on(sender.send(piece)).map_err(|_| StateError::Cancelled))
         });
+        let too_new = |error| Error::Refused(format!("upgrade all servers to restore this snapshot: {error}"));
         let writing = async {
             let (mut number, mut checksum) = (0, crc32fast::Hasher::new());
             while let Some(records) = pieces.recv().await {
+                let records = if is_tagged { records } else { downgrade_piece(&records).map_err(too_new)? };
                 checksum.update(&records);
                 self.write_step(RestoreCommand::Piece { id, number, records }).await?;
                 number += 1;

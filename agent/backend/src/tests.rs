@@ -246,8 +246,14 @@ async fn a_client_without_servers_fails_at_once() {
 fn deeply_nested_requests_are_refused() {
     let decodes = |tokens: usize, filters: usize| {
         // `WithToken` around a `Read`, and `OnNodes` around its query.
-        let bytes = [&[FORMAT, 0][..], &[10, 0, 0].repeat(tokens), &[0], &[13, 0].repeat(filters), &[0; 4]].concat();
-        payload::decode::<Envelope>(FORMAT, &bytes).is_ok()
+        let bytes = [
+            &b"\x82\xabfrom_server\xc2\xa7request"[..],
+            &b"\x81\xa9WithToken\x93\xa0\xc0".repeat(tokens),
+            b"\x81\xa4Read\x94",
+            &b"\x81\xa7OnNodes\x92\x80".repeat(filters),
+            b"\xa5Nodes\xa5Stale\x00\x00",
+        ];
+        payload::decode_untrusted::<Envelope>(&bytes.concat()).is_ok()
     };
     assert_eq!([decodes(100_000, 0), decodes(0, 100_000), decodes(1, 1)], [false, false, true]);
 }

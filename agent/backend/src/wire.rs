@@ -1,13 +1,12 @@
 //! PURE: the wire format of requests between agents and of their responses.
 //!
-//! Encoded by position: new enum variants go to the end, and a changed struct is a new variant. The format number
-//! precedes each message (`rpc::payload`).
+//! The names of variants and fields are the format. `agent_legacy` translates by them for earlier versions.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_store::command::{Command, Outcome, Secret};
-use agent_store::query::{Answer, Query, Session, limit_nesting};
+use agent_store::query::{Answer, Query, Session};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shared_api::operator::OperatorHealth;
@@ -15,9 +14,6 @@ use uuid::Uuid;
 
 use super::query_execution::{ExecutedQuery, QueryExecution};
 use super::{Consistency, Error, Operation, Peer, PeerSelector, RaftPeers, ReadOptions, Reply};
-
-/// The format number of [`Envelope`] and [`Response`].
-pub(super) const FORMAT: u8 = 1;
 
 /// Servers that read this format of the state also read [`Request::WithToken`].
 pub(super) const TOKEN_FORMAT: u32 = 3;
@@ -53,13 +49,6 @@ pub(super) enum Request {
     Health,
     /// Starts the TTL of a session again, which the leader counts.
     RenewSession(Uuid),
-    /// As `Read`, answered with `ReadWithSessions`. For queries of keys, to servers of format 2.
-    ReadWithSessions {
-        query: Query,
-        consistency: WireConsistency,
-        min_index: u64,
-        wait_ms: u64,
-    },
     /// Starts to read the archive of the state. Stale: of any server.
     OpenSnapshot {
         stale: bool,
@@ -74,7 +63,6 @@ pub(super) enum Request {
         token: Secret,
         /// The prepared query that this is a part of.
         executes: Option<Uuid>,
-        #[serde(deserialize_with = "limit_nesting")]
         request: Box<Self>,
     },
     /// To HashiCorp's servers only.
@@ -115,14 +103,6 @@ pub(super) enum Response {
     Health(OperatorHealth),
     /// None when the session does not exist.
     Session(Option<Arc<Session>>),
-    /// As `Read`, with the sessions that hold the keys: by the position of the key in the answer.
-    ReadWithSessions {
-        index: u64,
-        answer: Answer,
-        known_leader: bool,
-        last_contact_ms: u64,
-        sessions: Vec<(u32, Uuid)>,
-    },
     SnapshotOpened {
         /// The ID of the server that has it.
         server: Uuid,
@@ -185,10 +165,7 @@ impl Request {
         match self {
             Self::Write(command) => command.format(),
             Self::Read { query, .. } => query.format(),
-            Self::RenewSession(_)
-            | Self::ReadWithSessions { .. }
-            | Self::OpenSnapshot { .. }
-            | Self::ReadSnapshot { .. } => 2,
+            Self::RenewSession(_) | Self::OpenSnapshot { .. } | Self::ReadSnapshot { .. } => 2,
             Self::WithToken { .. } => TOKEN_FORMAT,
             Self::RaftPeers { .. }
             | Self::Operate(_)
@@ -204,19 +181,6 @@ impl Request {
         self.format() > 1 || matches!(self, Self::Read { query: Query::KvGet { .. } | Query::KvList { .. }, .. })
     }
 
-    /// The request in the form for a server that reads this format of the state.
-    pub(super) fn for_server(self, format: u32) -> Self {
-        match self {
-            Self::Read {
-                query: query @ (Query::KvGet { .. } | Query::KvList { .. }),
-                consistency,
-                min_index,
-                wait_ms,
-            } if format >= 2 => Self::ReadWithSessions { query, consistency, min_index, wait_ms },
-            request => request,
-        }
-    }
-
     pub(super) fn with_token(self, token: &str, executes: Option<Uuid>) -> Self {
         Self::WithToken { token: token.into(), executes, request: Box::new(self) }
     }
@@ -226,16 +190,6 @@ impl Request {
         match self {
             Self::WithToken { token, executes, request } => (*request, Some((token, executes))),
             request => (request, None),
-        }
-    }
-
-    /// The request to execute, and whether its sender wants [`Response::with_sessions`].
-    pub(super) fn accept(self) -> (Self, bool) {
-        match self {
-            Self::ReadWithSessions { query, consistency, min_index, wait_ms } => {
-                (Self::Read { query, consistency, min_index, wait_ms }, true)
-            }
-            request => (request, false),
         }
     }
 
@@ -251,51 +205,6 @@ impl Request {
 
 pub(super) fn options(consistency: WireConsistency, min_index: u64, wait_ms: u64) -> ReadOptions {
     ReadOptions { consistency: consistency.into(), min_index, wait: Duration::from_millis(wait_ms) }
-}
-
-impl Response {
-    /// Replaces errors that earlier versions do not know by their text.
-    pub(super) fn for_earlier_versions(self) -> Self {
-        match self {
-            Self::Failed { hops, error: WireError::PermissionDenied } => {
-                Self::Failed { hops, error: WireError::Refused(Error::PermissionDenied.to_string()) }
-            }
-            Self::Failed { hops, error: WireError::AclNotFound } => {
-                Self::Failed { hops, error: WireError::Refused(Error::AclNotFound.to_string()) }
-            }
-            response => response,
-        }
-    }
-
-    /// Adds the sessions of keys, which earlier versions do not know.
-    pub(super) fn with_sessions(self) -> Self {
-        let Self::Read { index, answer, known_leader, last_contact_ms } = self else { return self };
-        let entries = match &answer {
-            Answer::KvPair(entry) => entry.as_slice(),
-            Answer::KvPairs(entries) => entries,
-            _ => &[],
-        };
-        let sessions = (0..).zip(entries).filter_map(|(at, entry)| Some((at, entry.session?))).collect();
-        Self::ReadWithSessions { index, answer, known_leader, last_contact_ms, sessions }
-    }
-
-    /// Puts the sessions into the keys.
-    pub(super) fn merge_sessions(self) -> Self {
-        let Self::ReadWithSessions { index, mut answer, known_leader, last_contact_ms, sessions } = self else {
-            return self;
-        };
-        let entries = match &mut answer {
-            Answer::KvPair(entry) => entry.as_mut_slice(),
-            Answer::KvPairs(entries) => entries,
-            _ => &mut [],
-        };
-        for (at, session) in sessions {
-            if let Some(entry) = entries.get_mut(at as usize) {
-                Arc::make_mut(entry).session = Some(session);
-            }
-        }
-        Self::Read { index, answer, known_leader, last_contact_ms }
-    }
 }
 
 impl From<Reply> for Response {
@@ -360,9 +269,11 @@ pub(super) fn remote_error(hops: u8, error: WireError) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use agent_legacy::rpc::{downgrade_request, downgrade_response, upgrade_request, upgrade_response};
     use agent_rpc::payload::{decode, encode};
     use agent_store::command::{
         AutopilotFields, CheckFields, CheckStatus, KvCommand, NodeFields, ServiceFields, SessionFields, TxnRead,
+        TxnResult,
     };
     use agent_store::query::{AutopilotEntry, Check, InstanceHealth, KvEntry, Node, NodeHealth, NodeServices, Service};
     use shared_api::operator::ServerHealth;
@@ -373,19 +284,44 @@ mod tests {
         bytes.iter().map(|b| format!("{b:02x}")).collect()
     }
 
+    const BACKEND: u8 = agent_rpc::Service::Backend as u8;
+
+    /// `golden` is what release 5711484 sends.
     #[track_caller]
     fn check_request(request: Request, golden: &str) {
         let envelope = Envelope { from_server: true, request };
-        let bytes = encode(FORMAT, &envelope);
+        let bytes = downgrade_request(BACKEND, &encode(&envelope)).expect("translated");
         assert_eq!(hex(&bytes), golden, "{envelope:?}");
-        assert_eq!(decode::<Envelope>(FORMAT, &bytes), Ok(envelope));
+        let (tagged, _) = upgrade_request(BACKEND, &bytes).expect("translated");
+        assert_eq!(decode::<Envelope>(&tagged).expect("decodes"), envelope);
+    }
+
+    /// The bytes for an earlier version that sent `request`, and what this version reads in them.
+    fn exchange(request: Request, response: &Response) -> (String, Response) {
+        let request = downgrade_request(BACKEND, &encode(&Envelope { from_server: false, request }));
+        let (_, caller) = upgrade_request(BACKEND, &request.expect("translated")).expect("translated");
+        let bytes = downgrade_response(caller, &encode(response)).expect("translated");
+        (hex(&bytes), decode(&upgrade_response(BACKEND, &bytes).expect("translated")).expect("decodes"))
     }
 
     #[track_caller]
     fn check_response(response: &Response, golden: &str) {
-        let bytes = encode(FORMAT, response);
-        assert_eq!(hex(&bytes), golden, "{response:?}");
-        assert_eq!(decode::<Response>(FORMAT, &bytes).as_ref(), Ok(response));
+        assert_eq!(exchange(Request::Health.with_token("", None), response), (golden.to_owned(), response.clone()));
+    }
+
+    #[test]
+    fn messages_have_these_tagged_bytes() {
+        let request = read(Query::KvGet { key: "k".to_owned() }).with_token("s", None);
+        assert_eq!(
+            encode(&Envelope { from_server: false, request })[..],
+            b"\x82\xabfrom_server\xc2\xa7request\x81\xa9WithToken\x83\xa5token\xa1s\xa8executes\xc0\xa7request\
+              \x81\xa4Read\x84\xa5query\x81\xa5KvGet\x81\xa3key\xa1k\xabconsistency\xa5Stale\
+              \xa9min_index\xcd\x01\x2c\xa7wait_ms\x05"[..]
+        );
+        assert_eq!(
+            encode(&Response::Written { index: 7, outcome: Outcome::Cas(true) })[..],
+            b"\x81\xa7Written\x82\xa5index\x07\xa7outcome\x81\xa3Cas\xc3"[..]
+        );
     }
 
     fn read(query: Query) -> Request {
@@ -533,13 +469,8 @@ mod tests {
         let id = Uuid::from_u128(0x1234);
         let golden_id = "1000000000000000000000000000001234";
         check_request(Request::RenewSession(id), &format!("010106{golden_id}"));
-        let query = Query::KvGet { key: "k".to_owned() };
-        let with_sessions = read(query.clone()).for_server(2);
-        check_request(with_sessions.clone(), "01010709016b02ac0205");
-        assert_eq!(
-            (with_sessions.accept(), read(query.clone()).for_server(1)),
-            ((read(query.clone()), true), read(query))
-        );
+        let get = || read(Query::KvGet { key: "k".to_owned() }).with_token("", None);
+        check_request(get(), "01010a00000709016b02ac0205");
         check_request(read(Query::Sessions), "0101000f02ac0205");
         check_request(read(Query::Session { id }), &format!("01010010{golden_id}02ac0205"));
         check_request(read(Query::NodeSessions { node: "n".to_owned() }), "01010011016e02ac0205");
@@ -551,10 +482,10 @@ mod tests {
         let entry = |key: &str, session| Arc::new(KvEntry { key: key.to_owned(), session, ..KvEntry::default() });
         let answer = Answer::KvPairs(vec![entry("a", None), entry("b", Some(id))]);
         let response = Response::Read { index: 7, answer, known_leader: true, last_contact_ms: 0 };
-        let sent = encode(FORMAT, &response.clone().with_sessions());
-        assert_eq!(hex(&sent), format!("01070708020161000000000001620000000000010001 01{golden_id}").replace(' ', ""));
-        let received = decode::<Response>(FORMAT, &sent).expect("decodes");
-        assert_eq!(received.merge_sessions(), response);
+        let golden = format!("01070708020161000000000001620000000000010001 01{golden_id}").replace(' ', "");
+        assert_eq!(exchange(get(), &response), (golden, response));
+        let outcome = Outcome::Txn(Box::new(Ok(vec![TxnResult::Kv(entry("b", Some(id)))])));
+        check_response(&Response::Written { index: 7, outcome }, &format!("010107040001000162000000000001{golden_id}"));
         let session = Session { fields: SessionFields { id, ..Default::default() }, create_index: 1, modify_index: 2 };
         check_response(
             &Response::Session(Some(Arc::new(session))),
@@ -571,7 +502,7 @@ mod tests {
         let failed = |error| Response::Failed { hops: 0, error };
         check_response(&failed(WireError::PermissionDenied), "01030007");
         check_response(&failed(WireError::AclNotFound), "01030008");
-        let earlier = failed(WireError::AclNotFound).for_earlier_versions();
+        let (_, earlier) = exchange(Request::Health, &failed(WireError::AclNotFound));
         assert_eq!(earlier, failed(WireError::Refused("ACL not found".to_owned())));
     }
 

@@ -337,8 +337,8 @@ fn refusal(leader: &LeaderView<'_>, server: &Server<'_>) -> Option<String> {
     }
     if server.state_format < leader.state_format {
         return Some(format!(
-            "not adding {name} to Raft: it runs an earlier version, which cannot read the sessions and locks of this \
-             cluster; upgrade {name}"
+            "not adding {name} to Raft: it runs an earlier version, which cannot read the state of this cluster; \
+             upgrade {name}"
         ));
     }
     let both = leader.bootstrap && server.is_bootstrap;

@@ -1,6 +1,7 @@
 //! PURE: the lines of the registrations journal. A line is one change: a CRC-32 in hexadecimal, a space, and the change
 //! as JSON. Applied in order, the lines give what is registered.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use agent_config::check_definition::Check;
@@ -9,7 +10,7 @@ use agent_store::command::{Secret, ServiceFields};
 use serde::{Deserialize, Serialize};
 
 /// The format that this version writes, and the newest it reads.
-pub(super) const FORMAT: u32 = 1;
+pub(super) const FORMAT: u32 = 2;
 
 /// Longer lines are neither written nor read. A definition comes from an HTTP request, whose size is limited too.
 pub(super) const LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -20,9 +21,8 @@ const CHECKSUM_DIGITS: usize = 8;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Record<S, C> {
-    /// In the first line of a journal.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) format: Option<u32>,
+    /// In every line, since a journal of an earlier version is continued. That has it in its first line only.
+    pub(super) format: u32,
     /// IDs of removed services. Their checks are removed only if `gone_checks` names them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) gone_services: Vec<String>,
@@ -38,8 +38,14 @@ pub(super) struct Record<S, C> {
 impl<S, C> Default for Record<S, C> {
     fn default() -> Self {
         let (gone_services, gone_checks) = (Vec::new(), Vec::new());
-        Self { format: None, gone_services, gone_checks, services: Vec::new(), checks: Vec::new() }
+        Self { format: FORMAT, gone_services, gone_checks, services: Vec::new(), checks: Vec::new() }
     }
+}
+
+/// The format of a line, which decides how the rest is read.
+#[derive(Deserialize)]
+struct Version {
+    format: Option<u32>,
 }
 
 /// A record to be written.
@@ -71,7 +77,7 @@ impl<'a> From<&'a ServiceDefinition> for StoredServiceRef<'a> {
 /// The first line of a journal.
 pub(super) fn header() -> Vec<u8> {
     let mut line = Vec::new();
-    append_line(&RecordRef { format: Some(FORMAT), ..RecordRef::default() }, &mut line);
+    append_line(&RecordRef::default(), &mut line);
     line
 }
 
@@ -99,11 +105,14 @@ impl Registrations {
         if checksum != Some(crc32fast::hash(text)) {
             return Err("the checksum does not match".to_owned());
         }
+        let Version { format } = serde_json::from_slice(text).map_err(|problem| problem.to_string())?;
+        let text = match format.unwrap_or(1) {
+            FORMAT => Cow::Borrowed(text),
+            ..FORMAT => Cow::Owned(agent_legacy::journal::upgrade(text).map_err(|problem| problem.to_string())?),
+            format => return Err(format!("format {format} is not supported, this version reads up to {FORMAT}")),
+        };
         let record: Record<StoredService, Check> =
-            serde_json::from_slice(text).map_err(|problem| problem.to_string())?;
-        if let Some(format) = record.format.filter(|format| *format > FORMAT) {
-            return Err(format!("format {format} is not supported, this version reads up to {FORMAT}"));
-        }
+            serde_json::from_slice(&text).map_err(|problem| problem.to_string())?;
         for id in &record.gone_services {
             self.services.remove(id);
         }
@@ -175,6 +184,23 @@ mod tests {
     }
 
     #[test]
+    fn a_proxy_of_the_first_format_is_read_and_written_again() {
+        let text = r#"{"services":[{"id":"a","name":"p","tags":[],"address":"","tagged_addresses":{"\u0000":["{}\u0000\u0000connect-proxy",1],"\u0000\u0000":["b",2]},"meta":{},"port":80,"weights":[1,1],"enable_tag_override":false,"token":"s3"}]}"#;
+        let mut registrations = Registrations::default();
+        registrations.apply_line(format!("{:08x} {text}", crc32fast::hash(text.as_bytes())).as_bytes()).expect("read");
+        let StoredService { fields, token } = &registrations.services["a"];
+        assert_eq!((&*fields.kind, &*fields.proxy, fields.has_empty_tags), ("connect-proxy", "{}", true));
+        assert_eq!(
+            (&fields.tagged_addresses, token.as_str()),
+            (&[("\0".to_owned(), ("b".to_owned(), 2))].into(), "s3")
+        );
+        let (mut line, mut again) = (Vec::new(), Registrations::default());
+        append_line(&RecordRef { services: vec![StoredServiceRef { fields, token }], ..Default::default() }, &mut line);
+        again.apply_line(&line).expect("read");
+        assert_eq!(again, registrations);
+    }
+
+    #[test]
     fn a_damaged_line_is_refused_and_changes_nothing() {
         let mut whole = Vec::new();
         append_line(&RecordRef { services: vec![(&service("a", 1)).into()], ..RecordRef::default() }, &mut whole);
@@ -195,7 +221,7 @@ mod tests {
             check(&changed, "checksum does not match");
         }
         let with_checksum = |text: &str| format!("{:08x} {text}\n", crc32fast::hash(text.as_bytes()));
-        check(with_checksum(r#"{"format":2}"#).as_bytes(), "format 2 is not supported, this version reads up to 1");
+        check(with_checksum(r#"{"format":3}"#).as_bytes(), "format 3 is not supported, this version reads up to 2");
         check(with_checksum(r#"{"services":[{"id":5}]}"#).as_bytes(), "invalid type");
     }
 }

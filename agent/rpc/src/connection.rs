@@ -15,7 +15,7 @@ use agent_runtime::{clock, partition};
 use agent_tls::RpcClient;
 use agent_tls::handshake::explain;
 use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use parking_lot::{Mutex, MutexGuard};
 use shared_time::Moment;
 use socket2::{SockRef, TcpKeepalive};
@@ -28,8 +28,8 @@ use tokio_util::codec::{Encoder, FramedRead};
 use tokio_util::sync::CancellationToken;
 
 use super::stream::{ReadHalf, Stream, WriteHalf};
-use super::wire::{Codec, Frame, HELLO_BYTES, TLS_DEMANDED, WireError, hello, read_welcome};
-use super::{DialError, Error, FRAME_BYTES_MAX, Priority, Refusal, Service, Unsent};
+use super::wire::{Codec, Frame, HELLO_BYTES, TLS_DEMANDED, VERSION_TAGGED, WireError, hello, read_welcome};
+use super::{DialError, Error, FRAME_BYTES_MAX, Priority, Refusal, Service, Unsent, legacy};
 
 /// The most calls in flight on one connection. Further ones fail without being sent.
 pub(super) const IN_FLIGHT_MAX: usize = 4_096;
@@ -55,6 +55,7 @@ pub struct Connection {
 struct Inner {
     address: SocketAddr,
     is_encrypted: bool,
+    is_legacy: bool,
     priority: Priority,
     out: mpsc::Sender<Outgoing>,
     shared: Arc<Shared>,
@@ -108,7 +109,8 @@ impl Connection {
     ) -> Result<Self, DialError> {
         let is_encrypted = tls.is_some();
         let stream = timeout(within, connect(address, priority, source, tls)).await;
-        let stream = stream.map_err(|_| DialError::TimedOut(within))??;
+        let (stream, version) = stream.map_err(|_| DialError::TimedOut(within))??;
+        let is_legacy = version < VERSION_TAGGED;
         let (out, frames) = mpsc::channel(QUEUE_LENGTH);
         let shared = Arc::new(Shared { pending: Mutex::default(), closed: CancellationToken::new() });
         let (read, write) = stream.into_split();
@@ -121,7 +123,9 @@ impl Connection {
             }
             calls.close();
         });
-        Ok(Self { inner: Arc::new(Inner { address, is_encrypted, priority, out, shared, next: AtomicU64::new(1) }) })
+        Ok(Self {
+            inner: Arc::new(Inner { address, is_encrypted, is_legacy, priority, out, shared, next: AtomicU64::new(1) }),
+        })
     }
 
     /// A connection of a simulated network. It reports when it is `closed` and fails every call.
@@ -130,7 +134,17 @@ impl Connection {
         let (out, _) = mpsc::channel(1);
         let pending = Mutex::new(PendingCalls { is_closed: true, ..PendingCalls::default() });
         let shared = Arc::new(Shared { pending, closed });
-        Self { inner: Arc::new(Inner { address, is_encrypted: false, priority, out, shared, next: AtomicU64::new(1) }) }
+        Self {
+            inner: Arc::new(Inner {
+                address,
+                is_encrypted: false,
+                is_legacy: false,
+                priority,
+                out,
+                shared,
+                next: AtomicU64::new(1),
+            }),
+        }
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -139,6 +153,11 @@ impl Connection {
 
     pub(super) fn is_encrypted(&self) -> bool {
         self.inner.is_encrypted
+    }
+
+    /// Whether the peer runs an earlier version, which reads positional formats only.
+    pub fn is_legacy(&self) -> bool {
+        self.inner.is_legacy
     }
 
     pub fn priority(&self) -> Priority {
@@ -156,6 +175,16 @@ impl Connection {
 
     /// Sends a request and returns the response, unless the deadline passes before.
     pub async fn call(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
+        match self.is_legacy() {
+            // Boxed, so that the many blocking queries take no memory for this.
+            true => {
+                legacy::call(self.address(), service, payload, |sent| self.send(service, sent, deadline)).boxed().await
+            }
+            false => self.send(service, payload, deadline).await,
+        }
+    }
+
+    async fn send(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
         let inner = &*self.inner;
         let address = inner.address;
         let never = |reason| Error::NeverSent { address, reason };
@@ -292,7 +321,7 @@ async fn connect(
     priority: Priority,
     source: Option<IpAddr>,
     tls: Option<RpcClient>,
-) -> Result<Stream, DialError> {
+) -> Result<(Stream, u8), DialError> {
     let failed = dial_error;
     let mut stream = open_stream(address, source, tls, &[]).await?;
     let bytes = stream.bytes();
@@ -306,8 +335,7 @@ async fn connect(
             "the server demands it: set ca_file, cert_file, key_file and verify_outgoing".into(),
         ));
     }
-    read_welcome(welcome).map_err(DialError::Protocol)?;
-    Ok(stream)
+    Ok((stream, read_welcome(welcome).map_err(DialError::Protocol)?))
 }
 
 /// Socket options of both ends: no delay, and detection of a vanished peer.

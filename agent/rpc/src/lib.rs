@@ -2,15 +2,16 @@
 //!
 //! The first byte of a connection names its protocol. Consul uses 0 to 7, and the connections of its agents go to a
 //! [`ConsulHandler`]; this one is [`wire::PROTOCOL`]. The root starts [`serve`] with a handler for each [`Service`], and
-//! gives a [`Pool`] to the modules that call other agents. Payloads are opaque here. A connection that begins with a TLS
-//! handshake has the same protocol inside, so a server with a certificate serves plain and encrypted connections
-//! together.
+//! gives a [`Pool`] to the modules that call other agents. Payloads are opaque here, except that `legacy` translates
+//! them for earlier versions. A connection that begins with a TLS handshake has the same protocol inside, so a server
+//! with a certificate serves plain and encrypted connections together.
 
 mod connection;
 mod consul_calls;
 #[cfg(test)]
 mod consul_calls_tests;
 pub mod document;
+mod legacy;
 pub mod payload;
 mod pool;
 mod server;

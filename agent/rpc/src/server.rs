@@ -13,7 +13,7 @@ use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, partition, sockets};
 use agent_tls::{Certificates, Purpose, handshake};
 use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -26,7 +26,7 @@ use super::stream::{self, ReadHalf, Stream, WriteHalf};
 use super::wire::{self, Codec, Frame, PROTOCOL, WireError};
 use super::{
     Call, ConsulConnection, ConsulHandler, ConsulProtocol, FRAME_BYTES_MAX, Handler, HandlerResult, Handlers, Limits,
-    Priority, Refusal, RefusalCode, Service,
+    Priority, Refusal, RefusalCode, Service, legacy,
 };
 
 /// Connections in the handshake.
@@ -129,6 +129,7 @@ enum Opened {
 
 struct AgentConnection {
     stream: Stream,
+    version: u8,
     priority: Priority,
     /// The peer may send the messages of servers.
     is_server: bool,
@@ -158,9 +159,9 @@ async fn open(mut stream: TcpStream, peer: SocketAddr, server: &Server) -> Optio
         }
         return Some(Opened::Consul(ConsulConnection { protocol, stream: stream.into_whole(), peer }));
     }
-    let priority = negotiate(byte, stream.bytes(), peer, must_use_tls).await?;
+    let (version, priority) = negotiate(byte, stream.bytes(), peer, must_use_tls).await?;
     let is_server = certificates.may_be_server(stream.peer_certificates());
-    Some(Opened::Agent(AgentConnection { stream, priority, is_server }))
+    Some(Opened::Agent(AgentConnection { stream, version, priority, is_server }))
 }
 
 fn refuse_plain(peer: SocketAddr) {
@@ -172,7 +173,12 @@ fn refuse_plain(peer: SocketAddr) {
 
 /// Negotiates the protocol version after the first byte. None when the peer speaks another protocol or no common
 /// version, or must use TLS.
-async fn negotiate(byte: u8, stream: &mut dyn stream::Bytes, peer: SocketAddr, must_use_tls: bool) -> Option<Priority> {
+async fn negotiate(
+    byte: u8,
+    stream: &mut dyn stream::Bytes,
+    peer: SocketAddr,
+    must_use_tls: bool,
+) -> Option<(u8, Priority)> {
     if byte != PROTOCOL {
         metrics::counter!("quorate.rpc.unknown_protocol").increment(1);
         tracing::debug!(target: "agent.server.rpc", byte, %peer, "unrecognized RPC byte");
@@ -203,12 +209,13 @@ async fn negotiate(byte: u8, stream: &mut dyn stream::Bytes, peer: SocketAddr, m
         // Consul counts the connections that it hands to Raft.
         metrics::counter!("consul.rpc.raft_handoff").increment(1);
     }
-    Some(priority)
+    Some((version, priority))
 }
 
 /// One connection and its requests in progress.
 struct ServerConnection {
     peer: SocketAddr,
+    version: u8,
     priority: Priority,
     is_encrypted: bool,
     /// May send the messages of servers.
@@ -223,10 +230,11 @@ struct ServerConnection {
 }
 
 async fn serve_connection(opened: AgentConnection, peer: SocketAddr, server: &Server) {
-    let AgentConnection { stream, priority, is_server } = opened;
+    let AgentConnection { stream, version, priority, is_server } = opened;
     let (responses, queued) = mpsc::channel(QUEUE_LENGTH);
     let connection = Arc::new(ServerConnection {
         peer,
+        version,
         priority,
         is_encrypted: matches!(stream, Stream::Tls(_)),
         is_server,
@@ -342,7 +350,9 @@ fn start_request(
     connection.requests_total.increment(1);
     let may_be_server = connection.is_server;
     let call = Call { service, priority, peer, may_be_server, deadline: clock::now() + time_left, payload };
-    let request = run_request(Arc::clone(connection), id, handler(call), cancelled, time_left, (memory, permit));
+    let is_legacy = connection.version < wire::VERSION_TAGGED;
+    let response = if is_legacy { legacy::answer(handler, call).boxed() } else { handler(call) };
+    let request = run_request(Arc::clone(connection), id, response, cancelled, time_left, (memory, permit));
     server.tasks.spawn("rpc request", request);
     Ok(())
 }

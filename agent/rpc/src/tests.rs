@@ -7,9 +7,11 @@ use agent_tls::Certificates;
 use agent_tls::settings::TlsInterface;
 use agent_tls::testing::{Files, open};
 use bytes::{BufMut, BytesMut};
+use futures_util::{SinkExt, StreamExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio_util::codec::Framed;
 
 use super::*;
 
@@ -230,13 +232,13 @@ async fn invalid_connections_are_closed_and_others_still_served() {
     }
     // An unsupported version, an unknown priority.
     for hello in [[0x40, 9, 12, 0], [0x40, 1, 1, 7]] {
-        assert_eq!(send_raw(fixture.address, &hello).await, [0x40, 0, 1, 1]);
+        assert_eq!(send_raw(fixture.address, &hello).await, [0x40, 0, 1, 2]);
     }
     let mut reply = BytesMut::from(&b"\x40\x01\x01\x01"[..]);
     reply.put_slice(b"\0\0\0\x09\x01\0\0\0\0\0\0\0\x01");
     for garbage in [&reply[..], b"\x40\x01\x01\x01\xff\xff\xff\xff", b"\x40\x01\x01\x01\0\0\0\x09\x09\0\0\0\0\0\0\0\0"]
     {
-        assert_eq!(send_raw(fixture.address, garbage).await, [0x40, 1, 1, 1], "{garbage:?}");
+        assert_eq!(send_raw(fixture.address, garbage).await, [0x40, 1, 1, 2], "{garbage:?}");
     }
     assert!(fixture.ask(Service::Raft, b"still", LONG).await.is_ok());
 }
@@ -261,7 +263,7 @@ async fn connections_per_address_are_limited() {
 async fn requests_over_the_limit_of_a_connection_are_refused() {
     let fixture = Fixture::new().await;
     let mut stream = TcpStream::connect(fixture.address).await.expect("a connection");
-    let mut bytes = BytesMut::from(&b"\x40\x01\x01\x01"[..]);
+    let mut bytes = BytesMut::from(&b"\x40\x01\x02\x01"[..]);
     let many = u64::try_from(connection::IN_FLIGHT_MAX).expect("a number") + 1;
     for id in 0..many {
         bytes.put_slice(b"\0\0\0\x0e\0");
@@ -377,4 +379,44 @@ async fn a_server_can_demand_tls_and_a_certificate() {
     let connection = pool.open(fixture.address, Priority::Urgent).await.expect("a connection");
     assert!(fixture.served.end(LONG).await);
     tokio::time::timeout(LONG, connection.closed()).await.expect("closed");
+}
+
+/// The Raft service echoes, and a request is no response: so the refusal shows that both directions were translated.
+#[tokio::test]
+async fn payloads_are_translated_for_a_caller_of_version_1() {
+    let fixture = Fixture::new().await;
+    let has_space = [&[1][..], &[9; 16], &[7]].concat();
+    for (payload, code) in [(&has_space[..], RefusalCode::Failed), (b"\x01", RefusalCode::Malformed)] {
+        let mut stream = TcpStream::connect(fixture.address).await.expect("a connection");
+        stream.write_all(&[0x40, 1, 1, 1]).await.expect("written");
+        let mut welcome = [0; 4];
+        stream.read_exact(&mut welcome).await.expect("a welcome");
+        assert_eq!(welcome, [0x40, 1, 1, 2]);
+        let mut frames = Framed::new(stream, wire::Codec);
+        let request = wire::Frame::Request { id: 1, service: 1, left_ms: 30_000, payload: payload.to_vec().into() };
+        frames.send(request).await.expect("sent");
+        let answer = frames.next().await.expect("a frame").expect("valid");
+        assert!(matches!(&answer, wire::Frame::Refusal { refusal, .. } if refusal.code == code), "{answer:?}");
+    }
+}
+
+#[tokio::test]
+async fn payloads_are_translated_for_a_server_of_version_1() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let (address, tasks) = (listener.local_addr().expect("an address"), Tasks::new());
+    let serve = async {
+        let (mut stream, _) = listener.accept().await.expect("a connection");
+        stream.read_exact(&mut [0; 4]).await.expect("a hello");
+        stream.write_all(&[0x40, 1, 1, 1]).await.expect("written");
+        let mut frames = Framed::new(stream, wire::Codec);
+        let Some(Ok(wire::Frame::Request { id, payload, .. })) = frames.next().await else { panic!("no request") };
+        frames.send(wire::Frame::Reply { id, payload: b"\x01\x04\x01n"[..].into() }).await.expect("sent");
+        (payload, frames)
+    };
+    let pool = Pool::new(None, &tasks);
+    let request = payload::encode(&serde_json::json!({"from_server": false, "request": "Health"}));
+    let ((sent, _open), answer) =
+        tokio::join!(serve, pool.call(address, Priority::Bulk, Service::Backend, request, LONG));
+    assert_eq!(sent[..], *b"\x01\x00\x05");
+    assert_eq!(answer.expect("an answer"), payload::encode(&serde_json::json!({"Operated": "n"})));
 }

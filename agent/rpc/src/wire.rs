@@ -17,7 +17,9 @@ use super::{Priority, Refusal, RefusalCode};
 /// The first byte of a connection.
 pub(super) const PROTOCOL: u8 = 0x40;
 pub(super) const VERSION_LOWEST: u8 = 1;
-pub(super) const VERSION_HIGHEST: u8 = 1;
+/// The first version whose payloads are tagged.
+pub(super) const VERSION_TAGGED: u8 = 2;
+pub(super) const VERSION_HIGHEST: u8 = 2;
 pub(super) const HELLO_BYTES: usize = 4;
 
 /// The largest payload. Holds the largest command of the Raft log.
@@ -220,9 +222,10 @@ mod tests {
 
     #[test]
     fn a_hello_negotiates_the_highest_common_version() {
-        assert_eq!(hello(Priority::Bulk), [0x40, 1, 1, 1]);
-        assert_eq!(read_hello([1, 9, 0]), Some((1, Priority::Urgent)));
-        assert_eq!(read_hello([2, 9, 0]), None);
+        assert_eq!(hello(Priority::Bulk), [0x40, 1, 2, 1]);
+        assert_eq!(read_hello([1, 9, 0]), Some((2, Priority::Urgent)));
+        assert_eq!(read_hello([1, 1, 0]), Some((1, Priority::Urgent)));
+        assert_eq!(read_hello([3, 9, 0]), None);
         assert_eq!(read_hello([1, 1, 9]), None);
         assert_eq!(read_hello([9, 1, 0]), None);
         assert_eq!(read_welcome(welcome(1)), Ok(1));

@@ -20,7 +20,6 @@ mod locks;
 mod log_position;
 mod modify_index;
 mod name;
-mod nesting;
 pub mod notice;
 mod prepared_queries;
 pub mod query;
@@ -51,8 +50,9 @@ pub use self::name::is_same as is_same_name;
 use self::query::{Answer, NodeHealth, Query};
 
 /// The newest format of the replicated state that this version reads. 1 has nodes, services, checks, keys and the
-/// autopilot configuration; 2 adds sessions, locks, transactions and prepared queries; 3 adds access control.
-pub const FORMAT: u32 = 3;
+/// autopilot configuration; 2 adds sessions, locks, transactions and prepared queries; 3 adds access control;
+/// 4 adds tagged pieces of a restore.
+pub const FORMAT: u32 = 4;
 
 /// The state after an entry of the log. A clone is a view that never changes.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -92,8 +92,12 @@ pub enum LoadError {
     /// Written by a later version, which alone can read it.
     #[error("the state snapshot has format {0}, which this version does not read")]
     Format(u16),
+    #[error("the state has format {0}, which earlier versions do not read")]
+    TooNew(u16),
     #[error("the state snapshot is damaged: {0}")]
     Damaged(String),
+    #[error("translate the state snapshot: {0}")]
+    Legacy(#[from] agent_legacy::Error),
 }
 
 impl Store {
@@ -277,5 +281,10 @@ impl Store {
     /// [`Changes::everything`].
     pub fn load(input: impl Read) -> Result<Self, LoadError> {
         snapshot::load(input)
+    }
+
+    /// Copies a snapshot in the encoding that servers of earlier versions read. Fails if they cannot hold the state.
+    pub fn downgrade(input: impl Read, out: impl Write) -> Result<(), LoadError> {
+        snapshot::downgrade(input, out)
     }
 }

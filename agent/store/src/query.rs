@@ -1,7 +1,7 @@
 //! The queries of the state and their answers.
 //!
-//! Answers share the store's records; the edges convert them to JSON or DNS. Both are sent between agents, encoded by
-//! position: new enum variants go to the end.
+//! Answers share the store's records; the edges convert them to JSON or DNS. Both are sent between agents, so the names of
+//! their variants and fields stay.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,7 +12,6 @@ use uuid::Uuid;
 
 use super::command::{TxnOutcome, TxnRead};
 use super::list::{ListPage, ListQuery};
-pub use super::nesting::limit_nesting;
 pub use super::record::{
     AclGrants, AclIdentity, AclLink, AclPolicy, AclRole, AclRoleFields, AclRoleRow, AclToken, AclTokenFields,
     AclTokenRow, AutopilotEntry, Check, InstanceHealth, KvEntry, Node, NodeHealth, PreparedQuery, Service, Session,
@@ -71,7 +70,6 @@ pub enum Query {
     /// Restricts another query to the nodes that have all of this metadata.
     OnNodes {
         meta: BTreeMap<String, String>,
-        #[serde(deserialize_with = "limit_nesting")]
         of: Box<Query>,
     },
     /// The first node with this address, or else the first service with it. The answer is a [`Answer::Node`] without

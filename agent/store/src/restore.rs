@@ -4,6 +4,8 @@
 //! place of the current one, so a restore takes effect on all servers at one point of the log or not at all. A restore
 //! that is not finished ends with the next one, or some time after its last piece.
 
+use std::borrow::Cow::Borrowed;
+
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -15,19 +17,39 @@ use super::modify_index::NodeIndexes;
 use super::record::{
     AclPolicy, AclRole, AclToken, AutopilotEntry, Check, KvEntry, Node, PreparedQuery, Service, Session,
 };
-use super::snapshot::{RecordRef, Records, read_record};
+use super::snapshot::{Record, Records, read_record, upgrade};
 use super::staged::{Progress, Restored, Staged};
 
 /// Microseconds after the last piece until an unfinished restore is dropped.
 const IDLE_TIME_MAX: i64 = 10 * 60 * 1_000_000;
 
+/// Servers of this format of the state read the pieces that [`PieceWriter`] makes.
+const TAGGED_FORMAT: u32 = 4;
+
+/// The format of the state that a server must read to load a piece.
+pub(super) fn format_of_piece(records: &[u8]) -> u32 {
+    if agent_legacy::state::is_positional(records) { 2 } else { TAGGED_FORMAT }
+}
+
+/// Translates a piece for servers of earlier versions. Its sender must do that: all servers get the
+/// same bytes, because the checksum of a restore is part of the state.
+pub fn downgrade_piece(records: &[u8]) -> Result<Bytes, agent_legacy::Error> {
+    let mut piece = Vec::new();
+    agent_legacy::state::downgrade(records, &mut piece)?;
+    Ok(piece.into())
+}
+
 impl Staged {
     fn add(&mut self, records: &[u8], time: i64) -> Result<(), String> {
-        let mut rest = records;
-        let mut buffer = Vec::new();
-        while !rest.is_empty() {
-            let record = read_record(&mut rest, &mut buffer).map_err(|error| format!("{error}"))?;
-            self.store.put(record)?;
+        if agent_legacy::state::is_positional(records) {
+            for record in upgrade(records).map_err(|error| error.to_string())? {
+                self.store.put(record.map_err(|error| error.to_string())?)?;
+            }
+        } else {
+            let (mut rest, mut buffer) = (records, Vec::new());
+            while !rest.is_empty() {
+                self.store.put(read_record(&mut rest, &mut buffer).map_err(|error| error.to_string())?)?;
+            }
         }
         let mut checksum = crc32fast::Hasher::new_with_initial(self.progress.checksum);
         checksum.update(records);
@@ -168,59 +190,56 @@ impl PieceWriter {
     }
 
     pub fn node(&mut self, node: &Node) {
-        self.write(&RecordRef::Node(node, NodeIndexes::default()));
+        self.write(&Record::Node(Borrowed(node), NodeIndexes::default()));
     }
 
     pub fn service(&mut self, service: &Service) {
-        self.write(&RecordRef::Service(service));
+        self.write(&Record::Service(Borrowed(service)));
     }
 
     pub fn check(&mut self, check: &Check) {
-        self.write(&RecordRef::Check(check));
+        self.write(&Record::Check(Borrowed(check)));
     }
 
     pub fn key(&mut self, entry: &KvEntry) {
-        self.write(&RecordRef::Kv(entry));
-        if let Some(session) = entry.session {
-            self.write(&RecordRef::Lock { key: &entry.key, session });
-        }
+        self.write(&Record::Kv(Borrowed(entry)));
     }
 
     pub fn session(&mut self, session: &Session) {
-        self.write(&RecordRef::Session(session));
+        self.write(&Record::Session(Borrowed(session)));
     }
 
     pub fn prepared_query(&mut self, query: &PreparedQuery) {
-        self.write(&RecordRef::PreparedQuery(query));
+        self.write(&Record::PreparedQuery(Borrowed(query)));
     }
 
     pub fn autopilot(&mut self, entry: &AutopilotEntry) {
-        self.write(&RecordRef::Autopilot(entry));
+        self.write(&Record::Autopilot(Borrowed(entry)));
     }
 
     /// The last command that created a first token.
     pub fn acl_indexes(&mut self, bootstrap_index: u64) {
-        self.write(&RecordRef::AclIndexes { index: bootstrap_index, bootstrap_index });
+        self.write(&Record::AclIndexes { index: bootstrap_index, bootstrap_index });
     }
 
     pub fn acl_policy(&mut self, policy: &AclPolicy) {
-        self.write(&RecordRef::AclPolicy(policy));
+        self.write(&Record::AclPolicy(Borrowed(policy)));
     }
 
     pub fn acl_role(&mut self, role: &AclRole) {
-        self.write(&RecordRef::AclRole(role));
+        self.write(&Record::AclRole(Borrowed(role)));
     }
 
     pub fn acl_token(&mut self, token: &AclToken) {
-        self.write(&RecordRef::AclToken(token));
+        self.write(&Record::AclToken(Borrowed(token)));
     }
 
     /// Adds a record of Consul that this version does not use.
     pub fn unused(&mut self, kind: u8, value: &Bytes) {
-        self.write(&RecordRef::Unused(kind, value));
+        self.write(&Record::Unused(kind, value.clone()));
     }
 
-    fn write(&mut self, record: &RecordRef<'_>) {
+    fn write(&mut self, record: &Record<'_>) {
         self.0.write(record).expect("memory accepts every byte, and no record has 4 GiB");
     }
 }

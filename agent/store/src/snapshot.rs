@@ -1,16 +1,15 @@
-//! The snapshot format: a header, length-prefixed postcard records, and their count.
+//! The snapshot format: a header, records that each follow their length, and their count.
 //!
-//! Records are written as the tables are iterated, so a large state needs no second copy. The header has the format
-//! number. New variants go to the end of the record enum; a changed record is a new variant. The caller protects the
-//! file (checksum, atomic rename).
+//! Records are written as the tables are iterated, so a large state needs no second copy. The header has the format of
+//! the state. The caller protects the file (checksum, atomic rename).
 
+use std::borrow::Cow::{self, Borrowed};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::catalog::{Catalog, NodeRow, ServiceRow};
 use super::kv::{Kv, Tombstone};
@@ -22,83 +21,50 @@ use super::record::{
 use super::staged::{Progress, Restored, Staged};
 use super::{FORMAT, Format, LoadError, Store};
 
-const MAGIC: [u8; 8] = *b"QRTSTATE";
+const MAGIC: [u8; 8] = *b"QRTSTORE";
 
 /// Maximum length of a record. Far above the limit of a value, because earlier versions allowed longer ones.
 const RECORD_LEN_MAX: usize = 1 << 30;
 
-/// A record to write. [`Record`] is its counterpart for reading.
-#[derive(Serialize)]
-pub(super) enum RecordRef<'a> {
-    Time(i64),
-    Tables(&'a TableIndexes),
-    Node(&'a Node, NodeIndexes),
-    Service(&'a Service),
-    ServiceIndexes(&'a str, ServiceIndexes),
-    Check(&'a Check),
-    KvIndexes { index: u64, dropped_index: u64 },
-    Kv(&'a KvEntry),
-    Tombstone { key: &'a str, index: u64, at: i64 },
-    End { records: u64 },
-    Autopilot(&'a AutopilotEntry),
-    SessionIndex(u64),
-    Session(&'a Session),
-    Lock { key: &'a str, session: Uuid },
-    LockDelay { key: &'a str, until: i64 },
-    PreparedQueryIndex(u64),
-    PreparedQuery(&'a PreparedQuery),
-    Restored(Restored),
-    Unused(u8, &'a Bytes),
-    Staged(Progress),
-    AclIndexes { index: u64, bootstrap_index: u64 },
-    AclPolicy(&'a AclPolicy),
-    AclRole(&'a AclRole),
-    AclToken(&'a AclToken),
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) enum Record {
+/// Borrows from the tables when it is written.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Record<'a> {
     /// The latest time of an entry, in microseconds.
     Time(i64),
-    Tables(TableIndexes),
-    Node(Node, NodeIndexes),
-    Service(Service),
+    Tables(Cow<'a, TableIndexes>),
+    Node(Cow<'a, Node>, NodeIndexes),
+    Service(Cow<'a, Service>),
     /// The indexes of a service by its folded name. Follows the services.
-    ServiceIndexes(String, ServiceIndexes),
-    Check(Check),
+    ServiceIndexes(Cow<'a, str>, ServiceIndexes),
+    Check(Cow<'a, Check>),
     KvIndexes {
         index: u64,
         /// The highest index of the dropped tombstones.
         dropped_index: u64,
     },
-    Kv(KvEntry),
+    Kv(Cow<'a, KvEntry>),
     /// Follows the keys, oldest first.
     Tombstone {
-        key: String,
+        key: Cow<'a, str>,
         index: u64,
         at: i64,
     },
     End {
         records: u64,
     },
-    Autopilot(AutopilotEntry),
+    Autopilot(Cow<'a, AutopilotEntry>),
     // Format 2 from here on.
     /// The index of the table.
     SessionIndex(u64),
-    Session(Session),
-    /// Follows the keys.
-    Lock {
-        key: String,
-        session: Uuid,
-    },
+    Session(Cow<'a, Session>),
     /// Until this log time, in microseconds.
     LockDelay {
-        key: String,
+        key: Cow<'a, str>,
         until: i64,
     },
     /// The index of the table.
     PreparedQueryIndex(u64),
-    PreparedQuery(PreparedQuery),
+    PreparedQuery(Cow<'a, PreparedQuery>),
     Restored(Restored),
     /// A record of a restored archive: Consul's number for its kind, and its bytes.
     Unused(u8, Bytes),
@@ -111,9 +77,9 @@ pub(super) enum Record {
         /// The last command that created a first token.
         bootstrap_index: u64,
     },
-    AclPolicy(AclPolicy),
-    AclRole(AclRole),
-    AclToken(AclToken),
+    AclPolicy(Cow<'a, AclPolicy>),
+    AclRole(Cow<'a, AclRole>),
+    AclToken(Cow<'a, AclToken>),
 }
 
 #[derive(Default)]
@@ -124,10 +90,9 @@ pub(super) struct Records<W> {
 }
 
 impl<W: Write> Records<W> {
-    pub(super) fn write(&mut self, record: &RecordRef<'_>) -> io::Result<()> {
+    pub(super) fn write(&mut self, record: &Record<'_>) -> io::Result<()> {
         self.buffer.clear();
-        let buffer = std::mem::take(&mut self.buffer);
-        self.buffer = postcard::to_io(record, buffer).map_err(io::Error::other)?;
+        agent_codec::append(record, &mut self.buffer);
         let len = u32::try_from(self.buffer.len()).map_err(io::Error::other)?;
         self.out.write_all(&len.to_le_bytes())?;
         self.out.write_all(&self.buffer)?;
@@ -143,63 +108,60 @@ pub(super) fn dump(store: &Store, mut out: impl Write) -> io::Result<()> {
     let mut records = Records { out, count: 0, buffer: Vec::new() };
     dump_tables(store, &mut records)?;
     if let Some(staged) = &store.staged {
-        records.write(&RecordRef::Staged(staged.progress))?;
+        records.write(&Record::Staged(staged.progress))?;
         dump_tables(&staged.store, &mut records)?;
     }
     let count = records.count;
-    records.write(&RecordRef::End { records: count })?;
+    records.write(&Record::End { records: count })?;
     records.out.flush()
 }
 
 fn dump_tables(store: &Store, records: &mut Records<impl Write>) -> io::Result<()> {
     let Store { time, catalog, kv, autopilot, .. } = store;
-    records.write(&RecordRef::Time(*time))?;
-    records.write(&RecordRef::Tables(&catalog.indexes))?;
+    records.write(&Record::Time(*time))?;
+    records.write(&Record::Tables(Borrowed(&catalog.indexes)))?;
     for row in catalog.nodes.values() {
-        records.write(&RecordRef::Node(&row.node, row.indexes))?;
+        records.write(&Record::Node(Borrowed(&row.node), row.indexes))?;
         for service in row.services.values() {
-            records.write(&RecordRef::Service(service))?;
+            records.write(&Record::Service(Borrowed(service)))?;
         }
         for check in row.checks.values() {
-            records.write(&RecordRef::Check(check))?;
+            records.write(&Record::Check(Borrowed(check)))?;
         }
     }
     for (name, row) in &catalog.services {
-        records.write(&RecordRef::ServiceIndexes(name, row.indexes))?;
+        records.write(&Record::ServiceIndexes(Borrowed(name), row.indexes))?;
     }
     let (index, dropped_index) = kv.indexes();
-    records.write(&RecordRef::KvIndexes { index, dropped_index })?;
+    records.write(&Record::KvIndexes { index, dropped_index })?;
     for entry in kv.entries() {
-        records.write(&RecordRef::Kv(entry))?;
+        records.write(&Record::Kv(Borrowed(entry)))?;
     }
     for Tombstone { key, index, at } in kv.tombstones() {
-        records.write(&RecordRef::Tombstone { key, index: *index, at: *at })?;
+        records.write(&Record::Tombstone { key: Borrowed(key), index: *index, at: *at })?;
     }
     if let Some(entry) = autopilot.entry() {
-        records.write(&RecordRef::Autopilot(entry))?;
+        records.write(&Record::Autopilot(Borrowed(entry)))?;
     }
     if store.format >= Format(2) {
         let Store { sessions, prepared_queries, .. } = store;
-        records.write(&RecordRef::SessionIndex(sessions.index()))?;
+        records.write(&Record::SessionIndex(sessions.index()))?;
         for session in sessions.all() {
-            records.write(&RecordRef::Session(session))?;
-        }
-        for (session, key) in &kv.held {
-            records.write(&RecordRef::Lock { key, session: *session })?;
+            records.write(&Record::Session(Borrowed(session)))?;
         }
         for (key, until) in kv.delays.iter() {
-            records.write(&RecordRef::LockDelay { key, until })?;
+            records.write(&Record::LockDelay { key: Borrowed(key), until })?;
         }
-        records.write(&RecordRef::PreparedQueryIndex(prepared_queries.index()))?;
+        records.write(&Record::PreparedQueryIndex(prepared_queries.index()))?;
         for query in prepared_queries.all() {
-            records.write(&RecordRef::PreparedQuery(query))?;
+            records.write(&Record::PreparedQuery(Borrowed(query)))?;
         }
     }
     if store.restored != Restored::default() {
-        records.write(&RecordRef::Restored(store.restored))?;
+        records.write(&Record::Restored(store.restored))?;
     }
     for (kind, value) in &store.unused {
-        records.write(&RecordRef::Unused(*kind, value))?;
+        records.write(&Record::Unused(*kind, value.clone()))?;
     }
     if store.format >= Format(3) {
         store.acl.records().try_for_each(|record| records.write(&record))?;
@@ -207,10 +169,11 @@ fn dump_tables(store: &Store, records: &mut Records<impl Write>) -> io::Result<(
     Ok(())
 }
 
-pub(super) fn load(mut input: impl Read) -> Result<Store, LoadError> {
+/// Whether the records are positional, and the format of the state.
+fn read_header(mut input: impl Read) -> Result<(bool, u16), LoadError> {
     let mut magic = [0; MAGIC.len()];
     input.read_exact(&mut magic)?;
-    if magic != MAGIC {
+    if magic != MAGIC && magic != agent_legacy::state::MAGIC {
         return Err(LoadError::Damaged("unknown file header".to_owned()));
     }
     let mut format = [0; 2];
@@ -219,13 +182,41 @@ pub(super) fn load(mut input: impl Read) -> Result<Store, LoadError> {
     if !(1..=FORMAT).contains(&u32::from(format)) {
         return Err(LoadError::Format(format));
     }
+    Ok((magic != MAGIC, format))
+}
+
+pub(super) fn downgrade(mut input: impl Read, mut out: impl Write) -> Result<(), LoadError> {
+    let (is_positional, format) = read_header(&mut input)?;
+    if u32::from(format) > agent_legacy::STATE_FORMAT {
+        return Err(LoadError::TooNew(format));
+    }
+    out.write_all(&agent_legacy::state::MAGIC)?;
+    out.write_all(&format.to_le_bytes())?;
+    match is_positional {
+        true => drop(io::copy(&mut input, &mut out)?),
+        false => agent_legacy::state::downgrade(input, &mut out)?,
+    }
+    Ok(out.flush()?)
+}
+
+pub(super) fn load(mut input: impl Read) -> Result<Store, LoadError> {
+    let (is_positional, format) = read_header(&mut input)?;
+    let mut buffer = Vec::new();
+    if !is_positional {
+        return load_records(format, || read_record(&mut input, &mut buffer));
+    }
+    input.read_to_end(&mut buffer)?;
+    let mut records = upgrade(&buffer)?;
+    load_records(format, || records.next().ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?)
+}
+
+fn load_records(format: u16, mut next: impl FnMut() -> Result<Record<'static>, LoadError>) -> Result<Store, LoadError> {
     let format = Format(format.into());
     let mut store = Store { format, ..Store::default() };
     let mut staged: Option<Staged> = None;
-    let mut buffer = Vec::new();
     let mut count = 0;
     loop {
-        let record = read_record(&mut input, &mut buffer).map_err(|error| match error {
+        let record = next().map_err(|error| match error {
             LoadError::Damaged(problem) => LoadError::Damaged(format!("record {count} {problem}")),
             error => error,
         })?;
@@ -251,7 +242,7 @@ pub(super) fn load(mut input: impl Read) -> Result<Store, LoadError> {
 }
 
 /// Reads a record with its length.
-pub(super) fn read_record(mut input: impl Read, buffer: &mut Vec<u8>) -> Result<Record, LoadError> {
+pub(super) fn read_record(mut input: impl Read, buffer: &mut Vec<u8>) -> Result<Record<'static>, LoadError> {
     let mut len = [0; 4];
     input.read_exact(&mut len)?;
     let len = u32::from_le_bytes(len) as usize;
@@ -263,43 +254,47 @@ pub(super) fn read_record(mut input: impl Read, buffer: &mut Vec<u8>) -> Result<
     if input.take(len as u64).read_to_end(buffer)? < len {
         return Err(LoadError::Io(io::ErrorKind::UnexpectedEof.into()));
     }
-    postcard::from_bytes(buffer).map_err(|problem| LoadError::Damaged(format!("does not decode: {problem}")))
+    decode(buffer)
+}
+
+/// Reads the positional records of an earlier version.
+pub(super) fn upgrade(records: &[u8]) -> Result<impl Iterator<Item = Result<Record<'static>, LoadError>>, LoadError> {
+    Ok(agent_legacy::state::upgrade(records)?.map(|bytes| decode(&bytes?)))
+}
+
+fn decode(bytes: &[u8]) -> Result<Record<'static>, LoadError> {
+    agent_codec::decode(bytes).map_err(|problem| LoadError::Damaged(format!("does not decode: {problem}")))
 }
 
 impl Store {
-    pub(super) fn put(&mut self, record: Record) -> Result<(), String> {
+    pub(super) fn put(&mut self, record: Record<'_>) -> Result<(), String> {
         match record {
             Record::Time(time) => self.time = time,
-            Record::Tables(indexes) => self.catalog.indexes = indexes,
-            Record::Node(node, indexes) => self.catalog.load_node(node, indexes),
-            Record::Service(service) => self.catalog.load_service(service)?,
+            Record::Tables(indexes) => self.catalog.indexes = indexes.into_owned(),
+            Record::Node(node, indexes) => self.catalog.load_node(node.into_owned(), indexes),
+            Record::Service(service) => self.catalog.load_service(service.into_owned())?,
             Record::ServiceIndexes(name, indexes) => match self.catalog.services.get_mut(&*name) {
                 Some(row) => Arc::make_mut(row).indexes = indexes,
                 None => return Err(format!("indexes of an unknown service: {name}")),
             },
-            Record::Check(check) => self.catalog.load_check(check)?,
+            Record::Check(check) => self.catalog.load_check(check.into_owned())?,
             Record::KvIndexes { index, dropped_index } => self.kv.load_indexes(index, dropped_index),
-            Record::Kv(entry) => self.kv.insert(entry),
+            Record::Kv(entry) => self.kv.insert(entry.into_owned()),
             Record::Tombstone { key, index, at } => {
                 Kv::add_tombstone(&mut self.kv, Tombstone { key: key.into(), index, at })
             }
-            Record::Autopilot(entry) => self.autopilot.load(entry),
+            Record::Autopilot(entry) => self.autopilot.load(entry.into_owned()),
             Record::SessionIndex(index) => self.sessions.load_index(index),
-            Record::Session(session) => self.sessions.insert(Arc::new(session)),
-            Record::Lock { key, session } => {
-                let entry = self.kv.entry(&key).ok_or_else(|| format!("a lock of an unknown key: {key}"))?;
-                let entry = KvEntry { session: Some(session), ..KvEntry::clone(entry) };
-                self.kv.insert(entry);
-            }
+            Record::Session(session) => self.sessions.insert(Arc::new(session.into_owned())),
             Record::LockDelay { key, until } => self.kv.delays.insert(key.into(), until),
             Record::PreparedQueryIndex(index) => self.prepared_queries.load_index(index),
-            Record::PreparedQuery(query) => self.prepared_queries.insert(Arc::new(query)),
+            Record::PreparedQuery(query) => self.prepared_queries.insert(Arc::new(query.into_owned())),
             Record::Restored(restored) => self.restored = restored,
             Record::Unused(kind, value) => self.unused.push_back((kind, value)),
             Record::AclIndexes { index, bootstrap_index } => self.acl.load_indexes(index, bootstrap_index),
-            Record::AclPolicy(policy) => self.acl.insert_policy(Arc::new(policy)),
-            Record::AclRole(role) => self.acl.insert_role(Arc::new(role)),
-            Record::AclToken(token) => self.acl.insert_token(Arc::new(token)),
+            Record::AclPolicy(policy) => self.acl.insert_policy(Arc::new(policy.into_owned())),
+            Record::AclRole(role) => self.acl.insert_role(Arc::new(role.into_owned())),
+            Record::AclToken(token) => self.acl.insert_token(Arc::new(token.into_owned())),
             Record::End { .. } | Record::Staged(_) => return Err("a record at the wrong place".to_owned()),
         }
         Ok(())

@@ -28,9 +28,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::bus::{Bus, Filter, Item};
 
-const FORMAT: u8 = 1;
-/// An [`EventsRequest`] with a list of tokens behind it.
-const FORMAT_WITH_TOKENS: u8 = 2;
 /// Far above a request with the most tokens.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 /// How long a request waits for an event.
@@ -56,6 +53,8 @@ struct EventsRequest {
     own_only: bool,
     /// Includes [`FREQUENT_KINDS`]. Earlier versions have only `replication` among them.
     replication: bool,
+    /// The tokens of a client's readers.
+    tokens: Vec<Secret>,
 }
 
 /// Whether a token may read an event.
@@ -67,9 +66,9 @@ pub fn handler(bus: &Bus, backend: &Backend, may_read: MayRead) -> Handler {
     Arc::new(move |call| {
         let (bus, backend) = (bus.clone(), backend.clone());
         Box::pin(async move {
-            let (request, secrets) = decode(&call)?;
+            let request = decode(&call)?;
             let is_trusted = call.may_be_server || !backend.has_access_control();
-            let tokens = if is_trusted { None } else { Some(resolve(&backend, &secrets).await) };
+            let tokens = if is_trusted { None } else { Some(resolve(&backend, &request.tokens).await) };
             let is_readable = |frame: &Bytes| {
                 let Some((tokens, event)) = tokens.as_ref().and_then(|tokens| Some((tokens, event_in(frame)?))) else {
                     return true;
@@ -83,12 +82,11 @@ pub fn handler(bus: &Bus, backend: &Backend, may_read: MayRead) -> Handler {
     })
 }
 
-fn decode(call: &Call) -> Result<(EventsRequest, Vec<Secret>), Refusal> {
-    Ok(match call.payload.first() {
-        _ if call.payload.len() > REQUEST_BYTES_MAX => return Err(Refusal::new(RefusalCode::Malformed, "too large")),
-        Some(&FORMAT_WITH_TOKENS) => payload::decode(FORMAT_WITH_TOKENS, &call.payload)?,
-        _ => (payload::decode(FORMAT, &call.payload)?, Vec::new()),
-    })
+fn decode(call: &Call) -> Result<EventsRequest, Refusal> {
+    if call.payload.len() > REQUEST_BYTES_MAX {
+        return Err(Refusal::new(RefusalCode::Malformed, "too large"));
+    }
+    Ok(payload::decode(&call.payload)?)
 }
 
 /// The permissions of the anonymous token, and of those secrets that are tokens.
@@ -245,13 +243,11 @@ impl Relay {
                 *since = None;
             }
             had_replication = replication;
-            let request = EventsRequest { since: since.clone(), own_only: self.server, replication };
             let secrets = tokens.borrow_and_update().clone();
             let has_tokens = takes_tokens && !secrets.is_empty();
-            let request = match has_tokens {
-                true => payload::encode(FORMAT_WITH_TOKENS, &(request, secrets)),
-                false => payload::encode(FORMAT, &request),
-            };
+            let sent = if has_tokens { secrets.into() } else { Vec::new() };
+            let request = EventsRequest { since: since.clone(), own_only: self.server, replication, tokens: sent };
+            let request = payload::encode(&request);
             let answer = tokio::select! {
                 answer = self.pool.call(address, Priority::Bulk, Service::Events, request, RESPONSE_TIMEOUT) => answer,
                 _ = reader_count.wait_for(|readers| (*readers > 0) != replication) => continue,

@@ -27,7 +27,7 @@ fn publish(bus: &Bus, term: u64) {
 }
 
 async fn ask(bus: &Bus, since: &Option<String>, own_only: bool) -> Bytes {
-    let request = EventsRequest { since: since.clone(), own_only, replication: false };
+    let request = EventsRequest { since: since.clone(), own_only, replication: false, tokens: Vec::new() };
     answer(bus, request, |_| true).await.expect("an answer")
 }
 
@@ -121,8 +121,14 @@ async fn snapshot_has_the_raft_state_of_each_present_server() {
 
 #[test]
 fn request_encoding_is_stable() {
-    let request = EventsRequest { since: Some("aa-2".to_owned()), own_only: true, replication: false };
-    let bytes = payload::encode(FORMAT, &request);
-    assert_eq!(&bytes[..], b"\x01\x01\x04aa-2\x01\x00");
-    assert_eq!(payload::decode::<EventsRequest>(FORMAT, &bytes), Ok(request));
+    use agent_legacy::rpc::{downgrade_request, upgrade_request};
+    let check = |tokens, positional: &[u8]| {
+        let request = EventsRequest { since: Some("aa-2".to_owned()), own_only: true, replication: false, tokens };
+        let service = Service::Events as u8;
+        assert_eq!(downgrade_request(service, &payload::encode(&request)).expect("translated"), positional);
+        let (tagged, _) = upgrade_request(service, positional).expect("translated");
+        assert_eq!(payload::decode::<EventsRequest>(&tagged).expect("decodes"), request);
+    };
+    check(Vec::new(), b"\x01\x01\x04aa-2\x01\x00");
+    check(vec!["s".into()], b"\x02\x01\x04aa-2\x01\x00\x01\x01s");
 }

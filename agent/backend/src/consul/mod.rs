@@ -95,8 +95,7 @@ pub(super) struct Server<'a> {
 impl Server<'_> {
     pub(super) async fn execute(&self, request: &Request, limits: &Options) -> Result<Response, AttemptError> {
         match request {
-            Request::Read { query, consistency, min_index, wait_ms }
-            | Request::ReadWithSessions { query, consistency, min_index, wait_ms } => {
+            Request::Read { query, consistency, min_index, wait_ms } => {
                 let mut options = options(*consistency, *min_index, *wait_ms);
                 // The server's own default may be another one.
                 options.wait = limits.wait(options.wait);

@@ -26,7 +26,6 @@ pub(super) fn call(caller: Caller<'_>, request: &Request) -> Result<Call, Error>
             return Err(unsupported("saving a snapshot through a client"));
         }
         Request::Read { .. }
-        | Request::ReadWithSessions { .. }
         | Request::Write(_)
         | Request::RenewSession(_)
         | Request::ExecuteQuery { .. }

@@ -21,7 +21,6 @@ use super::initialize::Initializer;
 use super::plan::{BootstrapConfig, Founder, Founders, Step, check_proposal, next_step};
 use crate::GossipServer;
 
-const FORMAT: u8 = 1;
 /// The other server has to write its agreement to disk.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Other servers may see the same members a little later.
@@ -212,15 +211,15 @@ impl BootstrapCoordinator {
             to.address.parse().map_err(|_| format!("{} is no IP address and port", to.address))?;
         let servers = founders.iter().map(|(id, founder)| (id.as_u128(), founder.clone())).collect();
         let proposal = Proposal { datacenter: self.own.datacenter.clone(), servers, agreed };
-        let proposal = payload::encode(FORMAT, &proposal);
+        let proposal = payload::encode(&proposal);
         let response = self.pool.call(address, Priority::Urgent, Service::Bootstrap, proposal, REQUEST_TIMEOUT).await;
-        payload::decode(FORMAT, &response.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+        payload::decode(&response.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
     }
 
     async fn answer(&self, call: Call) -> HandlerResult {
-        let proposal: Proposal = payload::decode(FORMAT, &call.payload)?;
+        let proposal: Proposal = payload::decode(&call.payload)?;
         let response = self.consider(proposal).await?;
-        Ok::<Bytes, Refusal>(payload::encode(FORMAT, &response))
+        Ok::<Bytes, Refusal>(payload::encode(&response))
     }
 
     async fn consider(&self, proposal: Proposal) -> Result<ProposalResponse, Refusal> {
@@ -273,15 +272,26 @@ fn describe_probe(opened: &Result<Connection, DialError>) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use agent_legacy::rpc::{downgrade_request, downgrade_response, upgrade_request, upgrade_response};
+
     use super::*;
 
     #[test]
     fn a_proposal_and_its_responses_have_these_bytes() {
         let founder = Founder { name: "a".to_owned(), address: "b".to_owned() };
         let proposal = Proposal { datacenter: "dc1".to_owned(), servers: vec![(1, founder)], agreed: vec![300] };
-        assert_eq!(&payload::encode(FORMAT, &proposal)[..], b"\x01\x03dc1\x01\x01\x01a\x01b\x01\xac\x02");
-        assert_eq!(&payload::encode(FORMAT, &ProposalResponse::Agreed)[..], b"\x01\x00");
-        assert_eq!(&payload::encode(FORMAT, &ProposalResponse::HasState)[..], b"\x01\x01");
-        assert_eq!(&payload::encode(FORMAT, &ProposalResponse::Refused("x".to_owned()))[..], b"\x01\x02\x01x");
+        let (service, tagged) = (Service::Bootstrap as u8, payload::encode(&proposal));
+        let positional = b"\x01\x03dc1\x01\x01\x01a\x01b\x01\xac\x02";
+        assert_eq!(downgrade_request(service, &tagged).expect("translated"), positional);
+        let (upgraded, caller) = upgrade_request(service, positional).expect("translated");
+        assert_eq!(upgraded, tagged);
+        for (response, positional) in [
+            (ProposalResponse::Agreed, &b"\x01\x00"[..]),
+            (ProposalResponse::HasState, b"\x01\x01"),
+            (ProposalResponse::Refused("x".to_owned()), b"\x01\x02\x01x"),
+        ] {
+            assert_eq!(downgrade_response(caller, &payload::encode(&response)).expect("translated"), positional);
+            assert_eq!(upgrade_response(service, positional).expect("translated"), payload::encode(&response));
+        }
     }
 }

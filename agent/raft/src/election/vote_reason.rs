@@ -8,8 +8,8 @@ use crate::types::{Config, LogId, ServerId, consul_index_of};
 const NOT_IN_CONFIGURATION: &str = "the candidate is not in the configuration";
 const DUPLICATE_ID: &str = "another server with the candidate's node ID is alive";
 
-/// A voter's objection to the candidate itself, whatever its term and log. Golden bytes hold the variants: new ones go
-/// to the end.
+/// A voter's objection to the candidate itself, whatever its term and log. The names of the variants are on the
+/// wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Objection {
     /// The voter's configuration does not have the candidate.

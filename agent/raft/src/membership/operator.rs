@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::changes::{ChangeError, Reconfiguration};
 
-/// Golden bytes hold the variants: new ones go to the end.
+/// The names of the variants are on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
     /// Removes the server with this ID from the configuration.

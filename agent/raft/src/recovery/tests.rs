@@ -211,7 +211,7 @@ async fn recovery_continues_from_a_snapshot_ahead_of_the_log() {
         membership: StoredMembership::default(),
         ..SnapshotMetadata::default()
     };
-    assert!(record::read_meta(&record::write_meta(&meta, Vec::new())).is_ok());
+    assert!(record::read_meta(record::Encoded::Tagged(&record::write_meta(&meta, Vec::new()))).is_ok());
     snapshots.write(&meta, |out| store.dump(out)).expect("written");
     write_peers_json(dir.path(), &peers_json(&[(OWN, true)]));
     check_recovered(dir.path(), &[(OWN, true)]).await;

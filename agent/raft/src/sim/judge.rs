@@ -11,7 +11,7 @@ use openraft::raft::VoteRequest;
 
 use super::history::{Act, Op, OpResult, Versions, order};
 use super::locks::LockModel;
-use crate::transport::message::{FORMAT, Message, Request};
+use crate::transport::message::{Message, Request};
 use crate::types::{Config, ServerId, Vote};
 
 /// Interval of entries at which complete states are compared, besides the ends of snapshots.
@@ -73,9 +73,9 @@ impl Judge {
 
     /// Checks a request: its sender leads the term if it sends entries, and voted for itself if it requests votes.
     pub(crate) fn asked(&mut self, bytes: &[u8]) {
-        let Ok(asked) = payload::decode::<Request>(FORMAT, bytes) else { return };
+        let Ok(asked) = payload::decode::<Request>(bytes) else { return };
         match asked.message {
-            Message::StampedAppend(record, _) => {
+            Message::Append(record) => {
                 let Ok(request) = record.into_request() else { return };
                 let leader = request.vote.leader_id;
                 self.leads(leader.term, &leader.voted_for.to_string());

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::disk::{CrashDisk, held};
 use super::judge::Judge;
-use crate::transport::message::{AppendResponseRecord, FORMAT, Message, Request, Response};
+use crate::transport::message::{AppendResponseRecord, Message, Request, Response};
 use crate::types::{Config, ServerId};
 
 /// Time-out of a connection attempt to a silent machine.
@@ -197,8 +197,8 @@ impl Net {
 
     /// Reports the votes and terms in a response to the judge.
     fn report_votes(&self, asked: &Bytes, reply: &HandlerResult) {
-        let (Ok(asked), Ok(reply)) = (payload::decode::<Request>(FORMAT, asked), reply) else { return };
-        let Ok(response_data) = payload::decode::<Response>(FORMAT, reply) else { return };
+        let (Ok(asked), Ok(reply)) = (payload::decode::<Request>(asked), reply) else { return };
+        let Ok(response_data) = payload::decode::<Response>(reply) else { return };
         let (at, mut judge) = (ServerId(u128::from_be_bytes(asked.to)), held(&self.judge));
         match (asked.message, response_data) {
             (
@@ -212,7 +212,7 @@ impl Net {
                 }
                 judge.observe_term(at, response.vote.leader_id.term);
             }
-            (Message::StampedAppend(record, _), Response::Append(AppendResponseRecord::Success)) => {
+            (Message::Append(record), Response::Append(AppendResponseRecord::Success)) => {
                 if let Ok(request) = record.into_request() {
                     judge.observe_term(at, request.vote.leader_id.term);
                 }

@@ -1,9 +1,11 @@
 //! The values of `types` as the log and the snapshots write them: our own structs, so that openraft may change its own.
-//! A changed struct needs a new frame kind or snapshot format; golden bytes in the tests hold the existing ones.
+//! The names of their fields are on disk; golden bytes in the tests hold them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use agent_legacy::log::Record as Legacy;
 use agent_store::command::Command;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
@@ -18,12 +20,29 @@ pub(crate) struct DecodeError {
     source: Box<dyn std::error::Error + Send + Sync>,
 }
 
-fn encode<T: Serialize>(record: &T, into: Vec<u8>) -> Vec<u8> {
-    postcard::to_io(record, into).expect("memory takes every record, and none is of unknown length")
+/// A record as it is on disk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Encoded<'a> {
+    Tagged(&'a [u8]),
+    /// Written by an earlier version.
+    Positional(&'a [u8]),
 }
 
-fn decode<'a, T: Deserialize<'a>>(what: &'static str, bytes: &'a [u8]) -> Result<T, DecodeError> {
-    postcard::from_bytes(bytes).map_err(|error| DecodeError { what, source: Box::new(error) })
+fn encode<T: Serialize>(record: &T, mut into: Vec<u8>) -> Vec<u8> {
+    agent_codec::append(record, &mut into);
+    into
+}
+
+fn decode<T: DeserializeOwned>(what: &'static str, legacy: Legacy, encoded: Encoded<'_>) -> Result<T, DecodeError> {
+    match encoded {
+        Encoded::Tagged(bytes) => {
+            agent_codec::decode(bytes).map_err(|error| DecodeError { what, source: error.into() })
+        }
+        Encoded::Positional(bytes) => match agent_legacy::log::upgrade(legacy, bytes) {
+            Ok(bytes) => decode(what, legacy, Encoded::Tagged(&bytes)),
+            Err(error) => Err(DecodeError { what, source: error.into() }),
+        },
+    }
 }
 
 #[derive(Serialize)]
@@ -42,14 +61,22 @@ pub(crate) fn write_proposal(proposal: &Proposal, into: Vec<u8>) -> Vec<u8> {
     encode(&ProposalRef { at_micros: proposal.at.micros(), command: &proposal.command }, into)
 }
 
-pub(crate) fn read_proposal(bytes: &[u8]) -> Result<Proposal, DecodeError> {
-    let record: ProposalRecord = decode("a command", bytes)?;
+pub(crate) fn read_proposal(encoded: Encoded<'_>) -> Result<Proposal, DecodeError> {
+    let record: ProposalRecord = decode("a command", Legacy::Proposal, encoded)?;
     Ok(Proposal { at: WallTime::from_micros(record.at_micros), command: record.command })
 }
 
 /// Reads only the time of a command; 0 if the record is damaged, which [`read_proposal`] reports.
-pub(crate) fn read_proposal_time(bytes: &[u8]) -> WallTime {
-    WallTime::from_micros(postcard::take_from_bytes(bytes).map_or(0, |(micros, _)| micros))
+pub(crate) fn read_proposal_time(encoded: Encoded<'_>) -> WallTime {
+    #[derive(Deserialize)]
+    struct Time {
+        at_micros: i64,
+    }
+    let micros = match encoded {
+        Encoded::Tagged(bytes) => agent_codec::decode(bytes).ok().map(|Time { at_micros }| at_micros),
+        Encoded::Positional(bytes) => agent_legacy::log::proposal_time(bytes),
+    };
+    WallTime::from_micros(micros.unwrap_or(0))
 }
 
 pub(crate) type IdBytes = [u8; 16];
@@ -104,8 +131,8 @@ pub(crate) fn write_membership(membership: &Membership, into: Vec<u8>) -> Vec<u8
     encode(&MembershipRecord::from(membership), into)
 }
 
-pub(crate) fn read_membership(bytes: &[u8]) -> Result<Membership, DecodeError> {
-    decode::<MembershipRecord>("a Raft configuration", bytes)?.try_into()
+pub(crate) fn read_membership(encoded: Encoded<'_>) -> Result<Membership, DecodeError> {
+    decode::<MembershipRecord>("a Raft configuration", Legacy::Membership, encoded)?.try_into()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,8 +160,8 @@ pub(crate) fn write_vote(vote: &Vote, into: Vec<u8>) -> Vec<u8> {
     encode(&VoteRecord::from(vote), into)
 }
 
-pub(crate) fn read_vote(bytes: &[u8]) -> Result<Vote, DecodeError> {
-    decode::<VoteRecord>("a vote", bytes).map(Vote::from)
+pub(crate) fn read_vote(encoded: Encoded<'_>) -> Result<Vote, DecodeError> {
+    decode::<VoteRecord>("a vote", Legacy::Vote, encoded).map(Vote::from)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,8 +210,8 @@ pub(crate) fn write_carried(carried: &CarriedState, into: Vec<u8>) -> Vec<u8> {
     encode(&record, into)
 }
 
-pub(crate) fn read_carried(bytes: &[u8]) -> Result<CarriedState, DecodeError> {
-    let record: CarriedRecord = decode("the head of a segment", bytes)?;
+pub(crate) fn read_carried(encoded: Encoded<'_>) -> Result<CarriedState, DecodeError> {
+    let record: CarriedRecord = decode("the head of a segment", Legacy::Checkpoint, encoded)?;
     Ok(CarriedState {
         vote: record.vote.map(Vote::from),
         committed: record.committed.map(LogId::from),
@@ -222,8 +249,8 @@ pub(crate) fn write_meta(meta: &SnapshotMetadata, into: Vec<u8>) -> Vec<u8> {
     encode(&record, into)
 }
 
-pub(crate) fn read_meta(bytes: &[u8]) -> Result<SnapshotMetadata, DecodeError> {
-    let record: SnapshotMetadataRecord = decode("the head of a snapshot", bytes)?;
+pub(crate) fn read_meta(encoded: Encoded<'_>) -> Result<SnapshotMetadata, DecodeError> {
+    let record: SnapshotMetadataRecord = decode("the head of a snapshot", Legacy::SnapshotMetadata, encoded)?;
     let membership = StoredMembership::new(record.membership_at.map(LogId::from), record.membership.try_into()?);
     Ok(SnapshotMetadata { last: record.last.map(LogId::from), membership, at: WallTime::from_micros(record.at_micros) })
 }

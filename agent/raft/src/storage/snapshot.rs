@@ -10,15 +10,18 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use agent_store::Store;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::file::{Disk, File, MemoryDisk, read_exact_at};
-use super::record::{self, LogIdRecord, SnapshotMetadata};
+use super::record::{self, Encoded, LogIdRecord, SnapshotMetadata};
 use crate::types::{LogId, SnapshotMeta, consul_index_of};
 
 const MAGIC: [u8; 8] = *b"quosnap\x01";
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
+/// The format of earlier versions, whose metadata is positional.
+const LEGACY_FORMAT: u32 = 1;
 const HEAD_BYTES: usize = 32;
 /// The checksum covers the file from here on.
 const UNSUMMED_BYTES: u64 = 16;
@@ -70,6 +73,15 @@ impl SnapshotFile {
         let mut bytes = vec![0; length.min(rest)];
         read_exact_at(&*self.file, offset, &mut bytes)?;
         Ok(bytes)
+    }
+
+    /// A copy in memory that a server of an earlier version reads. Each copy has the same bytes, so a transfer resumes.
+    pub(crate) fn downgrade(&self) -> io::Result<Self> {
+        let meta = agent_legacy::log::downgrade_snapshot_metadata(&record::write_meta(&self.meta, Vec::new()));
+        let file = MemoryDisk::default().create(TEMPORARY_NAME, 0)?;
+        let fill = |out: &mut dyn Write| Store::downgrade(self.reader(), out).map_err(io::Error::other);
+        write_file(&*file, LEGACY_FORMAT, &meta.map_err(io::Error::other)?, fill)?;
+        open_head(file).map_err(io::Error::other)
     }
 
     /// The snapshot of an empty state.
@@ -212,7 +224,7 @@ impl Snapshots {
         fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<Arc<dyn File>> {
         let file = self.disk.create(TEMPORARY_NAME, 0)?;
-        write_body(&*file, meta, fill)?;
+        write_file(&*file, FORMAT, &record::write_meta(meta, Vec::new()), fill)?;
         file.sync()?;
         Ok(file)
     }
@@ -256,12 +268,12 @@ fn names(disk: &dyn Disk) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-fn write_body(
+fn write_file(
     file: &dyn File,
-    meta: &SnapshotMetadata,
+    format: u32,
+    meta: &[u8],
     fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
-    let meta = record::write_meta(meta, Vec::new());
     let start = HEAD_BYTES as u64 + meta.len() as u64;
     let out = FileWriter { file, at: start, crc: crc32fast::Hasher::new() };
     let mut out = io::BufWriter::with_capacity(BUFFER_BYTES, out);
@@ -269,15 +281,15 @@ fn write_body(
     let written = out.into_inner().map_err(io::IntoInnerError::into_error)?;
     let mut head = [0; HEAD_BYTES];
     head[..8].copy_from_slice(&MAGIC);
-    head[8..12].copy_from_slice(&FORMAT.to_le_bytes());
+    head[8..12].copy_from_slice(&format.to_le_bytes());
     head[16..20].copy_from_slice(&u32::try_from(meta.len()).map_err(io::Error::other)?.to_le_bytes());
     head[24..32].copy_from_slice(&(written.at - start).to_le_bytes());
     let mut crc = crc32fast::Hasher::new();
     crc.update(&head[UNSUMMED_BYTES as usize..]);
-    crc.update(&meta);
+    crc.update(meta);
     crc.combine(&written.crc);
     head[12..16].copy_from_slice(&crc.finalize().to_le_bytes());
-    file.write_at(HEAD_BYTES as u64, &meta)?;
+    file.write_at(HEAD_BYTES as u64, meta)?;
     file.write_at(0, &head)
 }
 
@@ -305,7 +317,7 @@ fn open_head(file: Arc<dyn File>) -> Result<SnapshotFile, SnapshotFileError> {
         return Err(SnapshotFileError::Damaged);
     }
     let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
-    if word(8) != FORMAT {
+    if !(LEGACY_FORMAT..=FORMAT).contains(&word(8)) {
         return Err(SnapshotFileError::Newer(word(8)));
     }
     let length = u64::from(word(24)) | u64::from(word(28)) << 32;
@@ -315,7 +327,8 @@ fn open_head(file: Arc<dyn File>) -> Result<SnapshotFile, SnapshotFileError> {
     }
     let mut meta = vec![0; word(16) as usize];
     read_exact_at(&*file, HEAD_BYTES as u64, &mut meta)?;
-    let meta = record::read_meta(&meta).map_err(|_| SnapshotFileError::Damaged)?;
+    let meta = if word(8) == LEGACY_FORMAT { Encoded::Positional(&meta) } else { Encoded::Tagged(&meta) };
+    let meta = record::read_meta(meta).map_err(|_| SnapshotFileError::Damaged)?;
     Ok(SnapshotFile { meta, file, offset, length })
 }
 
@@ -452,18 +465,39 @@ mod tests {
         assert_eq!(open(&disk, None).map(|(s, _)| text(&s)).expect("opens").as_deref(), Some("ten"));
     }
 
+    fn hex(file: &SnapshotFile) -> String {
+        file.read_chunk(0, usize::MAX).expect("read").iter().map(|b| format!("{b:02x}")).collect()
+    }
+
     #[test]
     fn the_bytes_of_a_snapshot_stay_readable() {
-        let disk = MemoryDisk::default();
-        let (snapshots, _) = open(&disk, None).expect("opens");
+        let (snapshots, _) = open(&MemoryDisk::default(), None).expect("opens");
         write(&snapshots, 5, "body");
-        let file = disk.open(&name(meta(5).last.as_ref())).expect("there");
-        let mut bytes = vec![0; usize::try_from(file.size().expect("size")).expect("small")];
-        file.read_at(0, &mut bytes).expect("read");
-        let hex: String = bytes.iter().map(|b| format!("{b:02x}")).collect();
-        let head = "71756f736e61700101000000607b5b313c000000000000000400000000000000";
-        let meta = "0102050100000101000000000000000000000000000000010100000000000000000000000000000001036f6e650d\
-                    31302e302e302e313a3833303006";
-        assert_eq!(hex, format!("{head}{meta}626f6479"));
+        let tagged = "71756f736e61700102000000cebcdacaa100000000000000040000000000000084a46c61737482a47465726d02a5696e6465\
+                      7805ad6d656d626572736869705f617482a47465726d00a5696e64657800aa6d656d6265727368697082a7636f6e66696773\
+                      9191dc001000000000000000000000000000000001a570656572739183a26964dc0010000000000000000000000000000000\
+                      01a46e616d65a36f6e65a761646472657373ad31302e302e302e313a38333030a961745f6d6963726f7303626f6479";
+        assert_eq!(hex(&snapshots.newest().expect("written")), tagged);
+        let positional = "71756f736e61700101000000607b5b313c000000000000000400000000000000\
+                          0102050100000101000000000000000000000000000000010100000000000000000000000000000001036f6e650d\
+                          31302e302e302e313a3833303006626f6479";
+        for golden in [tagged, positional] {
+            let byte = |at| u8::from_str_radix(&golden[at..at + 2], 16).expect("hexadecimal");
+            let (disk, bytes) = (MemoryDisk::default(), (0..golden.len()).step_by(2).map(byte).collect::<Vec<_>>());
+            disk.create(&name(meta(5).last.as_ref()), 0).expect("created").write_at(0, &bytes).expect("written");
+            let (snapshots, _) = open(&disk, Some(5)).expect("opens");
+            assert_eq!(text(&snapshots).as_deref(), Some("body"));
+            assert_eq!(snapshots.newest().map(|file| file.meta), Some(meta(5)));
+        }
+    }
+
+    #[test]
+    fn a_server_of_an_earlier_version_gets_a_positional_copy() {
+        let (snapshots, _) = open(&MemoryDisk::default(), None).expect("opens");
+        let copy = snapshots.write(&meta(5), |out| Store::default().dump(out)).and_then(|file| file.downgrade());
+        let copy = open_snapshot(copy.expect("translated").file).expect("valid");
+        assert!(hex(&copy).starts_with("71756f736e61700101000000") && hex(&copy).contains("5152545354415445"));
+        assert_eq!((&copy.meta, Store::load(copy.reader()).expect("loads")), (&meta(5), Store::default()));
+        assert_eq!(hex(&copy.downgrade().expect("copied")), hex(&copy));
     }
 }

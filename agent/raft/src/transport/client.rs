@@ -19,7 +19,8 @@ use openraft::raft::{
 use openraft::{AnyError, OptionalSend};
 
 use super::message::{
-    Message, Response, SnapshotChunk, SnapshotChunkResponse, TransferRequestRecord, TransferResponseRecord, id_bytes,
+    AppendRequestRecord, Message, Response, SnapshotChunk, SnapshotChunkResponse, TransferRequestRecord,
+    TransferResponseRecord, id_bytes,
 };
 use super::request::{self, RequestError};
 use crate::command_size;
@@ -65,7 +66,7 @@ impl RaftNetworkFactory<Config> for ClientFactory {
 
     async fn new_client(&mut self, target: ServerId, node: &Peer) -> PeerClient {
         let (configured_address, context) = (node.address.clone(), self.clone());
-        PeerClient { target, configured_address, is_for_heartbeats: false, stamps: Stamps::default(), context }
+        PeerClient { target, configured_address, is_for_heartbeats: false, context }
     }
 
     async fn new_heartbeat_client(&mut self, target: ServerId, node: &Peer) -> PeerClient {
@@ -80,29 +81,20 @@ pub(crate) struct PeerClient {
     configured_address: String,
     /// Heartbeats have no entries; neither do some messages of a stream of entries.
     is_for_heartbeats: bool,
-    stamps: Stamps,
     context: ClientFactory,
-}
-
-/// Whether a peer takes [`Message::StampedAppend`].
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Stamps {
-    /// Also after each failure: the peer may have restarted with another version.
-    #[default]
-    Unknown,
-    Taken,
-    Refused,
 }
 
 type RpcError = RPCError<Config>;
 
 impl PeerClient {
-    async fn send(&self, priority: Priority, message: Message, timeout: Duration) -> Result<Response, Failure> {
+    fn address(&self) -> Result<SocketAddr, Failure> {
         let configured = || self.configured_address.parse::<SocketAddr>().ok();
-        let Some(address) = self.context.observed.peers.address_of(self.target).or_else(configured) else {
-            let text = format!("{} is no IP address and port", self.configured_address);
-            return Err(Failure::Unreachable(text));
-        };
+        let address = self.context.observed.peers.address_of(self.target).or_else(configured);
+        address.ok_or_else(|| Failure::Unreachable(format!("{} is no IP address and port", self.configured_address)))
+    }
+
+    async fn send(&self, priority: Priority, message: Message, timeout: Duration) -> Result<Response, Failure> {
+        let address = self.address()?;
         let sent = request::send(&self.context.pool, priority, (self.target, address), message, timeout).await;
         sent.map_err(|error| match error {
             RequestError::Rpc(agent_rpc::Error::Refused { refusal, .. }) if refusal.code == RefusalCode::Conflict => {
@@ -118,28 +110,12 @@ impl PeerClient {
         })
     }
 
-    /// Sends entries with stamps, or without to a server of an earlier version.
-    async fn send_append(
-        &mut self,
-        priority: Priority,
-        request: AppendEntriesRequest<Config>,
-        timeout: Duration,
-    ) -> Result<Response, Failure> {
-        let known = std::mem::take(&mut self.stamps);
-        let plain = if known == Stamps::Refused {
-            request
-        } else {
-            let ids = [request.prev_log_id, request.leader_commit].into_iter().flatten();
-            let stamps = ids.filter_map(|id| self.context.log.last_command_stamp(id.index)).map(Into::into).collect();
-            let plain = (known == Stamps::Unknown).then(|| request.clone());
-            match (self.send(priority, Message::StampedAppend(request.into(), stamps), timeout).await, plain) {
-                (Err(Failure::Unsupported(_)), Some(plain)) => plain,
-                (response, _) => return response.inspect(|_| self.stamps = Stamps::Taken),
-            }
-        };
-        // Set before the call: openraft may cancel it if both round trips take longer than a heartbeat's interval.
-        self.stamps = Stamps::Refused;
-        self.send(priority, Message::Append(plain.into()), timeout).await.inspect_err(|_| self.stamps = Stamps::Unknown)
+    /// The message for entries, with the stamps of the entries that they continue.
+    fn append_message(&self, request: AppendEntriesRequest<Config>) -> Message {
+        let ids = [request.prev_log_id, request.leader_commit].into_iter().flatten();
+        let mut record = AppendRequestRecord::from(request);
+        record.stamps = ids.filter_map(|id| self.context.log.last_command_stamp(id.index)).map(Into::into).collect();
+        Message::Append(record)
     }
 
     /// Admits a learner that reported that it has no log. This is not part of the call that was refused: openraft
@@ -265,8 +241,28 @@ impl PeerClient {
         }
     }
 
+    /// The snapshot in an encoding that the peer reads.
+    async fn readable_snapshot(&self, body: &SnapshotFile) -> Result<SnapshotFile, StreamingError<Config>> {
+        let address = self.address().map_err(|failure| self.streaming_error(failure))?;
+        let connection = self.context.pool.open(address, Priority::Bulk).await;
+        let connection = connection.map_err(|error| self.streaming_error(Failure::Unreachable(error.to_string())))?;
+        let body = body.clone();
+        if !connection.is_legacy() {
+            return Ok(body);
+        }
+        // Reported as unreachable, so that openraft pauses before the next attempt.
+        blocking(move || body.downgrade()).await.map_err(|error| {
+            tracing::error!(
+                target: "agent.server.raft", peer = %self.target, %error,
+                "cannot send the snapshot to a server of an earlier version: upgrade it"
+            );
+            self.streaming_error(Failure::Unreachable(error.to_string()))
+        })
+    }
+
     /// Sends the snapshot's file in chunks, from where the peer has it.
     async fn send_snapshot(&self, vote: &Vote, body: &SnapshotFile) -> Result<Vote, StreamingError<Config>> {
+        let body = &self.readable_snapshot(body).await?;
         let file = body.file_id().map_err(|error| self.read_error(&error))?;
         let (mut offset, mut bytes) = (0, Vec::new());
         loop {
@@ -381,7 +377,7 @@ impl RaftNetworkV2<Config> for PeerClient {
         let last_sent = rpc.entries.last().map(|entry| entry.log_id);
         let vote = rpc.vote;
         self.admit_learner(&vote).await;
-        let sent = self.send_append(priority, rpc, timeout).await;
+        let sent = self.send(priority, self.append_message(rpc), timeout).await;
         let error = |failure| self.rpc_error(RPCTypes::AppendEntries, failure);
         let response = match sent.map_err(error)? {
             Response::Append(response) => response,

@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use agent_rpc::{Pool, Refusal, RefusalCode, Service, payload, serve};
@@ -15,7 +14,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, V
 use tokio::sync::mpsc;
 
 use super::client::{CHUNK_BYTES, ClientFactory};
-use super::message::{FORMAT, Message, Request, Response, VoteResponseRecord};
+use super::message::{Message, Request, Response, VoteResponseRecord};
 use super::snapshot_transfer_tests::{LIMITS, LONG, port};
 use crate::election::observations::Observations;
 use crate::election::vote_reason::{Objection, VoteReason};
@@ -47,8 +46,8 @@ async fn with_peer<T, F: Future<Output = T>>(
     let peer = Peer { name: "two".to_owned(), address: listener.local_addr().expect("an address").to_string() };
     let respond = Arc::new(respond);
     let handler = Arc::new(move |call: agent_rpc::Call| {
-        let request: Request = payload::decode(FORMAT, &call.payload).expect("decoded");
-        let response = respond(request.message).map(|response| payload::encode(FORMAT, &response));
+        let request: Request = payload::decode(&call.payload).expect("decoded");
+        let response = respond(request.message).map(|response| payload::encode(&response));
         let reply = response.ok_or_else(|| Refusal::new(RefusalCode::Malformed, "unknown"));
         Box::pin(async move { reply }) as _
     });
@@ -111,29 +110,6 @@ async fn a_peer_that_installs_a_snapshot_answers_heartbeats_and_takes_no_entries
     let installing = Answer::PartialSuccess(None);
     check(append(false, Some(9), installing.clone()).await, Err("it is still installing a snapshot"));
     check(append(true, Some(9), installing.clone()).await, Ok(installing));
-}
-
-#[tokio::test]
-async fn a_peer_of_an_earlier_version_is_offered_stamps_once() {
-    let offers = Arc::new(AtomicU32::new(0));
-    let counted = Arc::clone(&offers);
-    let respond = move |message| match message {
-        Message::Append(_) => Some(Response::Append(Answer::Success.into())),
-        _ => {
-            counted.fetch_add(1, Ordering::Relaxed);
-            None
-        }
-    };
-    with_peer(respond, async |mut clients, peer| {
-        let mut client = clients.new_heartbeat_client(ServerId(2), &peer).await;
-        for _ in 0..3 {
-            let vote = Vote::new_committed(1, ServerId(1));
-            let request = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-            check(client.append_entries(request, RPCOption::new(LONG)).await, Ok(Answer::Success));
-        }
-    })
-    .await;
-    assert_eq!(offers.load(Ordering::Relaxed), 1);
 }
 
 /// Whether this server considers itself excluded after a voter's refusal.

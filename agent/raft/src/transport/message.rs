@@ -1,6 +1,6 @@
 //! The messages between Raft servers as they travel: our own structs, so that openraft may change its own. `client`
-//! and `request` send them, `server` answers. A changed struct is a new variant at the end of its enum; golden bytes in
-//! the tests hold the existing ones.
+//! and `request` send them, `server` answers. The names of their fields and variants are on the wire; golden
+//! bytes in the tests hold them.
 
 use agent_store::command::Command;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
@@ -12,9 +12,6 @@ use crate::membership::operator::{Operation, OperationResult};
 use crate::storage::record::{DecodeError, IdBytes, LogIdRecord, MembershipRecord, VoteRecord};
 use crate::storage::snapshot::SnapshotFileId;
 use crate::types::{Config, Entry, LogId, Payload, Proposal, ServerId, Stamp, Vote};
-
-/// The format number of every payload of this service.
-pub(crate) const FORMAT: u8 = 1;
 
 /// A message and the ID of its receiver, because another server may have taken over the address.
 #[derive(Debug, Serialize, Deserialize)]
@@ -42,9 +39,6 @@ pub(crate) enum Message {
     },
     /// Asks for the address that the server advertises. Earlier versions refuse it as malformed.
     Address,
-    /// Like `Append`, with the stamps of earlier entries that the follower compares with its own. Earlier versions
-    /// refuse it as malformed.
-    StampedAppend(AppendRequestRecord, Vec<StampRecord>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -71,6 +65,9 @@ pub(crate) struct AppendRequestRecord {
     prev: Option<LogIdRecord>,
     commit: Option<LogIdRecord>,
     entries: Vec<EntryRecord>,
+    /// Of earlier entries; the follower compares them with its own. Earlier versions send none.
+    #[serde(default)]
+    pub(crate) stamps: Vec<StampRecord>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -135,6 +132,7 @@ impl From<AppendEntriesRequest<Config>> for AppendRequestRecord {
             prev: request.prev_log_id.map(Into::into),
             commit: request.leader_commit.map(Into::into),
             entries: request.entries.into_iter().map(Into::into).collect(),
+            stamps: Vec::new(),
         }
     }
 }
@@ -308,6 +306,7 @@ pub(crate) fn id_bytes(id: ServerId) -> IdBytes {
 mod tests {
     use std::collections::BTreeMap;
 
+    use agent_legacy::rpc::{downgrade_request, downgrade_response, upgrade_request, upgrade_response};
     use agent_rpc::payload;
     use agent_store::command::KvCommand;
 
@@ -318,15 +317,31 @@ mod tests {
         LogId::new_term_index(term, index)
     }
 
+    const RAFT: u8 = agent_rpc::Service::Raft as u8;
+
+    /// What release 5711484 reads for a message.
+    fn positional(message: Message) -> Vec<u8> {
+        downgrade_request(RAFT, &payload::encode(&Request { to: [9; 16], message })).expect("translated")
+    }
+
     #[track_caller]
     fn check_golden(message: Message, golden: &str) {
-        let asked = Request { to: [9; 16], message };
-        let bytes = payload::encode(FORMAT, &asked);
+        let asked = format!("{message:?}");
+        let bytes = positional(message);
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         let head = format!("01{}", "09".repeat(16));
         assert_eq!(hex.strip_prefix(&head), Some(golden));
-        let again: Request = payload::decode(FORMAT, &bytes).expect("decoded");
-        assert_eq!(format!("{again:?}"), format!("{asked:?}"));
+        let again: Request = payload::decode(&upgrade_request(RAFT, &bytes).expect("translated").0).expect("decoded");
+        assert_eq!((again.to, format!("{:?}", again.message)), ([9; 16], asked));
+    }
+
+    /// What release 5711484 sends for a response.
+    #[track_caller]
+    fn positional_response(response: &Response) -> Vec<u8> {
+        let (_, caller) = upgrade_request(RAFT, &positional(Message::HasSpace)).expect("translated");
+        let bytes = downgrade_response(caller, &payload::encode(response)).expect("translated");
+        assert_eq!(upgrade_response(RAFT, &bytes).expect("translated"), payload::encode(response));
+        bytes
     }
 
     #[test]
@@ -350,7 +365,10 @@ mod tests {
         let golden = format!("0005{id}0101040700020508000509{}", GOLDEN_COMMAND);
         check_golden(Message::Append(append.clone().into()), &golden);
         let stamps = vec![Stamp { id: at(4, 6), at: WallTime::from_micros(1) }.into()];
-        check_golden(Message::StampedAppend(append.into(), stamps), &format!("0a{}01040602", &golden[2..]));
+        let stamped = Message::Append(AppendRequestRecord { stamps, ..append.clone().into() });
+        let end = b"\xa6stamps\x91\x82\xa2id\x82\xa4term\x04\xa5index\x06\xa9at_micros\x01";
+        assert!(payload::encode(&stamped).ends_with(end));
+        assert_eq!(positional(stamped), positional(Message::Append(append.into())));
         let file = SnapshotFileId { last: Some(at(4, 7).into()), size: 300, crc: 1 };
         let chunk = SnapshotChunk { vote: (&vote).into(), file, offset: 2, bytes: b"xy".to_vec() };
         check_golden(Message::Snapshot(chunk), &format!("0405{id}00010407ac020102027879"));
@@ -385,16 +403,16 @@ mod tests {
 
     #[test]
     fn responses_have_these_bytes() {
-        assert_eq!(&payload::encode(FORMAT, &Response::NoLog)[..], b"\x01\x05");
-        assert_eq!(&payload::encode(FORMAT, &Response::Admitted)[..], b"\x01\x06");
-        assert_eq!(&payload::encode(FORMAT, &Response::HasSpace(true))[..], b"\x01\x07\x01");
+        assert_eq!(&positional_response(&Response::NoLog)[..], b"\x01\x05");
+        assert_eq!(&positional_response(&Response::Admitted)[..], b"\x01\x06");
+        assert_eq!(&positional_response(&Response::HasSpace(true))[..], b"\x01\x07\x01");
         let refused = VoteResponse::<Config>::new(Vote::new(7, ServerId(2)), None, false);
         let id = [&[0; 15][..], &[2]].concat();
         let plain = Response::Vote(VoteResponseRecord::new(&refused, "no".to_owned()));
-        assert_eq!(payload::encode(FORMAT, &plain)[..], [&b"\x01\x01\x07"[..], &id, b"\x00\x00\x00\x02no"].concat());
+        assert_eq!(positional_response(&plain)[..], [&b"\x01\x01\x07"[..], &id, b"\x00\x00\x00\x02no"].concat());
         let typed = |objection| {
             let response = VoteResponseRecord::new(&refused, "no".to_owned());
-            payload::encode(FORMAT, &Response::VoteWithObjection { response, objection })
+            positional_response(&Response::VoteWithObjection { response, objection })
         };
         let golden = |end: &[u8]| [&b"\x01\x08\x07"[..], &id, b"\x00\x00\x00\x02no", end].concat();
         assert_eq!(typed(None)[..], golden(b"\x00"));
@@ -407,8 +425,9 @@ mod tests {
         let higher = AppendEntriesResponse::<Config>::HigherVote(Vote::new(7, ServerId(2)));
         let partial = AppendEntriesResponse::<Config>::PartialSuccess(Some(at(1, 2)));
         for response in [AppendEntriesResponse::Success, AppendEntriesResponse::Conflict, partial, higher] {
-            let bytes = payload::encode(FORMAT, &Response::Append(response.clone().into()));
-            let Response::Append(record) = payload::decode(FORMAT, &bytes).expect("decoded") else { panic!("another") };
+            let bytes = positional_response(&Response::Append(response.clone().into()));
+            let bytes = upgrade_response(RAFT, &bytes).expect("translated");
+            let Response::Append(record) = payload::decode(&bytes).expect("decoded") else { panic!("another") };
             assert_eq!(AppendEntriesResponse::<Config>::from(record), response);
         }
         let response = VoteResponse::<Config>::new(Vote::new(7, ServerId(2)), Some(at(1, 2)), false);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agent_rpc::{Error, Pool, Priority, RefusalCode, Service, payload};
 
-use super::message::{FORMAT, Message, Request, Response, id_bytes};
+use super::message::{Message, Request, Response, id_bytes};
 use crate::types::ServerId;
 
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +31,7 @@ pub(crate) async fn send(
     message: Message,
     timeout: Duration,
 ) -> Result<Response, RequestError> {
-    let request = payload::encode(FORMAT, &Request { to: id_bytes(id), message });
+    let request = payload::encode(&Request { to: id_bytes(id), message });
     let response = pool.call(address, priority, Service::Raft, request, timeout).await?;
-    Ok(payload::decode(FORMAT, &response)?)
+    Ok(payload::decode(&response)?)
 }

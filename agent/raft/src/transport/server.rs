@@ -20,7 +20,7 @@ use tokio::sync::Mutex;
 
 use super::incoming_snapshot::{IncomingSnapshot, TransferProgress};
 use super::message::{
-    FORMAT, Message, Request, Response, SnapshotChunk, SnapshotChunkResponse, StampRecord, TransferRequestRecord,
+    Message, Request, Response, SnapshotChunk, SnapshotChunkResponse, StampRecord, TransferRequestRecord,
     TransferResponseRecord, VoteResponseRecord, id_bytes,
 };
 use crate::bootstrap::agreement::Agreement;
@@ -91,15 +91,15 @@ impl Server {
     }
 
     async fn answer(&self, call: Call) -> HandlerResult {
-        let request: Request = payload::decode(FORMAT, &call.payload)?;
+        let request: Request = payload::decode(&call.payload)?;
         if request.to != id_bytes(self.id) || self.observed.elections.is_copy() {
             let copy = if self.observed.elections.is_copy() { "a copy of " } else { "" };
             return Err(Refusal::new(RefusalCode::WrongServer, format!("this is {copy}server {}", self.id)));
         }
         let from = call.peer.ip();
         let response = match request.message {
-            Message::Append(record) => self.append(record.into_request()?, &[], call.payload.len()).await?,
-            Message::StampedAppend(record, stamps) => {
+            Message::Append(mut record) => {
+                let stamps = std::mem::take(&mut record.stamps);
                 self.append(record.into_request()?, &stamps, call.payload.len()).await?
             }
             // Earlier versions send these two messages, and recognise an objection by its text.
@@ -124,7 +124,7 @@ impl Server {
             }
             Message::Address => Response::Address(self.observed.elections.own_address()),
         };
-        Ok::<Bytes, Refusal>(payload::encode(FORMAT, &response))
+        Ok::<Bytes, Refusal>(payload::encode(&response))
     }
 
     /// `bytes` is the length of the message.

@@ -16,7 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
-use super::message::{FORMAT, Message, Request, Response, SnapshotChunkResponse};
+use super::message::{Message, Request, Response, SnapshotChunkResponse};
 use crate::tests::{options, set, until, value};
 use crate::types::ServerId;
 use crate::{OnApplied, Options, Raft};
@@ -181,16 +181,16 @@ async fn a_damaged_snapshot_is_detected_and_sent_again() {
         Arc::new(move |mut call| {
             let (inner, flips, found) = (Arc::clone(&inner), Arc::clone(&flips), Arc::clone(&found));
             Box::pin(async move {
-                let mut request: Request = payload::decode(FORMAT, &call.payload).expect("decoded");
+                let mut request: Request = payload::decode(&call.payload).expect("decoded");
                 if let Message::Snapshot(chunk) = &mut request.message {
                     if chunk.bytes.len() > 1_000 && flips.fetch_add(1, Ordering::Relaxed) == 0 {
                         chunk.bytes[1_000] ^= 1;
                     }
-                    call.payload = payload::encode(FORMAT, &request);
+                    call.payload = payload::encode(&request);
                 }
                 let reply = inner(call).await;
                 if let Ok(Ok(Response::Snapshot(SnapshotChunkResponse::Damaged))) =
-                    reply.as_ref().map(|reply| payload::decode::<Response>(FORMAT, reply))
+                    reply.as_ref().map(|reply| payload::decode::<Response>(reply))
                 {
                     found.fetch_add(1, Ordering::Relaxed);
                 }
@@ -273,11 +273,9 @@ fn gate(is_away: Arc<AtomicBool>, answered: watch::Sender<u64>) -> impl FnOnce(H
                 if is_away.load(Ordering::SeqCst) {
                     return Err(Refusal::new(RefusalCode::Busy, "away"));
                 }
-                let request: Request = payload::decode(FORMAT, &call.payload).expect("decoded");
+                let request: Request = payload::decode(&call.payload).expect("decoded");
                 let is_empty = match request.message {
-                    Message::StampedAppend(record, _) => {
-                        record.into_request().is_ok_and(|append| append.entries.is_empty())
-                    }
+                    Message::Append(record) => record.into_request().is_ok_and(|append| append.entries.is_empty()),
                     _ => false,
                 };
                 let reply = inner(call).await;

@@ -10,6 +10,7 @@ mod roles;
 mod tokens;
 mod validate;
 
+use std::borrow::Cow::Borrowed;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -22,7 +23,7 @@ use super::command::{AclCommand, AclOutcome, AclReference, Outcome};
 use super::log_position::LogPosition;
 use super::name::{Name, fold};
 use super::record::{AclLink, AclPolicy, AclRole, AclToken, Secret};
-use super::snapshot::RecordRef;
+use super::snapshot::Record;
 
 /// The SHA-256 of a secret. The time of a look-up says nothing about the secrets that exist.
 type SecretHash = [u8; 32];
@@ -85,11 +86,11 @@ impl Acl {
     }
 
     /// The tables as a snapshot has them.
-    pub(super) fn records(&self) -> impl Iterator<Item = RecordRef<'_>> {
-        let indexes = RecordRef::AclIndexes { index: self.index, bootstrap_index: self.bootstrap_index };
-        let policies = self.policies.values().map(|policy| RecordRef::AclPolicy(policy));
-        let roles = self.roles.values().map(|role| RecordRef::AclRole(role));
-        let tokens = self.tokens.values().map(|token| RecordRef::AclToken(token));
+    pub(super) fn records(&self) -> impl Iterator<Item = Record<'_>> {
+        let indexes = Record::AclIndexes { index: self.index, bootstrap_index: self.bootstrap_index };
+        let policies = self.policies.values().map(|policy| Record::AclPolicy(Borrowed(policy)));
+        let roles = self.roles.values().map(|role| Record::AclRole(Borrowed(role)));
+        let tokens = self.tokens.values().map(|token| Record::AclToken(Borrowed(token)));
         std::iter::once(indexes).chain(policies).chain(roles).chain(tokens)
     }
 

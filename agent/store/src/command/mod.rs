@@ -1,7 +1,7 @@
 //! The commands that change the state, and their outcomes.
 //!
-//! Commands are stored in the Raft log, encoded by position: new enum variants go to the end, and a changed struct is a new
-//! variant. Golden bytes in the tests guard the old formats.
+//! Commands are stored in the Raft log with the names of their variants and fields, so those stay. A server skips a
+//! field that it does not know: a command that uses a new one must say so in [`Command::format`].
 
 mod acl;
 mod txn;
@@ -50,6 +50,7 @@ impl Command {
             Self::Kv(KvCommand::Lock(_) | KvCommand::Unlock(_)) => 2,
             Self::Kv(_) => 1,
             Self::Restore(RestoreCommand::BeginFormat { format, .. }) => *format,
+            Self::Restore(RestoreCommand::Piece { records, .. }) => super::restore::format_of_piece(records),
             Self::Session(_) | Self::Txn(_) | Self::PreparedQuery(_) | Self::Restore(_) => 2,
             Self::Acl(_) => 3,
         }

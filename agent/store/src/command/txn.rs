@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Deregistration, KvCommand};
-use crate::record::{Check, CheckFields, KvEntry, Node, NodeFields, Service, ServiceFields, with_session};
+use crate::record::{Check, CheckFields, KvEntry, Node, NodeFields, Service, ServiceFields};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnOp {
@@ -78,7 +78,7 @@ pub type TxnOutcome = Result<Vec<TxnResult>, Vec<TxnError>>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnResult {
     /// Only the results of reads have the value.
-    Kv(#[serde(with = "with_session")] Arc<KvEntry>),
+    Kv(Arc<KvEntry>),
     Node(Arc<Node>),
     Service(Arc<Service>),
     Check(Arc<Check>),

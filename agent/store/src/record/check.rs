@@ -1,8 +1,7 @@
 //! Health checks.
 
-use std::borrow::Cow;
-
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use agent_codec::is_default;
+use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum CheckStatus {
@@ -22,7 +21,7 @@ impl CheckStatus {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckFields {
     pub id: String,
     pub name: String,
@@ -34,6 +33,7 @@ pub struct CheckFields {
     /// Holds no NUL.
     pub kind: String,
     /// The JSON of Consul's `Definition`, for clients that run the check. Empty when none was given.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub definition: String,
 }
 
@@ -46,60 +46,4 @@ pub struct Check {
     pub service_tags: Vec<String>,
     pub create_index: u64,
     pub modify_index: u64,
-}
-
-/// The serialized form of [`CheckFields`]. The definition was added later: it follows the kind after a NUL, so that a
-/// server of an earlier version can read the other fields.
-#[derive(Serialize, Deserialize)]
-#[serde(rename = "CheckFields")]
-struct SerializedCheckFields<'a> {
-    id: Cow<'a, str>,
-    name: Cow<'a, str>,
-    status: CheckStatus,
-    notes: Cow<'a, str>,
-    output: Cow<'a, str>,
-    service_id: Cow<'a, str>,
-    kind: Cow<'a, str>,
-}
-
-impl Serialize for CheckFields {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let kind = match &*self.definition {
-            "" => Cow::Borrowed(&*self.kind),
-            definition => Cow::Owned(format!("{}\0{definition}", self.kind)),
-        };
-        let (id, name, notes) = (&*self.id, &*self.name, &*self.notes);
-        let (output, service_id) = (&*self.output, &*self.service_id);
-        let serialized = SerializedCheckFields {
-            id: id.into(),
-            name: name.into(),
-            status: self.status,
-            notes: notes.into(),
-            output: output.into(),
-            service_id: service_id.into(),
-            kind,
-        };
-        serialized.serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for CheckFields {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let serialized = SerializedCheckFields::deserialize(deserializer)?;
-        let kind = serialized.kind.into_owned();
-        let (kind, definition) = match kind.split_once('\0') {
-            Some((kind, definition)) => (kind.to_owned(), definition.to_owned()),
-            None => (kind, String::new()),
-        };
-        Ok(Self {
-            id: serialized.id.into_owned(),
-            name: serialized.name.into_owned(),
-            status: serialized.status,
-            notes: serialized.notes.into_owned(),
-            output: serialized.output.into_owned(),
-            service_id: serialized.service_id.into_owned(),
-            kind,
-            definition,
-        })
-    }
 }

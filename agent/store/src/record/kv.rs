@@ -1,5 +1,6 @@
 //! Keys with their values and locks.
 
+use agent_codec::is_default;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -13,27 +14,7 @@ pub struct KvEntry {
     pub lock_index: u64,
     pub create_index: u64,
     pub modify_index: u64,
-    /// The session that holds the lock. Not serialized, because earlier versions do not know it: the formats have it
-    /// beside the entry.
-    #[serde(skip)]
+    /// The session that holds the lock.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub session: Option<Uuid>,
-}
-
-/// Serializes an entry together with its session.
-pub(crate) mod with_session {
-    use std::sync::Arc;
-
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-    use uuid::Uuid;
-
-    use super::KvEntry;
-
-    pub(crate) fn serialize<S: Serializer>(entry: &Arc<KvEntry>, serializer: S) -> Result<S::Ok, S::Error> {
-        (&**entry, entry.session).serialize(serializer)
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<KvEntry>, D::Error> {
-        let (entry, session) = <(KvEntry, Option<Uuid>)>::deserialize(deserializer)?;
-        Ok(Arc::new(KvEntry { session, ..entry }))
-    }
 }

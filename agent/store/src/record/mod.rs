@@ -1,6 +1,6 @@
 //! The records of the state: as they are registered (`…Fields`), and as they are stored, with their indexes.
 //!
-//! Commands contain the former, answers and snapshots the latter, all encoded by position. `command` and `query`
+//! Commands contain the former, answers and snapshots the latter, all encoded by `agent_codec`. `command` and `query`
 //! export them to other modules.
 
 mod acl;
@@ -23,7 +23,6 @@ pub use self::autopilot::{AutopilotEntry, AutopilotFields};
 pub use self::check::{Check, CheckFields, CheckStatus};
 pub use self::health::{InstanceHealth, NodeHealth};
 pub use self::kv::KvEntry;
-pub(super) use self::kv::with_session;
 pub use self::node::{Node, NodeFields};
 pub use self::prepared_query::{PreparedQuery, PreparedQueryFields, QueriedService, QueryTemplate};
 pub use self::service::{Service, ServiceFields};

@@ -6,7 +6,7 @@ use super::super::command::{
     AclBuiltin, AclCommand, AclDraft, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft, AdoptedAcl,
     NodeIdentity, RestoreCommand, ServiceIdentity,
 };
-use super::formats::{check_golden, hex};
+use super::formats::{check_golden, hex, positional};
 use super::*;
 
 const ID: &str = "10abcd0000000000000000000000000007";
@@ -86,8 +86,7 @@ fn a_snapshot_of_the_third_format_loads() {
         let (outcome, _) = replica.apply(command.into());
         assert!(matches!(outcome, Outcome::Acl(_)), "{outcome:?}");
     }
-    let mut bytes = Vec::new();
-    replica.store.dump(&mut bytes).expect("memory takes all");
+    let bytes = positional(&replica.store);
     let records = [
         "00c03e".to_owned(),
         "01000000000000000000".to_owned(),

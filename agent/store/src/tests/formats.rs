@@ -1,15 +1,17 @@
-//! Golden bytes: every command and snapshot that an earlier version wrote can still be read.
+//! Golden bytes: every command and snapshot that an earlier version wrote can still be read, and written for it.
+//!
+//! The translation goes by names, so these tests also hold the names of the tagged encoding.
 
 use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::super::LoadError;
 use super::super::command::{
     AutopilotCommand, AutopilotFields, Deregistration, LockFields, PreparedQueryCommand, PreparedQueryFields,
     QueriedService, QueryTemplate, RestoreCommand, ServiceCheck, SessionBehavior, SessionCommand, SessionFields, TxnOp,
     TxnRead,
 };
+use super::super::{LoadError, query, restore};
 use super::*;
 
 pub(super) fn hex(bytes: &[u8]) -> String {
@@ -22,10 +24,31 @@ fn unhex(text: &str) -> Vec<u8> {
     digits.chunks(2).map(byte).collect()
 }
 
+/// `golden` is the command in the log of release 5711484, and in the requests to its servers.
 #[track_caller]
 pub(super) fn check_golden(command: Command, golden: &str) {
-    assert_eq!(hex(&postcard::to_allocvec(&command).expect("encodes")), golden, "{command:?}");
-    assert_eq!(postcard::from_bytes::<Command>(&unhex(golden)).expect("decodes"), command);
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    enum Request {
+        Write(Command),
+    }
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct Envelope {
+        from_server: bool,
+        request: Request,
+    }
+    let envelope = Envelope { from_server: false, request: Request::Write(command) };
+    let sent = agent_legacy::rpc::downgrade_request(2, &agent_codec::encode(&envelope)).expect("translated");
+    assert_eq!(hex(&sent), format!("010001{golden}"), "{envelope:?}");
+    let (tagged, _) = agent_legacy::rpc::upgrade_request(2, &sent).expect("translated");
+    assert_eq!(agent_codec::decode::<Envelope>(&tagged).expect("decodes"), envelope);
+}
+
+/// The snapshot that release 5711484 writes.
+pub(super) fn positional(store: &Store) -> Vec<u8> {
+    let (mut tagged, mut bytes) = (Vec::new(), Vec::new());
+    store.dump(&mut tagged).expect("memory takes all");
+    Store::downgrade(&*tagged, &mut bytes).expect("translated");
+    bytes
 }
 
 fn full_registration() -> Registration {
@@ -48,12 +71,11 @@ fn full_registration() -> Registration {
 }
 
 #[test]
-fn the_definition_of_a_check_is_serialized_behind_its_kind() {
+fn the_definition_of_a_check_follows_its_kind_for_earlier_versions() {
     let fields =
         CheckFields { kind: "tcp".to_owned(), definition: "{}".to_owned(), ..check("c", "", CheckStatus::Critical) };
-    let bytes = postcard::to_allocvec(&fields).expect("encodes");
-    assert_eq!(hex(&bytes), "01630163020000000674637000 7b7d".replace(' ', ""));
-    assert_eq!(postcard::from_bytes::<CheckFields>(&bytes), Ok(fields));
+    let command = Command::Txn(vec![TxnOp::Check { node: String::new(), check: Box::new(fields), index: None }]);
+    check_golden(command, &"05010400 01630163020000000674637000 7b7d 00".replace(' ', ""));
 }
 
 #[test]
@@ -100,8 +122,7 @@ fn later_commands_and_records_decode() {
     );
     let mut replica = Replica::at(2);
     replica.apply(AutopilotCommand::Set { fields: autopilot_fields() }.into());
-    let mut bytes = Vec::new();
-    replica.store.dump(&mut bytes).expect("memory takes all");
+    let bytes = positional(&replica.store);
     let golden = "515254535441544501000300000000a01f0a000000010000000000000000000300000006000013000000\
                   0a01008084af5ffa01030a00017a0001760202020000000904";
     assert_eq!(hex(&bytes), golden);
@@ -202,15 +223,12 @@ fn commands_of_the_second_format_decode() {
 fn check_service(edit: impl FnOnce(&mut ServiceFields), golden: &str) {
     let mut fields = service("i", "s", &[]);
     edit(&mut fields);
-    let bytes = postcard::to_allocvec(&fields).expect("encodes");
-    assert_eq!(hex(&bytes), golden, "{fields:?}");
-    assert_eq!(postcard::from_bytes::<ServiceFields>(&bytes).as_ref(), Ok(&fields));
-    let json = serde_json::to_string(&fields).expect("encodes");
-    assert_eq!(serde_json::from_str::<ServiceFields>(&json).expect("decodes"), fields, "{json}");
+    let command = Command::Txn(vec![TxnOp::Service { node: String::new(), service: Box::new(fields), index: None }]);
+    check_golden(command, &format!("05010300{golden}00"));
 }
 
 #[test]
-fn later_fields_of_a_service_are_serialized_as_a_tagged_address() {
+fn later_fields_of_a_service_are_a_tagged_address_for_earlier_versions() {
     let at = || ("a".to_owned(), 1);
     check_service(|_| {}, "016901730000000000010100");
     check_service(|s| s.has_empty_tags = true, "016901730000010100020000010000010100");
@@ -257,8 +275,7 @@ const SECOND_SNAPSHOT: &str = "\
 
 #[test]
 fn a_snapshot_of_the_second_format_loads() {
-    let mut bytes = Vec::new();
-    second().dump(&mut bytes).expect("memory takes all");
+    let bytes = positional(&second());
     assert_eq!(hex(&bytes), SECOND_SNAPSHOT.replace(char::is_whitespace, ""));
     let loaded = Store::load(&*unhex(SECOND_SNAPSHOT)).expect("loads");
     assert_eq!((loaded.format(), &loaded), (2, &second()));
@@ -282,8 +299,7 @@ const SNAPSHOT: &str = "\
 
 #[test]
 fn a_snapshot_of_the_first_format_loads() {
-    let mut bytes = Vec::new();
-    small().dump(&mut bytes).expect("memory takes all");
+    let bytes = positional(&small());
     assert_eq!(hex(&bytes), SNAPSHOT.replace(char::is_whitespace, ""));
     assert_eq!(Store::load(&*unhex(SNAPSHOT)).expect("loads"), small());
 }
@@ -302,5 +318,52 @@ fn an_invalid_snapshot_is_refused_with_the_reason() {
     check_refused(|b| b[0] = b'x', "the state snapshot is damaged: unknown file header");
     check_refused(|b| b[8] = 9, "the state snapshot has format 9, which this version does not read");
     check_refused(|b| b.truncate(40), "read the state snapshot");
-    check_refused(|b| b[13] = 0xff, "the state snapshot is damaged: record 0 has a length of 4278190083 bytes");
+    check_refused(|b| b[13] = 0xff, "the state snapshot is damaged: record 0 has a length of 4278190089 bytes");
+}
+
+#[test]
+fn a_damaged_positional_snapshot_is_refused() {
+    let whole = unhex(SECOND_SNAPSHOT);
+    for length in 0..whole.len() {
+        assert!(Store::load(&whole[..length]).is_err(), "{length} bytes");
+    }
+    let other_key = SECOND_SNAPSHOT.replace("0d016110", "0d017a10");
+    let error = Store::load(&*unhex(&other_key)).expect_err("refused").to_string();
+    assert!(error.ends_with("a lock of an unknown key"), "{error}");
+}
+
+#[test]
+fn tagged_commands_and_snapshots_have_these_bytes() {
+    let set = Command::Kv(KvCommand::Set { key: "k".to_owned(), value: vec![1].into(), flags: 2 });
+    assert_eq!(agent_codec::encode(&set), b"\x81\xa2Kv\x81\xa3Set\x83\xa3key\xa1k\xa5value\xc4\x01\x01\xa5flags\x02");
+    let golden = unhex(include_str!("snapshot.hex"));
+    let mut bytes = Vec::new();
+    second().dump(&mut bytes).expect("memory takes all");
+    assert_eq!(hex(&bytes), hex(&golden));
+    assert_eq!(Store::load(&*golden).expect("loads"), second());
+}
+
+/// A store in the middle of a restore of a key that it has too, locked by another session.
+fn restoring(is_tagged: bool) -> Store {
+    let (id, mut replica) = (Uuid::from_u128(9), Replica::at(20));
+    replica.store = second();
+    let mut pieces = restore::PieceWriter::default();
+    pieces.key(&query::KvEntry { key: "a".to_owned(), session: Some(id), ..Default::default() });
+    let records = if is_tagged { pieces.take() } else { restore::downgrade_piece(&pieces.take()).expect("translated") };
+    for step in [RestoreCommand::Begin { id }, RestoreCommand::Piece { id, number: 0, records }] {
+        assert_eq!(replica.apply(Command::Restore(step)).0, Outcome::Done);
+    }
+    replica.store
+}
+
+#[test]
+fn only_positional_pieces_leave_the_state_readable_for_earlier_versions() {
+    let (old, new) = (restoring(false), restoring(true));
+    let keys = |store: &Store| store.staged.as_ref().expect("staged").store.kv.clone();
+    assert_eq!((old.format(), new.format(), keys(&old)), (2, 4, keys(&new)));
+    assert_eq!(Store::load(&*positional(&old)).expect("loads"), old);
+    let mut bytes = Vec::new();
+    new.dump(&mut bytes).expect("memory takes all");
+    let error = Store::downgrade(&*bytes, Vec::new()).expect_err("refused");
+    assert_eq!(error.to_string(), "the state has format 4, which earlier versions do not read");
 }

@@ -10,8 +10,10 @@ use super::project::texts;
 const PURE: &[&str] = &[
     "agent-acl",
     "agent-archive",
+    "agent-codec",
     "agent-filter",
     "agent-hcl",
+    "agent-legacy",
     "agent-store",
     "agent-swim",
     "shared-api",

@@ -11,6 +11,8 @@
 
 use std::ops::Range;
 
+use crate::storage::record::Encoded;
+
 pub(crate) const HEAD_BYTES: usize = 64;
 pub(crate) const FRAME_BYTES: usize = 40;
 pub(crate) const ALIGN: u64 = 8;
@@ -19,6 +21,9 @@ const MAGIC: [u8; 8] = *b"quorate\x01";
 pub(crate) const FORMAT: u32 = 1;
 /// Far above any command; bounds what a damaged length can claim.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 1 << 30;
+
+/// Added to the number of a kind: the payload is tagged. Earlier versions refuse a log with such a frame by its kind.
+const TAGGED: u8 = 0x40;
 
 /// The kind of a frame. Numbers are never reused for another kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +76,7 @@ impl Kind {
     }
 
     pub(crate) fn of(number: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.number() == number)
+        Self::ALL.into_iter().find(|kind| kind.number() == number & !TAGGED)
     }
 }
 
@@ -106,7 +111,7 @@ pub(crate) fn write(chain: &mut Cursor, frame: &Frame, payload: &[u8], out: &mut
     out.extend_from_slice(&[0; 4]);
     out.extend_from_slice(&length.to_le_bytes());
     out.extend_from_slice(&chain.prev.to_le_bytes());
-    out.extend_from_slice(&[frame.kind.number(), 0, 0, 0]);
+    out.extend_from_slice(&[frame.kind.number() | TAGGED, 0, 0, 0]);
     out.extend_from_slice(&frame.synced.to_le_bytes());
     out.extend_from_slice(&frame.term.to_le_bytes());
     out.extend_from_slice(&frame.index.to_le_bytes());
@@ -166,6 +171,10 @@ impl FrameHeader {
 
     pub(crate) fn size(&self) -> u64 {
         frame_bytes(self.length)
+    }
+
+    pub(crate) fn encoded<'a>(&self, payload: &'a [u8]) -> Encoded<'a> {
+        if self.kind & TAGGED == 0 { Encoded::Positional(payload) } else { Encoded::Tagged(payload) }
     }
 
     pub(crate) fn crc(&self) -> u32 {

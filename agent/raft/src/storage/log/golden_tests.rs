@@ -1,5 +1,5 @@
-//! The bytes of every kind of frame as the first version wrote them. Every later version must read them: a change needs
-//! a new kind, not new bytes.
+//! The bytes of every kind of frame, positional as the first version wrote them and tagged as this one does. Every
+//! later version must read both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,6 +42,28 @@ const SEGMENT: [(Kind, &str); 8] = [
     (Kind::Truncate, "7464740a000000002fe4556d06000000001000000000000000000000000000000900000000000000"),
     (Kind::Committed, "5bf595b3000000007464740a05000000001000000000000003000000000000000800000000000000"),
     (Kind::Purge, "017c45f6000000005bf595b307000000001000000000000001000000000000000600000000000000"),
+];
+/// The same frames with tagged payloads.
+const TAGGED: [&str; 8] = [
+    "d4b264fc73000000040302014800000000100000000000000000000000000000000000000000000084a4766f746583a47465\
+     726d02a6736572766572dc0010000000000000000000000000000000cccda9636f6d6d6974746564c2a9636f6d6d69747465\
+     6482a47465726d01a5696e64657805a670757267656482a47465726d01a5696e64657803a46c61737482a47465726d01a569\
+     6e646578060000000000",
+    "67351e092d000000d4b264fc4400000000100000000000000300000000000000000000000000000083a47465726d03a67365\
+     72766572dc0010000000000000000000000000000000ccaba9636f6d6d6974746564c3000000",
+    "806f7d69eb00000067351e094300000000100000000000000300000000000000070000000000000082a7636f6e6669677392\
+     91dc00100000000000000000000000000000000192dc001000000000000000000000000000000001dc001000000000000000\
+     000000000000000002a570656572739383a26964dc001000000000000000000000000000000001a46e616d65a26e31a76164\
+     6472657373ad31302e302e302e313a3833303083a26964dc001000000000000000000000000000000002a46e616d65a26e32\
+     a761646472657373ad31302e302e302e323a3833303083a26964dc001000000000000000000000000000000003a46e616d65\
+     a26e33a761646472657373ad31302e302e302e333a383330300000000000",
+    "9ed70afe00000000806f7d6941000000001000000000000003000000000000000800000000000000",
+    "9d3832bd3c0000009ed70afe4200000000100000000000000300000000000000090000000000000082a961745f6d6963726f\
+     73cf00060a24181e4001a7636f6d6d616e6481a24b7681a353657483a36b6579a16ba576616c7565c40176a5666c6167732a\
+     00000000",
+    "9dfc3c33000000009d3832bd46000000001000000000000000000000000000000900000000000000",
+    "0ef23e51000000009dfc3c3345000000001000000000000003000000000000000800000000000000",
+    "e41a72b1000000000ef23e5147000000001000000000000001000000000000000600000000000000",
 ];
 const HEAD: &str = "71756f7261746501010000004a699d1f0100175a040302010700000000000000001000000000000000000000000000000000\
                     0000000000000000000000000000";
@@ -109,22 +131,25 @@ fn written() -> Vec<String> {
 #[test]
 fn written_bytes_have_not_changed() {
     assert_eq!(hex(&head().write()), HEAD);
-    for ((kind, expected), found) in SEGMENT.into_iter().zip(written()) {
-        assert_eq!(found, expected, "{kind:?}");
-    }
+    assert_eq!(written(), TAGGED);
 }
 
 #[test]
 fn every_kind_decodes() {
-    for (kind, hex) in SEGMENT {
+    let tagged = SEGMENT.into_iter().map(|(kind, _)| kind).zip(TAGGED);
+    for (kind, hex) in SEGMENT.into_iter().chain(tagged) {
         let bytes = bytes(hex);
         let header = FrameHeader::read(bytes.first_chunk::<FRAME_BYTES>().expect("a frame"), bytes.len() as u64);
         let header = header.expect("a frame");
         assert_eq!(Kind::of(header.kind), Some(kind));
         let payload = &bytes[frame::payload(header.length)];
+        let payload = header.encoded(payload);
         match kind {
-            Kind::Blank | Kind::Committed | Kind::Truncate | Kind::Purge => assert_eq!(payload.len(), 0),
-            Kind::Command => assert_eq!(record::read_proposal(payload).expect("decodes"), proposal()),
+            Kind::Blank | Kind::Committed | Kind::Truncate | Kind::Purge => assert_eq!(header.length, 0),
+            Kind::Command => {
+                assert_eq!(record::read_proposal(payload).expect("decodes"), proposal());
+                assert_eq!(record::read_proposal_time(payload), proposal().at);
+            }
             Kind::Membership => assert_eq!(record::read_membership(payload).expect("decodes"), membership()),
             Kind::Vote => assert_eq!(record::read_vote(payload).expect("decodes"), vote()),
             Kind::Checkpoint => assert_eq!(record::read_carried(payload).expect("decodes"), carried()),

@@ -313,6 +313,7 @@ fn decode(place: &EntryLocation, bytes: &[u8]) -> io::Result<Entry> {
     let header = FrameHeader::read(head, u64::MAX).filter(|c| c.index == place.log_id.index);
     let header = header.ok_or_else(|| damaged("another frame"))?;
     let payload = bytes.get(frame::payload(header.length)).ok_or_else(|| damaged("a frame of another length"))?;
+    let payload = header.encoded(payload);
     let payload = match Kind::of(header.kind) {
         Some(Kind::Blank) => Payload::blank(),
         Some(Kind::Command) => Payload::normal(record::read_proposal(payload).map_err(|e| damaged(&e.to_string()))?),

@@ -206,6 +206,7 @@ impl Scan<'_> {
         position: u64,
         payload: &[u8],
     ) -> Result<(), String> {
+        let payload = header.encoded(payload);
         let undecoded = |error: record::DecodeError| format!("a valid frame does not decode: {error}");
         let Some(index) = index else {
             if kind != Kind::Checkpoint {
