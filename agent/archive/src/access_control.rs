@@ -4,7 +4,9 @@
 //! converted: the state keeps their records for the next archive.
 
 use agent_store::Store;
-use agent_store::command::{AclPolicyFields, AdoptedAcl, MANAGEMENT_POLICY, NodeIdentity, ServiceIdentity};
+use agent_store::command::{
+    AclPolicyFields, AdoptedAcl, MANAGEMENT_POLICY, NodeIdentity, ServiceIdentity, upper_case_spelling,
+};
 use agent_store::query::{
     AclGrants, AclLink, AclPolicy, AclRole, AclRoleFields, AclRoleRow, AclToken, AclTokenFields, AclTokenRow,
 };
@@ -87,6 +89,7 @@ pub fn to_token(token: record::AclToken) -> Result<AclToken, String> {
     let expires_at = token.expiration_time.as_deref().map(to_micros).transpose()?;
     let fields = AclTokenFields {
         accessor: to_uuid(&token.accessor_id, "token")?,
+        spelling: upper_case_spelling(&token.accessor_id),
         secret: token.secret_id,
         description: token.description,
         grants,
@@ -153,7 +156,7 @@ pub fn from_role(row: &AclRoleRow) -> record::AclRole {
 pub fn from_token(row: &AclTokenRow) -> record::AclToken {
     let fields = &row.token.fields;
     record::AclToken {
-        accessor_id: fields.accessor.to_string(),
+        accessor_id: fields.accessor_id(),
         create_index: row.token.create_index,
         create_time: from_micros(fields.create_time),
         description: fields.description.clone(),

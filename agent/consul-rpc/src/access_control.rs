@@ -12,7 +12,7 @@ use agent_http::server_methods::id;
 use agent_rpc::document::{EMPTY, decode, encode};
 use agent_store::command::{
     AclCommand, AclDraft, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft, NodeIdentity,
-    Outcome, Secret, ServiceIdentity,
+    Outcome, Secret, ServiceIdentity, upper_case_spelling,
 };
 use agent_store::query::{AclLink, AclPolicy, AclQuery, AclRoleRow, AclTokenRow, Answer, Query};
 use serde::Deserialize;
@@ -328,6 +328,7 @@ fn token_draft(token: record::AclToken, is_new: bool) -> Result<AclTokenDraft, S
     let secret = if is_new && token.secret_id.is_empty() { Uuid::new_v4().to_string().into() } else { token.secret_id };
     Ok(AclTokenDraft {
         accessor: id_or_new(&token.accessor_id, "acl token")?,
+        spelling: upper_case_spelling(&token.accessor_id),
         secret,
         grants: draft(token.description, token.policies, token.service_identities, token.node_identities)?,
         roles: references(token.roles, "acl role")?,
@@ -352,6 +353,7 @@ async fn clone(backend: &Backend, given: record::AclToken) -> Result<AclTokenDra
     };
     Ok(AclTokenDraft {
         accessor: Uuid::new_v4(),
+        spelling: String::new(),
         secret: Uuid::new_v4().to_string().into(),
         grants,
         roles: ids(&original.roles),

@@ -51,7 +51,7 @@ use self::query::{Answer, NodeHealth, Query};
 
 /// The newest format of the replicated state that this version reads. 1 has nodes, services, checks, keys and the
 /// autopilot configuration; 2 adds sessions, locks, transactions and prepared queries; 3 adds access control;
-/// 4 adds tagged pieces of a restore.
+/// 4 adds tagged pieces of a restore, and accessors in upper case.
 pub const FORMAT: u32 = 4;
 
 /// The state after an entry of the log. A clone is a view that never changes.

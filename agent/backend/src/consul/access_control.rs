@@ -219,7 +219,7 @@ fn node_identities(draft: &AclDraft) -> Option<Vec<record::NodeIdentity>> {
 
 fn token(draft: &AclTokenDraft) -> record::AclToken {
     record::AclToken {
-        accessor_id: draft.accessor.to_string(),
+        accessor_id: draft.accessor_id(),
         // A time that does not decode would refuse the whole call.
         create_time: from_micros(0),
         description: draft.grants.description.clone(),

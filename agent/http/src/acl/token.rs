@@ -1,6 +1,6 @@
 //! Tokens.
 
-use agent_store::command::{AclCommand, AclDraft, AclOutcome, AclReference, AclTokenDraft};
+use agent_store::command::{AclCommand, AclDraft, AclOutcome, AclReference, AclTokenDraft, upper_case_spelling};
 use agent_store::query::{AclLink, AclQuery, AclTokenRow, Answer, Query};
 use axum::http::Method;
 use axum::response::Response;
@@ -152,6 +152,7 @@ async fn clone(request: &mut ApiRequest, accessor: &str) -> Result<Response, Err
     };
     let draft = AclTokenDraft {
         accessor: Uuid::new_v4(),
+        spelling: String::new(),
         secret: Uuid::new_v4().to_string().into(),
         grants,
         roles: ids(&original.roles),
@@ -204,6 +205,7 @@ fn token_draft(
     }
     Ok(AclTokenDraft {
         accessor,
+        spelling: upper_case_spelling(if request.tail.is_empty() { fields.str("AccessorID") } else { &request.tail }),
         secret: fields.text("SecretID").into(),
         grants: draft(fields)?,
         roles: references(fields, "Roles", "role")?,
@@ -229,7 +231,7 @@ pub(super) fn to_json(row: &AclTokenRow, secret: Option<String>) -> acl::Token {
     let fields = &row.token.fields;
     acl::Token {
         id: None,
-        accessor_id: fields.accessor.to_string(),
+        accessor_id: fields.accessor_id(),
         secret_id: secret,
         description: fields.description.clone(),
         policies: to_links(&row.policies),

@@ -189,12 +189,12 @@ impl Acl {
         create_time: i64,
         expires_at: Option<i64>,
     ) -> Result<AclTokenFields, String> {
-        let AclTokenDraft { accessor, secret, grants, roles, is_local, .. } = draft;
+        let AclTokenDraft { accessor, spelling, secret, grants, roles, is_local, .. } = draft;
         let description = grants.description.clone();
         let policies = self.resolve_policies(&grants.policies)?;
         let roles = self.resolve_roles(&roles)?;
         let grants = grant(grants, policies, "token", is_local)?;
-        Ok(AclTokenFields { accessor, secret, description, grants, roles, is_local, create_time, expires_at })
+        Ok(AclTokenFields { accessor, spelling, secret, description, grants, roles, is_local, create_time, expires_at })
     }
 
     fn store_token(&mut self, at: LogPosition, fields: AclTokenFields, create_index: u64) -> Change {

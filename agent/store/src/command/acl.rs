@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::record::{
     AclPolicy, AclPolicyFields, AclRole, AclRoleRow, AclToken, AclTokenRow, NodeIdentity, Secret, ServiceIdentity,
+    spell,
 };
 
 /// The policy that grants everything.
@@ -48,6 +50,16 @@ pub enum AclCommand {
     AddBuiltin(AclBuiltin),
     /// Proposed by a new leader, once.
     Adopt(AdoptedAcl),
+}
+
+impl AclCommand {
+    pub(super) fn format(&self) -> u32 {
+        match self {
+            Self::CreateToken(draft) | Self::UpdateToken(draft) if !draft.spelling.is_empty() => 4,
+            Self::Adopt(adopted) if adopted.tokens.iter().any(|token| !token.fields.spelling.is_empty()) => 4,
+            _ => 3,
+        }
+    }
 }
 
 /// The access control of an archive, which an earlier version restored without using it.
@@ -94,6 +106,9 @@ pub struct AclDraft {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclTokenDraft {
     pub accessor: Uuid,
+    /// The accessor as it was given, if that had upper case.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub spelling: String,
     /// Empty in an update: unchanged.
     pub secret: Secret,
     pub grants: AclDraft,
@@ -103,6 +118,12 @@ pub struct AclTokenDraft {
     pub ttl: i64,
     /// In microseconds.
     pub expires_at: Option<i64>,
+}
+
+impl AclTokenDraft {
+    pub fn accessor_id(&self) -> String {
+        spell(self.accessor, &self.spelling)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

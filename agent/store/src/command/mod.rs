@@ -18,7 +18,7 @@ pub use self::txn::{TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult};
 pub use super::record::{
     AclPolicyFields, AutopilotFields, CheckFields, CheckStatus, LOCK_DELAY_MAX, NodeFields, NodeIdentity,
     PreparedQueryFields, QueriedService, QueryTemplate, Secret, ServiceCheck, ServiceFields, ServiceIdentity,
-    SessionBehavior, SessionFields,
+    SessionBehavior, SessionFields, upper_case_spelling,
 };
 
 /// The longest value of a key. A message between servers has 64 MiB at most, including the key and its headers.
@@ -52,7 +52,7 @@ impl Command {
             Self::Restore(RestoreCommand::BeginFormat { format, .. }) => *format,
             Self::Restore(RestoreCommand::Piece { records, .. }) => super::restore::format_of_piece(records),
             Self::Session(_) | Self::Txn(_) | Self::PreparedQuery(_) | Self::Restore(_) => 2,
-            Self::Acl(_) => 3,
+            Self::Acl(command) => command.format(),
         }
     }
 }

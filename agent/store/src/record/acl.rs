@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -100,6 +101,9 @@ pub struct AclRole {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclTokenFields {
     pub accessor: Uuid,
+    /// The accessor as it was given, if that had upper case. See [`upper_case_spelling`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub spelling: String,
     pub secret: Secret,
     pub description: String,
     pub grants: AclGrants,
@@ -109,6 +113,25 @@ pub struct AclTokenFields {
     pub create_time: i64,
     /// In microseconds.
     pub expires_at: Option<i64>,
+}
+
+impl AclTokenFields {
+    /// Consul: `AccessorID` is shown as it was given, and found in any case.
+    pub fn accessor_id(&self) -> String {
+        spell(self.accessor, &self.spelling)
+    }
+}
+
+/// The text of a UUID if it has upper case, otherwise empty, so that earlier versions can hold all other tokens.
+pub fn upper_case_spelling(text: &str) -> String {
+    let is_hyphenated = text.len() == uuid::fmt::Hyphenated::LENGTH;
+    if is_hyphenated && text.bytes().any(|byte| byte.is_ascii_uppercase()) { text.to_owned() } else { String::new() }
+}
+
+/// Ignores a spelling of another UUID.
+pub(crate) fn spell(id: Uuid, spelling: &str) -> String {
+    let text = id.to_string();
+    if text.eq_ignore_ascii_case(spelling) { spelling.to_owned() } else { text }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

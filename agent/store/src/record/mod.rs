@@ -15,9 +15,10 @@ mod prepared_query;
 mod service;
 mod session;
 
+pub(super) use self::acl::spell;
 pub use self::acl::{
     AclGrants, AclIdentity, AclLink, AclPolicy, AclPolicyFields, AclRole, AclRoleFields, AclRoleRow, AclToken,
-    AclTokenFields, AclTokenRow, NodeIdentity, Secret, ServiceIdentity,
+    AclTokenFields, AclTokenRow, NodeIdentity, Secret, ServiceIdentity, upper_case_spelling,
 };
 pub use self::autopilot::{AutopilotEntry, AutopilotFields};
 pub use self::check::{Check, CheckFields, CheckStatus};

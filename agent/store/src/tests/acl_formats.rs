@@ -3,8 +3,8 @@
 use uuid::Uuid;
 
 use super::super::command::{
-    AclBuiltin, AclCommand, AclDraft, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft, AdoptedAcl,
-    NodeIdentity, RestoreCommand, ServiceIdentity,
+    AclBuiltin, AclCommand, AclDraft, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft,
+    AdoptedAcl, NodeIdentity, RestoreCommand, ServiceIdentity, upper_case_spelling,
 };
 use super::formats::{check_golden, hex, positional};
 use super::*;
@@ -32,6 +32,7 @@ fn token() -> AclTokenDraft {
     let text = str::to_owned;
     AclTokenDraft {
         accessor: id(),
+        spelling: String::new(),
         secret: "1bcd0000-0000-0000-0000-000000000007".into(),
         grants: AclDraft {
             description: text("d"),
@@ -107,4 +108,23 @@ fn a_snapshot_of_the_third_format_loads() {
     assert_eq!(hex(&bytes), format!("51525453544154450300{golden}"));
     let loaded = Store::load(&*bytes).expect("loads");
     assert_eq!((loaded.format(), &loaded), (3, &replica.store));
+}
+
+#[test]
+fn only_an_accessor_in_upper_case_needs_the_fourth_format() {
+    let (lower, upper) = (id().to_string(), id().to_string().to_uppercase());
+    let check = |given: &str, format: u32, shown: &str| {
+        let draft = AclTokenDraft { spelling: upper_case_spelling(given), ..token() };
+        let mut replica = Replica::at(2);
+        replica.apply(AclCommand::CreatePolicy(policy()).into());
+        replica.apply(AclCommand::CreateRole(role()).into());
+        let (Outcome::Acl(outcome), _) = replica.apply(AclCommand::CreateToken(draft).into()) else {
+            panic!("refused")
+        };
+        let AclOutcome::Token(row) = *outcome else { panic!("not a token") };
+        assert_eq!((replica.store.format(), &*row.token.fields.accessor_id()), (format, shown), "{given}");
+    };
+    check(&lower, 3, &lower);
+    check(&upper, 4, &upper);
+    check(&upper.replace('-', ""), 3, &lower);
 }
