@@ -9,6 +9,7 @@ use std::sync::Arc;
 use agent_store::command::NodeFields;
 use agent_store::query::{Check, InstanceHealth, Node as StoredNode, NodeHealth, Service};
 use serde::{Deserialize, Serialize};
+use shared_api::service_options::{InServiceNode, ServiceOptions};
 
 use super::export::{from_check, from_service};
 use super::import::{to_check, to_service};
@@ -86,7 +87,8 @@ pub struct ServiceNode {
     service_weights: Option<record::Weights>,
     service_meta: Texts,
     service_port: i64,
-    service_enable_tag_override: bool,
+    #[serde(flatten, with = "InServiceNode")]
+    options: ServiceOptions,
     service_proxy: serde_json::Value,
     service_connect: serde_json::Value,
     create_index: u64,
@@ -113,7 +115,7 @@ impl ServiceNode {
             service_tagged_addresses: service.tagged_addresses.filter(|addresses| !addresses.is_empty()),
             service_weights: service.weights,
             service_port: service.port,
-            service_enable_tag_override: service.enable_tag_override,
+            options: service.options,
             service_proxy: service.proxy,
             service_connect: service.connect,
             create_index: service.create_index,
@@ -138,7 +140,7 @@ impl ServiceNode {
             address: self.service_address,
             connect: self.service_connect,
             create_index,
-            enable_tag_override: self.service_enable_tag_override,
+            options: self.options,
             id: self.service_id,
             kind: self.service_kind,
             locally_registered_as_sidecar: false,

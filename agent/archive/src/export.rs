@@ -176,7 +176,7 @@ pub fn from_service(service: &Service) -> record::Service {
         address: fields.address.clone(),
         connect: settings::to_archived(&fields.connect),
         create_index: service.create_index,
-        enable_tag_override: fields.enable_tag_override,
+        options: fields.options.clone(),
         id: fields.id.clone(),
         kind: fields.kind.clone(),
         locally_registered_as_sidecar: false,

@@ -279,7 +279,7 @@ pub fn to_service(service: record::Service, node: &str) -> Result<Service, Strin
         meta: service.meta.unwrap_or_default(),
         port: to_number(service.port, "port", &of)?,
         weights: (to_number(weights.passing, "weight", &of)?, to_number(weights.warning, "weight", &of)?),
-        enable_tag_override: service.enable_tag_override,
+        options: service.options,
         kind: service.kind,
         proxy: settings::proxy(&service.proxy),
         connect: settings::connect(&service.connect),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
+use shared_api::service_options::{InService, ServiceOptions};
 use uuid::Uuid;
 
 pub type Texts = Option<BTreeMap<String, String>>;
@@ -41,7 +42,8 @@ pub struct Service {
     /// Settings of the service mesh, as are `proxy` and `kind`.
     pub connect: Value,
     pub create_index: u64,
-    pub enable_tag_override: bool,
+    #[serde(flatten, with = "InService")]
+    pub options: ServiceOptions,
     #[serde(rename = "ID")]
     pub id: String,
     pub kind: String,

@@ -155,7 +155,7 @@ fn body(service: &ServiceDefinition) -> Value {
     let tagged = fields.tagged_addresses.iter();
     let tagged: Map<_, _> =
         tagged.map(|(tag, (host, port))| (tag.clone(), json!({"Address": host, "Port": port}))).collect();
-    json!({
+    let mut body = json!({
         "ID": fields.id,
         "Name": fields.name,
         "Tags": fields.tags,
@@ -164,9 +164,12 @@ fn body(service: &ServiceDefinition) -> Value {
         "Meta": fields.meta,
         "Port": fields.port,
         "Weights": {"Passing": fields.weights.0, "Warning": fields.weights.1},
-        "EnableTagOverride": fields.enable_tag_override,
         "Checks": service.checks.iter().map(check).collect::<Vec<_>>(),
-    })
+    });
+    for (name, value) in fields.options.to_consul() {
+        body[name] = value;
+    }
+    body
 }
 
 /// The request body for a check. Unset fields are left out, because older agents refuse unknown ones.

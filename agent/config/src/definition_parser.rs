@@ -35,6 +35,8 @@ enum DefinitionError {
     Metadata { service: String, cause: MetadataError },
     #[error("Invalid weight definition for service {service}: {cause}")]
     Weights { service: String, cause: WeightError },
+    #[error("service {service}: {cause}")]
+    Options { service: String, cause: serde_json::Error },
     #[error("Failed to validate checks for service {service:?}: {cause}")]
     ServiceCheck { service: String, cause: CheckError },
     #[error("Failed to register service {service:?}: {NO_LOCAL_SCRIPTS}")]
@@ -146,7 +148,8 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, Definition
         port,
         meta,
         weights,
-        enable_tag_override: value["enable_tag_override"].as_bool().unwrap_or(false),
+        options: serde_json::from_value(value.clone())
+            .map_err(|cause| DefinitionError::Options { service: name.clone(), cause })?,
         has_empty_tags: value["tags"].as_array().is_some_and(Vec::is_empty),
         has_empty_meta: value["meta"].as_object().is_some_and(serde_json::Map::is_empty),
         name,

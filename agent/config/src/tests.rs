@@ -375,7 +375,7 @@ fn services_from_both_notations_are_collected() {
     let both = services(&format!(r#"-dev -hcl {{"services":[{{"name":"x"}},{{"name":"y"}}]}} -hcl {block}"#));
     assert_eq!(both.iter().map(|s| &*s.fields.id).collect::<Vec<_>>(), ["x", "y", "a1"]);
     let last = &both[2].fields;
-    assert_eq!((last.weights, last.enable_tag_override, &*last.meta["rack"]), ((3, 1), true, "7"));
+    assert_eq!((last.weights, last.options.enable_tag_override, &*last.meta["rack"]), ((3, 1), true, "7"));
     let checks = |of: &str| {
         services(&format!(r#"-dev -enable-script-checks -hcl {{"service":{{"name":"w",{of}}}}}"#))[0].checks.clone()
     };

@@ -1,4 +1,4 @@
-//! Parses service and check definitions from request bodies: the fields, and validation in Consul's order, so that of
+//! Parses service and check definitions from request bodies. Validates in Consul's order, so that of
 //! several errors the same one is reported. Called by `agent_register`.
 
 use std::collections::BTreeMap;
@@ -7,96 +7,11 @@ use agent_config::check_definition::{Check, assign_to_service};
 use agent_config::metadata_error;
 use agent_config::service_definition::{ServiceDefinition, validate_weights, with_ip_family_tags};
 use agent_store::command::{CheckStatus, ServiceFields};
+use shared_api::service_options::ServiceOptions;
 
-use super::catalog_register::WEIGHTS;
 use super::error::Error;
-use super::go_json::decode::{
-    Decoding, Fields, GoType, INT, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, TEXT_MAP, aliased, field,
-};
-use super::mesh_definition::{self, CONNECT, PROXY};
-
-static ADDRESS: Struct = Struct {
-    name: "ServiceAddress",
-    go_type: "structs.ServiceAddress",
-    decoding: Decoding::Inline,
-    fields: &[field("Address", TEXT), field("Port", INT)],
-};
-
-/// Fields of a check. The arguments are those that differ between checks of services and standalone checks.
-macro_rules! check_fields {
-    ($($first:expr),*) => {
-        &[
-            $($first,)*
-            field("Name", TEXT),
-            field("Status", TEXT),
-            field("Notes", TEXT),
-            aliased("ServiceID", &["service_id"], TEXT),
-            aliased("ScriptArgs", &["args", "script_args"], TEXT_LIST),
-            field("HTTP", TEXT),
-            field("Header", TEXT_LIST_MAP),
-            field("Method", TEXT),
-            field("Body", TEXT),
-            field("TCP", TEXT),
-            field("UDP", TEXT),
-            field("Interval", GoType::Duration),
-            field("Timeout", GoType::Duration),
-            field("TTL", GoType::Duration),
-            aliased("DockerContainerID", &["docker_container_id"], TEXT),
-            field("Shell", TEXT),
-            field("GRPC", TEXT),
-            field("GRPCUseTLS", GoType::Bool),
-            aliased("TLSSkipVerify", &["tls_skip_verify"], GoType::Bool),
-            field("AliasNode", TEXT),
-            field("AliasService", TEXT),
-            aliased("DeregisterCriticalServiceAfter", &["deregister_critical_service_after"], GoType::Duration),
-            field("OutputMaxSize", INT),
-            field("SuccessBeforePassing", INT),
-            field("FailuresBeforeCritical", INT),
-        ]
-    };
-}
-
-static SERVICE_CHECK: Struct = Struct {
-    name: "CheckType",
-    go_type: "structs.CheckType",
-    decoding: Decoding::Separate,
-    fields: check_fields!(field("CheckID", GoType::Text("types.CheckID"))),
-};
-
-/// A standalone check. Go decodes it, like a service, to an anonymous struct.
-pub(super) static CHECK: Struct = Struct {
-    name: "",
-    go_type: "structs.CheckDefinition",
-    decoding: Decoding::Separate,
-    fields: check_fields!(field("ID", GoType::Text("types.CheckID")), field("Token", TEXT)),
-};
-
-pub(super) static SERVICE: Struct = Struct {
-    name: "",
-    go_type: "structs.ServiceDefinition",
-    decoding: Decoding::Separate,
-    fields: &[
-        field("ID", TEXT),
-        field("Name", TEXT),
-        field("Kind", GoType::Text("structs.ServiceKind")),
-        field("Tags", TEXT_LIST),
-        field("Address", TEXT),
-        aliased(
-            "TaggedAddresses",
-            &["tagged_addresses"],
-            GoType::Map("map[string]structs.ServiceAddress", &GoType::Struct(&ADDRESS)),
-        ),
-        field("Meta", TEXT_MAP),
-        field("Port", INT),
-        field("Check", GoType::Struct(&SERVICE_CHECK)),
-        field("Checks", GoType::List("structs.CheckTypes", &GoType::Struct(&SERVICE_CHECK))),
-        field("Weights", GoType::Struct(&WEIGHTS)),
-        field("Token", TEXT),
-        aliased("EnableTagOverride", &["enable_tag_override"], GoType::Bool),
-        field("Proxy", GoType::Struct(&PROXY)),
-        field("Connect", GoType::Struct(&CONNECT)),
-    ],
-};
+use super::go_json::decode::Fields;
+use super::mesh_definition;
 
 fn invalid(text: impl Into<String>) -> Error {
     Error::InvalidDefinition(text.into())
@@ -146,7 +61,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
         meta: meta.unwrap_or_default(),
         port,
         weights,
-        enable_tag_override: fields.bool("EnableTagOverride"),
+        options: ServiceOptions::from_consul(fields.as_map()),
         ..ServiceFields::default()
     };
     mesh_definition::apply(fields, "service", &mut service);

@@ -9,6 +9,7 @@ use axum::response::Response;
 use super::error::{Error, ErrorResponse};
 use super::go_json::decode::{self, Decoding, Struct, TEXT, field};
 use super::request::{ApiRequest, parse_bool};
+use super::service_schema::{AGENT_CHECK, AGENT_SERVICE};
 use super::{agent_definition, response};
 
 /// Size limit of a request body. Definitions are far smaller; every server stores them.
@@ -22,7 +23,7 @@ static CHECK_UPDATE: Struct = Struct {
 };
 
 pub(super) async fn register_service(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &agent_definition::SERVICE).await?;
+    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &AGENT_SERVICE).await?;
     agent_definition::service_name(&fields)?;
     // Consul: an unknown token is refused before the rest is validated.
     request.authorizer().await?;
@@ -89,7 +90,7 @@ async fn set_maintenance(
 }
 
 pub(super) async fn register_check(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &agent_definition::CHECK).await?;
+    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &AGENT_CHECK).await?;
     agent_definition::check_name(&fields)?;
     // Consul: as for a service.
     request.authorizer().await?;

@@ -128,7 +128,7 @@ pub(super) fn agent_service(service: ServiceFields) -> AgentService {
         address: service.address,
         tagged_addresses: service.tagged_addresses.into_iter().map(address).collect(),
         weights: Weights { passing, warning },
-        enable_tag_override: service.enable_tag_override,
+        options: service.options,
         content_hash: String::new(),
     }
 }

@@ -13,17 +13,17 @@ use agent_store::command::{
     CheckFields, CheckStatus, Command, Deregistration, NodeFields, Outcome, Registration, ServiceFields,
 };
 use axum::response::Response;
+use shared_api::service_options::ServiceOptions;
 
 use super::error::{Error, ErrorResponse};
-use super::go_json::decode::{self, Decoding, Fields, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
-use super::mesh_definition::{self, CONNECT, PROXY};
+use super::go_json::decode::{self, Decoding, Fields, GoType, INDEX, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
+use super::mesh_definition;
 use super::request::ApiRequest;
+use super::service_schema::CATALOG_SERVICE;
 use super::{check_definition, response};
 
 /// Far above the size of a node with a service and its checks.
 const BODY_BYTES_MAX: usize = 512 << 10;
-
-const PORT: GoType = GoType::Integer("int", 0, u16::MAX as i128);
 
 static REGISTRATION: Struct = Struct {
     name: "RegisterRequest",
@@ -36,7 +36,7 @@ static REGISTRATION: Struct = Struct {
         field("Address", TEXT),
         field("TaggedAddresses", TEXT_MAP),
         field("NodeMeta", TEXT_MAP),
-        field("Service", GoType::Struct(&SERVICE)),
+        field("Service", GoType::Struct(&CATALOG_SERVICE)),
         field("Check", GoType::Struct(&CHECK)),
         field("Checks", GoType::List("structs.HealthChecks", &GoType::Struct(&CHECK))),
         field("SkipNodeUpdate", GoType::Bool),
@@ -44,42 +44,6 @@ static REGISTRATION: Struct = Struct {
         field("ModifyIndex", INDEX),
         field("Token", TEXT),
     ],
-};
-
-pub(super) static SERVICE: Struct = Struct {
-    name: "NodeService",
-    go_type: "structs.NodeService",
-    decoding: Decoding::Inline,
-    fields: &[
-        field("Kind", GoType::Text("structs.ServiceKind")),
-        field("ID", TEXT),
-        field("Service", TEXT),
-        field("Tags", TEXT_LIST),
-        field("Address", TEXT),
-        field("TaggedAddresses", GoType::Map("map[string]structs.ServiceAddress", &GoType::Struct(&ADDRESS))),
-        field("Meta", TEXT_MAP),
-        field("Port", PORT),
-        field("Weights", GoType::Struct(&WEIGHTS)),
-        field("EnableTagOverride", GoType::Bool),
-        field("Proxy", GoType::Struct(&PROXY)),
-        field("Connect", GoType::Struct(&CONNECT)),
-        field("CreateIndex", INDEX),
-        field("ModifyIndex", INDEX),
-    ],
-};
-
-static ADDRESS: Struct = Struct {
-    name: "ServiceAddress",
-    go_type: "structs.ServiceAddress",
-    decoding: Decoding::Inline,
-    fields: &[field("Address", TEXT), field("Port", PORT)],
-};
-
-pub(super) static WEIGHTS: Struct = Struct {
-    name: "Weights",
-    go_type: "structs.Weights",
-    decoding: Decoding::Inline,
-    fields: &[field("Passing", INT), field("Warning", INT)],
 };
 
 pub(super) static CHECK: Struct = Struct {
@@ -256,7 +220,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, Error> {
         meta: meta.unwrap_or_default(),
         port: fields.number("Port"),
         weights: weights.unwrap_or((1, 1)),
-        enable_tag_override: fields.bool("EnableTagOverride"),
+        options: ServiceOptions::from_consul(fields.as_map()),
         id,
         name,
         address,

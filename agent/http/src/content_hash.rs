@@ -27,14 +27,24 @@ pub(super) fn compute(service: &AgentService) -> String {
         ("Address", text(&service.address)),
         ("TaggedAddresses", map_entries(&service.tagged_addresses, address)),
         ("Weights", struct_hash("AgentWeights", &weights)),
-        ("EnableTagOverride", bytes(&[u8::from(service.enable_tag_override)])),
         ("CreateIndex", integer(0)),
         ("ModifyIndex", integer(0)),
         ("ContentHash", text("")),
         ("Proxy", mesh_settings(service.proxy.as_ref())),
         ("Connect", mesh_settings(service.connect.as_ref())),
     ];
+    let options = service.options.to_consul();
+    let fields: Vec<_> = options.iter().map(|(name, value)| (name.as_str(), option(value))).chain(fields).collect();
     format!("{:x}", struct_hash("AgentService", &fields))
+}
+
+/// The hash of other types than these is not Consul's.
+fn option(value: &Value) -> u64 {
+    match value {
+        Value::Bool(is_set) => bytes(&[u8::from(*is_set)]),
+        Value::String(value) => text(value),
+        other => text(&other.to_string()),
+    }
 }
 
 fn address(address: &ServiceAddress) -> u64 {

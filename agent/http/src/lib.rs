@@ -52,6 +52,7 @@ mod response_cache;
 mod router;
 mod server;
 pub mod server_methods;
+mod service_schema;
 mod session;
 mod shared_stream;
 mod snapshot;

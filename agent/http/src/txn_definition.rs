@@ -70,7 +70,7 @@ static SERVICE: Struct = Struct {
     fields: &[
         field("Verb", GoType::Text("api.ServiceOp")),
         field("Node", TEXT),
-        field("Service", GoType::Struct(&catalog_register::SERVICE)),
+        field("Service", GoType::Struct(&super::service_schema::CATALOG_SERVICE)),
     ],
 };
 

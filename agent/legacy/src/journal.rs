@@ -3,17 +3,21 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::Error;
 use crate::schema::packed::{PositionalService, TaggedService};
 
 /// Translates the JSON of one line. Everything but the fields of services stays as it is.
-pub fn upgrade(text: &[u8]) -> Result<Vec<u8>, Error> {
+pub fn upgrade(text: &[u8]) -> serde_json::Result<Vec<u8>> {
     let mut line: Value = serde_json::from_slice(text)?;
     for service in line.get_mut("services").and_then(Value::as_array_mut).into_iter().flatten() {
-        let fields = serde_json::to_value(TaggedService::from(PositionalService::deserialize(&*service)?))?;
-        if let (Value::Object(service), Value::Object(fields)) = (service, fields) {
-            service.extend(fields);
-        }
+        upgrade_service(service)?;
     }
-    Ok(serde_json::to_vec(&line)?)
+    serde_json::to_vec(&line)
+}
+
+pub fn upgrade_service(service: &mut Value) -> serde_json::Result<()> {
+    let fields = serde_json::to_value(TaggedService::from(PositionalService::deserialize(&*service)?))?;
+    if let (Value::Object(service), Value::Object(fields)) = (service, fields) {
+        service.extend(fields);
+    }
+    Ok(())
 }

@@ -29,7 +29,5 @@ pub enum Error {
     #[error("earlier versions do not know the field `{0}`")]
     Field(String),
     #[error(transparent)]
-    Json(#[from] serde_json::Error),
-    #[error(transparent)]
     Io(#[from] std::io::Error),
 }

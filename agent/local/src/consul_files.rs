@@ -9,6 +9,7 @@ use agent_config::service_definition::validate_weights;
 use agent_store::command::{CheckStatus, Secret, ServiceFields};
 use serde::Deserialize;
 use serde_json::json;
+use shared_api::service_options::{InService, ServiceOptions};
 
 use super::check_report::CheckReport;
 use super::file_error::FileError;
@@ -42,8 +43,8 @@ struct Service {
     #[serde(default)]
     port: u16,
     weights: Option<Weights>,
-    #[serde(default)]
-    enable_tag_override: bool,
+    #[serde(flatten, with = "InService")]
+    options: ServiceOptions,
     #[serde(default)]
     proxy: serde_json::Value,
     connect: Option<Connect>,
@@ -172,7 +173,7 @@ pub(super) fn service(text: &[u8]) -> Result<StoredService, FileError> {
         meta: given.meta.unwrap_or_default(),
         port: given.port,
         weights,
-        enable_tag_override: given.enable_tag_override,
+        options: given.options,
     };
     Ok(StoredService { fields, token })
 }
@@ -256,7 +257,7 @@ mod tests {
             meta: [("v".to_owned(), "1".to_owned())].into(),
             port: 80,
             weights: (5, 2),
-            enable_tag_override: true,
+            options: ServiceOptions::from_consul(json!({"EnableTagOverride": true}).as_object().expect("an object")),
             ..ServiceFields::default()
         };
         assert_eq!(service(text).expect("a valid file"), StoredService { fields: expected, token: "s3".into() });

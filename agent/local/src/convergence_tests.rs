@@ -166,7 +166,7 @@ fn service(id: usize, port: u16, checks: usize) -> ServiceDefinition {
         name: "web".to_owned(),
         port,
         weights: (1, 1),
-        enable_tag_override: id == 2,
+        options: serde_json::from_value(serde_json::json!({"enable_tag_override": id == 2})).expect("options"),
         ..ServiceFields::default()
     };
     let check = Check { ttl: Duration::from_secs(600), ..Check::default() };

@@ -31,7 +31,7 @@ pub fn compare(state: &mut LocalState, catalog: Option<&NodeHealth>) {
     let services: Vec<_> = state.services().values().cloned().collect();
     for mut service in services {
         let remote = catalog.services.get(&catalog_key(&service.id));
-        if let Some(remote) = remote.filter(|_| service.enable_tag_override) {
+        if let Some(remote) = remote.filter(|_| service.options.enable_tag_override) {
             state.adopt_tags(&service.id, remote);
             service.tags.clone_from(&remote.tags);
             service.has_empty_tags = remote.has_empty_tags;
@@ -359,7 +359,8 @@ mod tests {
     #[test]
     fn tags_of_the_catalog_are_adopted_if_the_service_allows_it() {
         let mut catalog = Catalog::default();
-        let service = ServiceFields { enable_tag_override: true, ..web(80) };
+        let mut service = web(80);
+        service.options.enable_tag_override = true;
         let mut state = registered(service.clone());
         catalog.sync(&mut state);
         let service = ServiceFields { tags: vec!["theirs".to_owned()], ..service };

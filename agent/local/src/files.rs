@@ -88,18 +88,18 @@ impl Files {
 
     /// Services that HashiCorp's agent or an early version stored.
     pub(super) fn services(&self) -> Loaded<StoredService> {
-        load(&self.services, consul_files::service)
+        load(&self.services, parse_service, consul_files::service)
     }
 
     /// Checks that HashiCorp's agent or an early version stored.
     pub(super) fn checks(&self) -> Loaded<Check> {
-        load(&self.checks, consul_files::check)
+        load(&self.checks, parse, consul_files::check)
     }
 
     /// The reports of TTL checks. Those of HashiCorp's agent are converted to our format, so that later reports replace
     /// them.
     pub(super) fn reports(&self) -> Loaded<CheckReport> {
-        let mut loaded = load(&self.reports, consul_files::report);
+        let mut loaded = load(&self.reports, parse, consul_files::report);
         for (report, path) in loaded.items.iter().zip(&loaded.paths).filter(|(_, path)| path.extension().is_none()) {
             let converted = self.save_report(|| Some(report.clone())).and_then(|()| fs::remove_file(path));
             if let Err(problem) = converted {
@@ -128,9 +128,11 @@ fn write<T: Serialize>(dir: &Path, id: &str, item: &T) -> io::Result<()> {
     Ok(())
 }
 
+type Parse<T> = fn(&[u8]) -> Result<T, FileError>;
+
 /// Reads the files of a directory: ours end in `.json`, those of HashiCorp's agent have no extension and are parsed by
 /// `parse_consul`.
-fn load<T: DeserializeOwned>(dir: &Path, parse_consul: fn(&[u8]) -> Result<T, FileError>) -> Loaded<T> {
+fn load<T>(dir: &Path, parse: Parse<T>, parse_consul: Parse<T>) -> Loaded<T> {
     let mut loaded = Loaded { items: Vec::new(), warnings: Vec::new(), paths: Vec::new() };
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
@@ -175,6 +177,13 @@ fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, FileError> {
     }
 }
 
+/// Only early versions wrote such files.
+fn parse_service(text: &[u8]) -> Result<StoredService, FileError> {
+    let mut service = parse(text)?;
+    agent_legacy::journal::upgrade_service(&mut service)?;
+    Ok(serde_json::from_value(service)?)
+}
+
 /// Keeps a damaged file for the operator, under a name that is not read. Returns the warning.
 fn rename_damaged(path: &Path, why: &FileError) -> String {
     let bad = path.with_extension("bad");
@@ -195,6 +204,14 @@ mod tests {
         StoredService { fields, ..StoredService::default() }
     }
 
+    /// The same service as early versions wrote it.
+    fn early(id: &str) -> serde_json::Value {
+        serde_json::json!({
+            "id": id, "name": "web", "tags": [], "address": "", "tagged_addresses": {}, "meta": {}, "port": 80,
+            "weights": [0, 0], "enable_tag_override": false,
+        })
+    }
+
     #[test]
     fn services_with_any_id_are_loaded_and_their_files_removed() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -202,9 +219,9 @@ mod tests {
         assert!(files.services().items.is_empty());
         let ids = ["a", "../../b/ü", &"x".repeat(5_000)];
         for id in ids {
-            write(&files.services, id, &service(id)).expect("written");
+            write(&files.services, id, &early(id)).expect("written");
         }
-        write(&files.services, "a", &service("a")).expect("written again");
+        write(&files.services, "a", &early("a")).expect("written again");
         let loaded = files.services();
         assert_eq!((loaded.items.len(), loaded.warnings.len()), (3, 0));
         assert!(ids.iter().all(|id| loaded.items.contains(&service(id))));
@@ -232,7 +249,7 @@ mod tests {
     fn a_damaged_file_is_renamed_with_a_warning() {
         let dir = tempfile::tempdir().expect("a directory");
         let files = Files::new(dir.path());
-        write(&files.services, "a", &service("a")).expect("written");
+        write(&files.services, "a", &early("a")).expect("written");
         let check = |text: &str, why: &str| {
             fs::write(dir.path().join("services/x.json"), text).expect("written");
             let loaded = files.services();

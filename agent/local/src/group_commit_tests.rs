@@ -124,7 +124,9 @@ fn files_of_an_early_version_are_moved_to_the_journal() {
         std::fs::create_dir(dir.path().join(kind)).expect("created");
     }
     let text = |kept: serde_json::Value| serde_json::json!({"format": 1, "kept": kept}).to_string();
-    let fields = text(serde_json::to_value(&old.fields).expect("JSON"));
+    let mut fields = serde_json::to_value(&old.fields).expect("JSON");
+    fields["enable_tag_override"] = false.into();
+    let fields = text(fields);
     let check = text(serde_json::to_value(&old.checks[0]).expect("JSON"));
     std::fs::write(dir.path().join("services/1.json"), fields).expect("written");
     std::fs::write(dir.path().join("checks/1.json"), check).expect("written");

@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_proxy_of_the_first_format_is_read_and_written_again() {
-        let text = r#"{"services":[{"id":"a","name":"p","tags":[],"address":"","tagged_addresses":{"\u0000":["{}\u0000\u0000connect-proxy",1],"\u0000\u0000":["b",2]},"meta":{},"port":80,"weights":[1,1],"enable_tag_override":false,"token":"s3"}]}"#;
+        let text = r#"{"services":[{"id":"a","name":"p","tags":[],"address":"","tagged_addresses":{"\u0000":["{}\u0000\u0000connect-proxy",1],"\u0000\u0000":["b",2]},"meta":{},"port":80,"weights":[1,1],"enable_tag_override":true,"token":"s3"}]}"#;
         let mut registrations = Registrations::default();
         registrations.apply_line(format!("{:08x} {text}", crc32fast::hash(text.as_bytes())).as_bytes()).expect("read");
         let StoredService { fields, token } = &registrations.services["a"];
@@ -194,6 +194,7 @@ mod tests {
             (&fields.tagged_addresses, token.as_str()),
             (&[("\0".to_owned(), ("b".to_owned(), 2))].into(), "s3")
         );
+        assert!(fields.options.enable_tag_override);
         let (mut line, mut again) = (Vec::new(), Registrations::default());
         append_line(&RecordRef { services: vec![StoredServiceRef { fields, token }], ..Default::default() }, &mut line);
         again.apply_line(&line).expect("read");

@@ -12,6 +12,7 @@ mod catalog_query;
 mod changes;
 pub mod command;
 mod expansion;
+mod format;
 mod kv;
 pub mod list;
 mod list_query;
@@ -45,14 +46,10 @@ pub use self::catalog::SERF_HEALTH;
 pub use self::changes::{Changes, Topic};
 use self::command::{Command, Outcome};
 pub use self::expansion::TooLarge;
+pub use self::format::FORMAT;
 use self::log_position::LogPosition;
 pub use self::name::is_same as is_same_name;
 use self::query::{Answer, NodeHealth, Query};
-
-/// The newest format of the replicated state that this version reads. 1 has nodes, services, checks, keys and the
-/// autopilot configuration; 2 adds sessions, locks, transactions and prepared queries; 3 adds access control;
-/// 4 adds tagged pieces of a restore, and accessors in upper case.
-pub const FORMAT: u32 = 4;
 
 /// The state after an entry of the log. A clone is a view that never changes.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -23,14 +23,6 @@ use super::staged::{Progress, Restored, Staged};
 /// Microseconds after the last piece until an unfinished restore is dropped.
 const IDLE_TIME_MAX: i64 = 10 * 60 * 1_000_000;
 
-/// Servers of this format of the state read the pieces that [`PieceWriter`] makes.
-const TAGGED_FORMAT: u32 = 4;
-
-/// The format of the state that a server must read to load a piece.
-pub(super) fn format_of_piece(records: &[u8]) -> u32 {
-    if agent_legacy::state::is_positional(records) { 2 } else { TAGGED_FORMAT }
-}
-
 /// Translates a piece for servers of earlier versions. Its sender must do that: all servers get the
 /// same bytes, because the checksum of a restore is part of the state.
 pub fn downgrade_piece(records: &[u8]) -> Result<Bytes, agent_legacy::Error> {

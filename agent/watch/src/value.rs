@@ -2,6 +2,7 @@
 //! of them. Keys have another order, and those that a response leaves out have an empty value.
 
 use serde_json::{Map, Value, json};
+use shared_api::service_options;
 
 /// The form of a value.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,6 +15,8 @@ pub(super) enum Shape {
     Text(&'static str),
     Number,
     Flag,
+    /// Stands for several fields of an object, whatever its own name.
+    ServiceOptions,
     Object(&'static [(&'static str, Shape)]),
     List(&'static Shape),
     /// As `List`; left out if it is empty.
@@ -22,7 +25,7 @@ pub(super) enum Shape {
     First(&'static Shape),
 }
 
-use Shape::{Any, First, Flag, List, Number, Object, Optional, OptionalList, Text};
+use Shape::{Any, First, Flag, List, Number, Object, Optional, OptionalList, ServiceOptions, Text};
 
 const EMPTY: Shape = Text("");
 
@@ -81,7 +84,7 @@ const SERVICE: Shape = Object(&[
     ("Address", EMPTY),
     ("TaggedAddresses", Optional),
     ("Weights", Object(&[("Passing", Number), ("Warning", Number)])),
-    ("EnableTagOverride", Flag),
+    ("", ServiceOptions),
     ("CreateIndex", Optional),
     ("ModifyIndex", Optional),
     ("Proxy", PROXY),
@@ -162,11 +165,16 @@ impl Shape {
 }
 
 fn object(fields: &[(&str, Shape)], mut from: Map<String, Value>) -> Value {
-    let fields = fields.iter().filter_map(|(name, shape)| {
+    let mut object = Map::new();
+    for (name, shape) in fields {
         let value = from.remove(*name).unwrap_or_default();
-        (!shape.leaves_out(&value)).then(|| ((*name).to_owned(), shape.apply(value)))
-    });
-    Value::Object(fields.collect())
+        if *shape == ServiceOptions {
+            object.extend(service_options::ServiceOptions::from_consul(&from).to_consul());
+        } else if !shape.leaves_out(&value) {
+            object.insert((*name).to_owned(), shape.apply(value));
+        }
+    }
+    Value::Object(object)
 }
 
 /// Go: the values that `omitempty` leaves out.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{ServiceAddress, Weights};
+use super::service_options::{InService, ServiceOptions};
 
 /// An element of `/v1/agent/members`, with serf's status codes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -41,7 +42,8 @@ pub struct AgentService {
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub tagged_addresses: BTreeMap<String, ServiceAddress>,
     pub weights: Weights,
-    pub enable_tag_override: bool,
+    #[serde(flatten, with = "InService")]
+    pub options: ServiceOptions,
     /// Only in the response for a single service.
     #[serde(skip_serializing_if = "String::is_empty", default)]
     pub content_hash: String,

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::service_options::{InService, InServiceNode, ServiceOptions};
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Node {
@@ -78,7 +80,8 @@ pub struct NodeService {
     pub meta: Option<BTreeMap<String, String>>,
     pub port: u16,
     pub weights: Weights,
-    pub enable_tag_override: bool,
+    #[serde(flatten, with = "InService")]
+    pub options: ServiceOptions,
     #[serde(default)]
     pub proxy: MeshSettings<EmptyProxy>,
     #[serde(default)]
@@ -110,7 +113,8 @@ pub struct ServiceNode {
     pub service_weights: Weights,
     pub service_meta: BTreeMap<String, String>,
     pub service_port: u16,
-    pub service_enable_tag_override: bool,
+    #[serde(flatten, with = "InServiceNode")]
+    pub options: ServiceOptions,
     #[serde(default)]
     pub service_proxy: MeshSettings<EmptyProxy>,
     #[serde(default)]

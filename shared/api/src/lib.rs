@@ -13,5 +13,6 @@ pub mod operator;
 pub mod prepared_query;
 pub mod query;
 pub mod registration;
+pub mod service_options;
 pub mod session;
 pub mod txn;

@@ -33,13 +33,16 @@ frozen! {
     }
     pub(crate) struct TaggedService {
         id: String, name: String, tags: Vec<String>, address: String, tagged_addresses: Addresses, meta: Texts,
-        port: u16, weights: (u32, u32), enable_tag_override: bool,
+        port: u16, weights: (u32, u32),
+        #[serde(default, skip_serializing_if = "is_default")] options: Options,
         #[serde(default, skip_serializing_if = "is_default")] kind: String,
         #[serde(default, skip_serializing_if = "is_default")] proxy: String,
         #[serde(default, skip_serializing_if = "is_default")] connect: String,
         #[serde(default, skip_serializing_if = "is_default")] has_empty_tags: bool,
         #[serde(default, skip_serializing_if = "is_default")] has_empty_meta: bool,
     }
+    #[derive(Default, PartialEq)]
+    struct Options { #[serde(default)] enable_tag_override: bool }
 
     pub(crate) struct PositionalCheck {
         id: String, name: String, status: CheckStatus, notes: String, output: String, service_id: String, kind: String,
@@ -82,7 +85,7 @@ impl From<PositionalService> for TaggedService {
             meta,
             port,
             weights,
-            enable_tag_override: service.enable_tag_override,
+            options: Options { enable_tag_override: service.enable_tag_override },
             kind,
             proxy,
             connect,
@@ -94,8 +97,8 @@ impl From<PositionalService> for TaggedService {
 
 impl From<TaggedService> for PositionalService {
     fn from(service: TaggedService) -> Self {
-        let TaggedService { id, name, tags, address, meta, port, weights, enable_tag_override, .. } = service;
-        let TaggedService { kind, proxy, connect, .. } = service;
+        let TaggedService { id, name, tags, address, meta, port, weights, .. } = service;
+        let TaggedService { options: Options { enable_tag_override }, kind, proxy, connect, .. } = service;
         let escape = |name: String| if is_reserved(&name) { name + "\0" } else { name };
         let mut tagged_addresses: Addresses =
             service.tagged_addresses.into_iter().map(|(name, at)| (escape(name), at)).collect();

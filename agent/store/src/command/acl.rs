@@ -52,16 +52,6 @@ pub enum AclCommand {
     Adopt(AdoptedAcl),
 }
 
-impl AclCommand {
-    pub(super) fn format(&self) -> u32 {
-        match self {
-            Self::CreateToken(draft) | Self::UpdateToken(draft) if !draft.spelling.is_empty() => 4,
-            Self::Adopt(adopted) if adopted.tokens.iter().any(|token| !token.fields.spelling.is_empty()) => 4,
-            _ => 3,
-        }
-    }
-}
-
 /// The access control of an archive, which an earlier version restored without using it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdoptedAcl {

@@ -41,22 +41,6 @@ pub enum Command {
     Acl(Box<AclCommand>),
 }
 
-impl Command {
-    /// The format of the state that a server must read to apply this command: [`FORMAT`](super::FORMAT) or an earlier
-    /// one.
-    pub fn format(&self) -> u32 {
-        match self {
-            Self::Register(_) | Self::Deregister(_) | Self::Autopilot(_) => 1,
-            Self::Kv(KvCommand::Lock(_) | KvCommand::Unlock(_)) => 2,
-            Self::Kv(_) => 1,
-            Self::Restore(RestoreCommand::BeginFormat { format, .. }) => *format,
-            Self::Restore(RestoreCommand::Piece { records, .. }) => super::restore::format_of_piece(records),
-            Self::Session(_) | Self::Txn(_) | Self::PreparedQuery(_) | Self::Restore(_) => 2,
-            Self::Acl(command) => command.format(),
-        }
-    }
-}
-
 impl From<AclCommand> for Command {
     fn from(command: AclCommand) -> Self {
         Self::Acl(Box::new(command))

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
+use shared_api::service_options::ServiceOptions;
 
 use super::address::ip;
 
@@ -20,7 +21,8 @@ pub struct ServiceFields {
     pub port: u16,
     /// Weights while passing and while warning.
     pub weights: (u32, u32),
-    pub enable_tag_override: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub options: ServiceOptions,
     /// Consul's `Kind`, such as `connect-proxy`. Empty for an ordinary service.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kind: String,

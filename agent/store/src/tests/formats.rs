@@ -59,7 +59,7 @@ fn full_registration() -> Registration {
     service.meta = [(text("k"), text("v"))].into();
     service.port = 8080;
     service.weights = (10, 1);
-    service.enable_tag_override = true;
+    service.options.enable_tag_override = true;
     let mut check = check("c", "w", CheckStatus::Warning);
     (check.notes, check.output, check.kind) = (text("n"), text("o"), text("ttl"));
     let mut registration = node("n", "1");

@@ -1,0 +1,129 @@
+//! The Go structs into which Consul decodes the services of requests, with the checks of an agent's services.
+
+use super::go_json::decode::{
+    Decoding, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, TEXT_MAP, aliased, field,
+};
+use super::mesh_definition::{CONNECT, PROXY};
+
+const PORT: GoType = GoType::Integer("int", 0, u16::MAX as i128);
+
+/// A service as the catalog and transactions take it.
+pub(super) static CATALOG_SERVICE: Struct = Struct {
+    name: "NodeService",
+    go_type: "structs.NodeService",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("Kind", GoType::Text("structs.ServiceKind")),
+        field("ID", TEXT),
+        field("Service", TEXT),
+        field("Tags", TEXT_LIST),
+        field("Address", TEXT),
+        field("TaggedAddresses", GoType::Map("map[string]structs.ServiceAddress", &GoType::Struct(&CATALOG_ADDRESS))),
+        field("Meta", TEXT_MAP),
+        field("Port", PORT),
+        field("Weights", GoType::Struct(&WEIGHTS)),
+        field("EnableTagOverride", GoType::Bool),
+        field("Proxy", GoType::Struct(&PROXY)),
+        field("Connect", GoType::Struct(&CONNECT)),
+        field("CreateIndex", INDEX),
+        field("ModifyIndex", INDEX),
+    ],
+};
+
+static CATALOG_ADDRESS: Struct = Struct {
+    name: "ServiceAddress",
+    go_type: "structs.ServiceAddress",
+    decoding: Decoding::Inline,
+    fields: &[field("Address", TEXT), field("Port", PORT)],
+};
+
+static WEIGHTS: Struct = Struct {
+    name: "Weights",
+    go_type: "structs.Weights",
+    decoding: Decoding::Inline,
+    fields: &[field("Passing", INT), field("Warning", INT)],
+};
+
+static AGENT_ADDRESS: Struct = Struct {
+    name: "ServiceAddress",
+    go_type: "structs.ServiceAddress",
+    decoding: Decoding::Inline,
+    fields: &[field("Address", TEXT), field("Port", INT)],
+};
+
+/// Fields of a check. The arguments are those that differ between checks of services and standalone checks.
+macro_rules! check_fields {
+    ($($first:expr),*) => {
+        &[
+            $($first,)*
+            field("Name", TEXT),
+            field("Status", TEXT),
+            field("Notes", TEXT),
+            aliased("ServiceID", &["service_id"], TEXT),
+            aliased("ScriptArgs", &["args", "script_args"], TEXT_LIST),
+            field("HTTP", TEXT),
+            field("Header", TEXT_LIST_MAP),
+            field("Method", TEXT),
+            field("Body", TEXT),
+            field("TCP", TEXT),
+            field("UDP", TEXT),
+            field("Interval", GoType::Duration),
+            field("Timeout", GoType::Duration),
+            field("TTL", GoType::Duration),
+            aliased("DockerContainerID", &["docker_container_id"], TEXT),
+            field("Shell", TEXT),
+            field("GRPC", TEXT),
+            field("GRPCUseTLS", GoType::Bool),
+            aliased("TLSSkipVerify", &["tls_skip_verify"], GoType::Bool),
+            field("AliasNode", TEXT),
+            field("AliasService", TEXT),
+            aliased("DeregisterCriticalServiceAfter", &["deregister_critical_service_after"], GoType::Duration),
+            field("OutputMaxSize", INT),
+            field("SuccessBeforePassing", INT),
+            field("FailuresBeforeCritical", INT),
+        ]
+    };
+}
+
+static SERVICE_CHECK: Struct = Struct {
+    name: "CheckType",
+    go_type: "structs.CheckType",
+    decoding: Decoding::Separate,
+    fields: check_fields!(field("CheckID", GoType::Text("types.CheckID"))),
+};
+
+/// A standalone check. Go decodes it, like a service, to an anonymous struct.
+pub(super) static AGENT_CHECK: Struct = Struct {
+    name: "",
+    go_type: "structs.CheckDefinition",
+    decoding: Decoding::Separate,
+    fields: check_fields!(field("ID", GoType::Text("types.CheckID")), field("Token", TEXT)),
+};
+
+/// A service as an agent takes it.
+pub(super) static AGENT_SERVICE: Struct = Struct {
+    name: "",
+    go_type: "structs.ServiceDefinition",
+    decoding: Decoding::Separate,
+    fields: &[
+        field("ID", TEXT),
+        field("Name", TEXT),
+        field("Kind", GoType::Text("structs.ServiceKind")),
+        field("Tags", TEXT_LIST),
+        field("Address", TEXT),
+        aliased(
+            "TaggedAddresses",
+            &["tagged_addresses"],
+            GoType::Map("map[string]structs.ServiceAddress", &GoType::Struct(&AGENT_ADDRESS)),
+        ),
+        field("Meta", TEXT_MAP),
+        field("Port", INT),
+        field("Check", GoType::Struct(&SERVICE_CHECK)),
+        field("Checks", GoType::List("structs.CheckTypes", &GoType::Struct(&SERVICE_CHECK))),
+        field("Weights", GoType::Struct(&WEIGHTS)),
+        field("Token", TEXT),
+        aliased("EnableTagOverride", &["enable_tag_override"], GoType::Bool),
+        field("Proxy", GoType::Struct(&PROXY)),
+        field("Connect", GoType::Struct(&CONNECT)),
+    ],
+};

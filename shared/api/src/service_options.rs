@@ -1,0 +1,83 @@
+//! The fields of a service that the agent only passes on: from a request, a configuration file or an archive to the
+//! state, and from there to every response. Each is one row here; `extending.md` has the other steps.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// A row has the field, its name in Consul's services, and its name in `/v1/catalog/service/…`.
+/// Its attributes apply to those two forms.
+macro_rules! service_options {
+    ($($(#[$attribute:meta])* $field:ident: $type:ty = $name:literal, $joined_name:literal;)*) => {
+        /// Serialized as the state and configuration files have it: by the names of the fields, without defaults.
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default)]
+        pub struct ServiceOptions {
+            $(#[serde(skip_serializing_if = "is_default")] pub $field: $type,)*
+        }
+
+        /// For `#[serde(flatten, with)]` in a service of Consul, as JSON or MessagePack.
+        #[derive(Serialize, Deserialize)]
+        #[serde(remote = "ServiceOptions")]
+        pub struct InService {
+            $($(#[$attribute])* #[serde(rename = $name, default)] $field: $type,)*
+        }
+
+        /// The same for a service that is joined with its node.
+        #[derive(Serialize, Deserialize)]
+        #[serde(remote = "ServiceOptions")]
+        pub struct InServiceNode {
+            $($(#[$attribute])* #[serde(rename = $joined_name, default)] $field: $type,)*
+        }
+
+        impl ServiceOptions {
+            /// Takes them from a service of Consul. A null, or a value of another type, counts as absent.
+            pub fn from_consul(service: &Map<String, Value>) -> Self {
+                Self {
+                    $($field: service.get($name).and_then(|value| <$type>::deserialize(value).ok()).unwrap_or_default(),)*
+                }
+            }
+        }
+    };
+}
+
+service_options! {
+    /// Anti-entropy keeps the tags that others changed in the catalog.
+    enable_tag_override: bool = "EnableTagOverride", "ServiceEnableTagOverride";
+}
+
+impl ServiceOptions {
+    /// The fields as a service of Consul has them.
+    pub fn to_consul(&self) -> Map<String, Value> {
+        match InService::serialize(self, serde_json::value::Serializer) {
+            Ok(Value::Object(fields)) => fields,
+            other => unreachable!("a struct of plain values is an object, not {other:?}"),
+        }
+    }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_form_has_its_names() {
+        let given = json!({"ID": "web", "EnableTagOverride": true});
+        let options = ServiceOptions::from_consul(given.as_object().expect("an object"));
+        assert_eq!(json!(options), json!({"enable_tag_override": true}));
+        assert_eq!(options.to_consul()["EnableTagOverride"], true);
+        let joined = InServiceNode::serialize(&options, serde_json::value::Serializer).expect("an object");
+        assert_eq!(joined["ServiceEnableTagOverride"], true);
+    }
+
+    #[test]
+    fn defaults_are_shown_to_consuls_clients_and_not_stored() {
+        let options = ServiceOptions::from_consul(json!({"EnableTagOverride": null}).as_object().expect("an object"));
+        assert_eq!((json!(options), &options.to_consul()["EnableTagOverride"]), (json!({}), &json!(false)));
+    }
+}
