@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 
-use super::keyring::{KEYS_MAX, Key, Keyring};
+use super::keyring::{KEYS_MAX, Key, KeySizeError, Keyring};
 use super::log_lines::{self, Scope};
 use super::serf_events::QueryError;
 use super::{Gossip, QueryParams, keyring_file};
@@ -53,7 +53,8 @@ impl KeyOperations {
         });
         match outcome {
             Ok(()) => KeyReply { succeeded: true, ..KeyReply::default() },
-            Err(reason) => {
+            Err(error) => {
+                let reason = error.to_string();
                 log_lines::key_query_failed(self.scope, &reason);
                 failure(&reason)
             }
@@ -61,12 +62,9 @@ impl KeyOperations {
     }
 
     /// Writes the file first: a key that is in use must survive a restart.
-    fn replace(&self, keys: Vec<Key>) -> Result<(), String> {
+    fn replace(&self, keys: Vec<Key>) -> Result<(), ChangeError> {
         if let Some(file) = &self.file {
-            keyring_file::save(file, &keys).map_err(|error| {
-                let source = std::error::Error::source(&error).map(|source| format!(": {source}"));
-                format!("{error}{}", source.unwrap_or_default())
-            })?;
+            keyring_file::save(file, &keys).map_err(ChangeError::Save)?;
         }
         self.keyring.replace(keys);
         Ok(())
@@ -98,25 +96,40 @@ fn failure(message: &str) -> KeyReply {
     KeyReply { message: message.to_owned(), ..KeyReply::default() }
 }
 
-/// Applies the action to a list of keys; none when nothing changes. The error texts are memberlist's.
-fn apply(keys: &[Key], action: KeyAction, bytes: &[u8]) -> Result<Option<Vec<Key>>, String> {
+/// Why the keys stay as they are. The texts are memberlist's.
+#[derive(Debug, thiserror::Error)]
+enum ChangeError {
+    #[error(transparent)]
+    Size(#[from] KeySizeError),
+    #[error("the keyring holds {KEYS_MAX} keys already, remove one first")]
+    Full,
+    #[error("Requested key is not in the keyring")]
+    Unknown,
+    #[error("Removing the primary key is not allowed")]
+    Primary,
+    #[error("{0}{source}", source = std::error::Error::source(.0).map(|source| format!(": {source}")).unwrap_or_default())]
+    Save(keyring_file::KeyringError),
+}
+
+/// Applies the action to a list of keys; none when nothing changes.
+fn apply(keys: &[Key], action: KeyAction, bytes: &[u8]) -> Result<Option<Vec<Key>>, ChangeError> {
     let at = keys.iter().position(|key| key.as_bytes() == bytes);
     let mut keys = keys.to_vec();
     match (action, at) {
         (KeyAction::List, _) | (KeyAction::Install, Some(_)) | (KeyAction::Use, Some(0)) => return Ok(None),
         (KeyAction::Install, None) => {
-            let key = Key::new(bytes).map_err(|error| error.to_string())?;
+            let key = Key::new(bytes)?;
             if keys.len() >= KEYS_MAX {
-                return Err(format!("the keyring holds {KEYS_MAX} keys already, remove one first"));
+                return Err(ChangeError::Full);
             }
             keys.push(key);
         }
-        (KeyAction::Use, None) => return Err("Requested key is not in the keyring".to_owned()),
+        (KeyAction::Use, None) => return Err(ChangeError::Unknown),
         (KeyAction::Use, Some(at)) => {
             let key = keys.remove(at);
             keys.insert(0, key);
         }
-        (KeyAction::Remove, Some(0)) => return Err("Removing the primary key is not allowed".to_owned()),
+        (KeyAction::Remove, Some(0)) => return Err(ChangeError::Primary),
         (KeyAction::Remove, None) => return Ok(None),
         (KeyAction::Remove, Some(at)) => {
             keys.remove(at);
@@ -217,7 +230,7 @@ mod tests {
     #[track_caller]
     fn check(before: &[u8], action: KeyAction, key: &[u8], expected: Result<Option<&[u8]>, &str>) {
         let expected = expected.map(|ring_of| ring_of.map(ring)).map_err(str::to_owned);
-        assert_eq!(apply(&ring(before), action, key), expected, "{action:?}");
+        assert_eq!(apply(&ring(before), action, key).map_err(|error| error.to_string()), expected, "{action:?}");
     }
 
     #[test]

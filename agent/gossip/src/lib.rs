@@ -269,6 +269,7 @@ impl Gossip {
         let resolved = match resolve::resolve(text, self.local.port()).await {
             Ok(resolved) => resolved,
             Err(error) => {
+                let error = format!("Failed to resolve {text}: {error}");
                 log_lines::resolve_failed(self.scope, &error);
                 joined.errors.push(error);
                 return joined;

@@ -8,16 +8,25 @@ use super::tcp::StreamFailure;
 /// Limit on the addresses of one name.
 const ADDRESSES_MAX: usize = 64;
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ResolveError {
+    #[error("missing ']' in address")]
+    Bracket,
+    #[error("strconv.ParseUint: parsing \"{text}\": {reason}")]
+    Port { text: String, reason: &'static str },
+    #[error("lookup {host}{server}: no such host")]
+    NoSuchHost { host: String, server: String },
+}
+
 /// `text` is `host`, `host:port`, `[v6]:port` or a bare IPv6 address.
-pub(super) async fn resolve(text: &str, default_port: u16) -> Result<Vec<SocketAddr>, String> {
-    let failed = |reason: String| format!("Failed to resolve {text}: {reason}");
-    let (host, port) = split(text, default_port).map_err(failed)?;
+pub(super) async fn resolve(text: &str, default_port: u16) -> Result<Vec<SocketAddr>, ResolveError> {
+    let (host, port) = split(text, default_port)?;
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
     if host.is_empty() {
         // Go reports an empty host without a lookup.
-        return Err(failed("lookup : no such host".to_owned()));
+        return Err(ResolveError::NoSuchHost { host: String::new(), server: String::new() });
     }
     match tokio::net::lookup_host((host, port)).await {
         Ok(found) => {
@@ -29,13 +38,13 @@ pub(super) async fn resolve(text: &str, default_port: u16) -> Result<Vec<SocketA
             }
             Ok(addresses)
         }
-        Err(_) => Err(failed(format!("lookup {host}{}: no such host", name_server().await))),
+        Err(_) => Err(ResolveError::NoSuchHost { host: host.to_owned(), server: name_server().await }),
     }
 }
 
-fn split(text: &str, default_port: u16) -> Result<(&str, u16), String> {
+fn split(text: &str, default_port: u16) -> Result<(&str, u16), ResolveError> {
     if let Some(rest) = text.strip_prefix('[') {
-        let (host, port) = rest.split_once(']').ok_or("missing ']' in address")?;
+        let (host, port) = rest.split_once(']').ok_or(ResolveError::Bracket)?;
         return Ok((host, port.strip_prefix(':').map_or(Ok(default_port), to_port)?));
     }
     match text.split_once(':') {
@@ -45,13 +54,13 @@ fn split(text: &str, default_port: u16) -> Result<(&str, u16), String> {
     }
 }
 
-fn to_port(text: &str) -> Result<u16, String> {
+fn to_port(text: &str) -> Result<u16, ResolveError> {
     text.parse().map_err(|error: std::num::ParseIntError| {
         let reason = match error.kind() {
             std::num::IntErrorKind::PosOverflow => "value out of range",
             _ => "invalid syntax",
         };
-        format!("strconv.ParseUint: parsing \"{text}\": {reason}")
+        ResolveError::Port { text: text.to_owned(), reason }
     })
 }
 
@@ -93,7 +102,7 @@ mod tests {
 
     #[track_caller]
     fn check(text: &str, expected: Result<(&str, u16), &str>) {
-        assert_eq!(split(text, 8301), expected.map_err(str::to_owned));
+        assert_eq!(split(text, 8301).map_err(|error| error.to_string()), expected.map_err(str::to_owned));
     }
 
     #[test]

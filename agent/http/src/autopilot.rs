@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     fn parse(body: &[u8]) -> Result<AutopilotFields, String> {
-        to_fields(&decode::parse(body, &CONFIGURATION)?)
+        to_fields(&decode::parse(body, &CONFIGURATION).map_err(|error| error.to_string())?)
     }
 
     #[track_caller]

@@ -5,6 +5,8 @@
 use agent_gossip::ForceLeaveError;
 use axum::http::StatusCode;
 
+use super::go_json::error::JsonError;
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("method {0} not allowed")]
@@ -168,6 +170,12 @@ pub(super) enum Error {
     ForceLeave(#[from] ForceLeaveError),
     #[error(transparent)]
     Backend(#[from] agent_backend::Error),
+}
+
+impl From<JsonError> for Error {
+    fn from(error: JsonError) -> Self {
+        Self::DecodeBody(error.to_string())
+    }
 }
 
 impl Error {

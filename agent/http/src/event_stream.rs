@@ -34,7 +34,7 @@ pub(super) fn open(
 ) -> Response {
     let (filter, start) = match parse_params(pairs, headers) {
         Ok(params) => params,
-        Err(text) => return (StatusCode::BAD_REQUEST, text).into_response(),
+        Err(error) => return (StatusCode::BAD_REQUEST, error.to_string()).into_response(),
     };
     let since = match start {
         Start::Snapshot => None,
@@ -109,7 +109,21 @@ impl EventStream {
     }
 }
 
-fn parse_params(pairs: &[(String, String)], headers: &HeaderMap) -> Result<(Filter, Start), String> {
+#[derive(Debug, thiserror::Error)]
+enum ParameterError {
+    #[error("unknown kind {0:?}: use {kinds}", kinds = KINDS.join(", "))]
+    Kind(String),
+    #[error("invalid level {0:?}: use TRACE, DEBUG, INFO, WARN or ERROR")]
+    Level(String),
+    #[error("invalid past {0:?}: use a number of events")]
+    Past(String),
+    #[error("invalid {name} {text:?}: {cause}")]
+    EventId { name: &'static str, text: String, cause: <EventId as std::str::FromStr>::Err },
+    #[error("past cannot be used with since or Last-Event-ID")]
+    PastAndSince,
+}
+
+fn parse_params(pairs: &[(String, String)], headers: &HeaderMap) -> Result<(Filter, Start), ParameterError> {
     let mut kinds = BTreeSet::new();
     let mut level = Level::Info;
     let mut node = None;
@@ -122,15 +136,11 @@ fn parse_params(pairs: &[(String, String)], headers: &HeaderMap) -> Result<(Filt
                 }
             }
             "level" => {
-                level = value
-                    .parse()
-                    .map_err(|()| format!("invalid level {value:?}: use TRACE, DEBUG, INFO, WARN or ERROR"))?;
+                level = value.parse().map_err(|()| ParameterError::Level(value.clone()))?;
             }
             "node" => node = Some(value.clone()),
             "since" => since = Some(parse_event_id("since", value)?),
-            "past" => {
-                past = Some(value.parse().map_err(|_| format!("invalid past {value:?}: use a number of events"))?)
-            }
+            "past" => past = Some(value.parse().map_err(|_| ParameterError::Past(value.clone()))?),
             _ => {}
         }
     }
@@ -144,20 +154,17 @@ fn parse_params(pairs: &[(String, String)], headers: &HeaderMap) -> Result<(Filt
         (None, None) => Start::Snapshot,
         (Some(id), None) => Start::After(id),
         (None, Some(count)) => Start::Past(count),
-        (Some(_), Some(_)) => return Err("past cannot be used with since or Last-Event-ID".to_owned()),
+        (Some(_), Some(_)) => return Err(ParameterError::PastAndSince),
     };
     Ok((Filter { kinds, level, node, own_only: false }, start))
 }
 
-fn parse_kind(text: &str) -> Result<&'static str, String> {
-    KINDS
-        .into_iter()
-        .find(|kind| *kind == text)
-        .ok_or_else(|| format!("unknown kind {text:?}: use {}", KINDS.join(", ")))
+fn parse_kind(text: &str) -> Result<&'static str, ParameterError> {
+    KINDS.into_iter().find(|kind| *kind == text).ok_or_else(|| ParameterError::Kind(text.to_owned()))
 }
 
-fn parse_event_id(name: &str, text: &str) -> Result<EventId, String> {
-    text.parse().map_err(|error| format!("invalid {name} {text:?}: {error}"))
+fn parse_event_id(name: &'static str, text: &str) -> Result<EventId, ParameterError> {
+    text.parse().map_err(|cause| ParameterError::EventId { name, text: text.to_owned(), cause })
 }
 
 #[cfg(test)]
@@ -167,7 +174,7 @@ mod tests {
     #[track_caller]
     fn check(query: &[(&str, &str)], expected: Result<(&[&str], Level), &str>) {
         let pairs: Vec<_> = query.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-        let result = parse_params(&pairs, &HeaderMap::new());
+        let result = parse_params(&pairs, &HeaderMap::new()).map_err(|error| error.to_string());
         match (result, expected) {
             (Ok((filter, _)), Ok((kinds, level))) => {
                 assert_eq!(filter.kinds.into_iter().collect::<Vec<_>>(), kinds);

@@ -170,7 +170,8 @@ mod tests {
     #[test]
     fn key_is_read_from_the_body() {
         let check = |body: &str, expected: Result<&str, &str>| {
-            let read = decode::parse(body.as_bytes(), &BODY).map(|body| body.text("Key"));
+            let read =
+                decode::parse(body.as_bytes(), &BODY).map(|body| body.text("Key")).map_err(|error| error.to_string());
             assert_eq!(read, expected.map(str::to_owned).map_err(str::to_owned), "{body}");
         };
         check(r#"{"kEY":"a","Token":"x","RelayFactor":5,"LocalOnly":false}"#, Ok("a"));

@@ -49,7 +49,7 @@ pub(super) async fn create(mut request: ApiRequest) -> Result<Response, ErrorRes
     let body = request.take_json(BODY_BYTES_MAX).await?;
     let fields = match &*body {
         b"" => Fields::default(),
-        body => decode::parse(body, &SESSION).map_err(Error::DecodeBody)?,
+        body => decode::parse(body, &SESSION).map_err(Error::from)?,
     };
     request.check_datacenter()?;
     let node = node_of(&fields, &request.context.node_name).map_err(|error| request.as_leader_error(error))?;

@@ -94,7 +94,7 @@ pub(super) struct Transaction {
 pub(super) type Parsed = Result<TxnOp, String>;
 
 pub(super) fn parse(body: &[u8], datacenter: &str) -> Result<Transaction, Error> {
-    let list = parse_list(body, &OPERATIONS).map_err(Error::ParseBody)?;
+    let list = parse_list(body, &OPERATIONS).map_err(|error| Error::ParseBody(error.to_string()))?;
     if list.len() > OPERATIONS_MAX {
         return Err(Error::TooManyOperations { count: list.len(), limit: OPERATIONS_MAX });
     }

@@ -24,23 +24,34 @@ pub struct Permissions {
     mode: Option<u32>,
 }
 
+/// Consul: the texts.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PermissionsError {
+    #[error("failed to look up user {0}: user: unknown user {0}")]
+    User(String),
+    #[error("invalid group specified: {0}")]
+    Group(String),
+    #[error("invalid mode specified: {0}")]
+    Mode(String),
+}
+
 impl Permissions {
-    /// Looks up the names of the configuration. The error has Consul's text.
-    pub fn resolve(configured: &UnixSockets) -> Result<Self, String> {
+    /// Looks up the names of the configuration.
+    pub fn resolve(configured: &UnixSockets) -> Result<Self, PermissionsError> {
         let UnixSockets { user, group, mode } = configured;
-        let id = |text: &str, find: &dyn Fn(&str) -> Option<u32>, refused: &dyn Fn(&str) -> String| match text {
+        let id = |text: &str, find: &dyn Fn(&str) -> Option<u32>, refused: fn(String) -> PermissionsError| match text {
             "" => Ok(None),
-            text => text.parse().ok().or_else(|| find(text)).map(Some).ok_or_else(|| refused(text)),
+            text => text.parse().ok().or_else(|| find(text)).map(Some).ok_or_else(|| refused(text.to_owned())),
         };
         let find_user = |name: &str| User::from_name(name).ok().flatten().map(|user| user.uid.as_raw());
         let find_group = |name: &str| Group::from_name(name).ok().flatten().map(|group| group.gid.as_raw());
         let octal = |text: &str| u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
         Ok(Self {
-            user: id(user, &find_user, &|text| format!("failed to look up user {text}: user: unknown user {text}"))?,
-            group: id(group, &find_group, &|text| format!("invalid group specified: {text}"))?,
+            user: id(user, &find_user, PermissionsError::User)?,
+            group: id(group, &find_group, PermissionsError::Group)?,
             mode: match mode.as_str() {
                 "" => None,
-                text => Some(octal(text).ok_or_else(|| format!("invalid mode specified: {text}"))?),
+                text => Some(octal(text).ok_or_else(|| PermissionsError::Mode(text.to_owned()))?),
             },
         })
     }
@@ -132,7 +143,7 @@ mod tests {
 
     fn resolve(user: &str, group: &str, mode: &str) -> Result<Permissions, String> {
         let [user, group, mode] = [user, group, mode].map(str::to_owned);
-        Permissions::resolve(&UnixSockets { user, group, mode })
+        Permissions::resolve(&UnixSockets { user, group, mode }).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -46,7 +46,7 @@ pub(crate) async fn translate(mut request: ApiRequest) -> Result<Response, Error
 pub(crate) async fn authorize(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let body = request.take_json(BODY_BYTES_MAX).await?;
     let failed = |reason| Error::BadRequest(format!("Failed to decode request body: {reason}"));
-    let questions = parse_list(&body, &QUESTIONS).map_err(failed)?;
+    let questions = parse_list(&body, &QUESTIONS).map_err(|error| failed(error.to_string()))?;
     if questions.len() > QUESTIONS_MAX {
         let text = format!("Refusing to process more than {QUESTIONS_MAX} authorizations at once");
         return Err(Error::BadRequest(text).into());

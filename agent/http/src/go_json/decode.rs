@@ -7,10 +7,10 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
-use shared_go::quote::Quoted;
 
+use super::error::JsonError;
 pub(crate) use super::fields::Fields;
-use super::parser::{self, Json};
+use super::parser::{self, Json, OutOfRange};
 use crate::error::Error;
 use crate::request::ApiRequest;
 
@@ -90,11 +90,11 @@ pub(crate) async fn read_body(
         Error::ValueTooLarge { .. } | Error::BodyTooLarge(_) => Error::DefinitionTooLarge(bytes_max),
         other => other,
     })?;
-    parse(&body, target).map_err(Error::DecodeBody)
+    Ok(parse(&body, target)?)
 }
 
 /// Parses the first value of a body. Go ignores what follows it.
-pub(crate) fn parse(body: &[u8], target: &'static Struct) -> Result<Fields, String> {
+pub(crate) fn parse(body: &[u8], target: &'static Struct) -> Result<Fields, JsonError> {
     let json = parser::first_value(body)?;
     let root = FieldPath::default();
     // Go decodes null to an empty struct.
@@ -102,7 +102,7 @@ pub(crate) fn parse(body: &[u8], target: &'static Struct) -> Result<Fields, Stri
 }
 
 /// Parses a list of structs like [`parse`].
-pub(crate) fn parse_list(body: &[u8], target: &'static GoType) -> Result<Vec<Fields>, String> {
+pub(crate) fn parse_list(body: &[u8], target: &'static GoType) -> Result<Vec<Fields>, JsonError> {
     let mut decoder = Decoder::default();
     let root = FieldPath::default();
     let list = decoder.decode_value(parser::first_value(body)?, target, &root)?;
@@ -130,11 +130,11 @@ impl FieldPath<'_> {
 #[derive(Default)]
 struct Decoder {
     /// The first type error or unknown name. Decoding continues after it.
-    first_error: Option<String>,
+    first_error: Option<JsonError>,
 }
 
 /// An `Err` stops decoding and takes precedence over [`Decoder::first_error`]. None for absent values.
-type Decoded = Result<Option<Value>, String>;
+type Decoded = Result<Option<Value>, JsonError>;
 
 impl Decoder {
     fn decode_separately(json: Json, target: &'static Struct, path: &FieldPath<'_>) -> Decoded {
@@ -150,7 +150,7 @@ impl Decoder {
             (GoType::Bytes, Json::List(list)) => {
                 let byte = |value: Option<Value>| value.and_then(|value| u8::try_from(value.as_u64()?).ok());
                 let bytes = list.into_iter().map(|one| Ok(byte(self.decode_value(one, &BYTE, path)?).unwrap_or(0)));
-                Some(STANDARD.encode(bytes.collect::<Result<Vec<u8>, String>>()?).into())
+                Some(STANDARD.encode(bytes.collect::<Result<Vec<u8>, JsonError>>()?).into())
             }
             (GoType::Bool, Json::Bool(value)) => Some(value.into()),
             (GoType::Integer(name, min, max), Json::Number(literal)) => {
@@ -166,16 +166,17 @@ impl Decoder {
             (GoType::Duration, Json::Text(text)) => Some(text.into()),
             (GoType::Duration, _) => None,
             (GoType::StrictDuration, json) => Some(parse_strict_duration(json)?.into()),
-            (GoType::Any, json) => json
-                .into_value()
-                .map_or_else(|literal| self.mismatch(&format!("number {literal}"), "float64", path), Some),
+            (GoType::Any, json) => json.into_value().map_or_else(
+                |OutOfRange { literal }| self.mismatch(&format!("number {literal}"), "float64", path),
+                Some,
+            ),
             (GoType::List(_, of), Json::List(list)) => {
                 let decoded = list.into_iter().map(|one| self.decode_element(one, of, path));
                 Some(Value::Array(decoded.collect::<Result<_, _>>()?))
             }
             (GoType::Map(_, of), Json::Object(map)) => {
                 let decoded = map.into_iter().map(|(name, one)| Ok((name, self.decode_element(one, of, path)?)));
-                Some(Value::Object(decoded.collect::<Result<_, String>>()?))
+                Some(Value::Object(decoded.collect::<Result<_, JsonError>>()?))
             }
             (GoType::Struct(target), json) if target.decoding == Decoding::Inline => {
                 self.decode_struct(json, target, path)?
@@ -186,7 +187,7 @@ impl Decoder {
     }
 
     /// Null elements of lists and maps become Go's zero value.
-    fn decode_element(&mut self, json: Json, of: &'static GoType, path: &FieldPath<'_>) -> Result<Value, String> {
+    fn decode_element(&mut self, json: Json, of: &'static GoType, path: &FieldPath<'_>) -> Result<Value, JsonError> {
         Ok(self.decode_value(json, of, path)?.unwrap_or_else(|| match of {
             GoType::Text(_) => Value::String(String::new()),
             GoType::Float => 0.0.into(),
@@ -204,7 +205,7 @@ impl Decoder {
         for (key, json) in members {
             let Some((name, of)) = target.find(&key) else {
                 if target.decoding != Decoding::Lenient {
-                    self.first_error.get_or_insert_with(|| format!("json: unknown field {}", Quoted(&key)));
+                    self.first_error.get_or_insert_with(|| JsonError::UnknownField(key));
                 }
                 continue;
             };
@@ -226,15 +227,11 @@ impl Decoder {
         Ok(Some(Value::Object(decoded)))
     }
 
-    fn mismatch(&mut self, actual: &str, expected: &str, path: &FieldPath<'_>) -> Option<Value> {
+    fn mismatch(&mut self, actual: &str, expected: &'static str, path: &FieldPath<'_>) -> Option<Value> {
+        let actual = actual.to_owned();
         self.first_error.get_or_insert_with(|| match path.struct_name {
-            Some(name) => {
-                format!(
-                    "json: cannot unmarshal {actual} into Go struct field {name}.{} of type {expected}",
-                    path.text()
-                )
-            }
-            None => format!("json: cannot unmarshal {actual} into Go value of type {expected}"),
+            Some(name) => JsonError::FieldType { actual, field: format!("{name}.{}", path.text()), expected },
+            None => JsonError::BodyType { actual, expected },
         });
         None
     }
@@ -276,7 +273,7 @@ fn fold_case(name: &str) -> impl Iterator<Item = char> {
 
 impl Field {
     /// Moves values from aliases to the field's name, and parses a duration unless an error was found before.
-    fn finish(&self, decoded: &mut Map<String, Value>, is_valid: bool) -> Result<(), String> {
+    fn finish(&self, decoded: &mut Map<String, Value>, is_valid: bool) -> Result<(), JsonError> {
         for alias in self.aliases {
             let Some(value) = decoded.remove(*alias) else { continue };
             if decoded.get(self.name).is_none_or(agent_config::is_off) {
@@ -305,28 +302,27 @@ fn to_nanos(number: f64) -> i64 {
 }
 
 /// Parses a duration in Go's notation to nanoseconds.
-fn parse_duration(text: &str) -> Result<i64, String> {
+fn parse_duration(text: &str) -> Result<i64, JsonError> {
     let (sign, magnitude) = text.strip_prefix('-').map_or((1, text), |magnitude| (-1, magnitude));
-    let invalid = || format!("time: invalid duration \"{text}\"");
+    let invalid = || JsonError::Duration(text.to_owned());
     if sign < 0 && (magnitude.is_empty() || magnitude.starts_with('+')) {
         return Err(invalid());
     }
-    // The error quotes the text without its sign, Go's with it.
     let magnitude = shared_go::duration::parse(magnitude)
-        .map_err(|error| error.to_string().replace(&format!("{magnitude:?}"), &format!("\"{text}\"")))?;
+        .map_err(|cause| JsonError::DurationSyntax { text: text.to_owned(), cause })?;
     i64::try_from(magnitude.as_nanos()).map(|nanos| sign * nanos).map_err(|_| invalid())
 }
 
-fn parse_strict_duration(json: Json) -> Result<i64, String> {
+fn parse_strict_duration(json: Json) -> Result<i64, JsonError> {
     let (literal, reason) = match json {
         Json::Text(text) => return parse_duration(&text),
         Json::Number(literal) => match parser::parse_float(&literal) {
             Some(number) => return Ok(to_nanos(number)),
             None => (literal, "value out of range"),
         },
-        other => (other.into_value().map_or_else(|literal| literal, |value| value.to_string()), "invalid syntax"),
+        other => (other.into_value().map_or_else(|number| number.literal, |value| value.to_string()), "invalid syntax"),
     };
-    Err(format!("strconv.ParseFloat: parsing {}: {reason}", Quoted(&literal)))
+    Err(JsonError::Float { literal, reason })
 }
 
 #[cfg(test)]
@@ -389,7 +385,7 @@ mod tests {
 
     #[track_caller]
     fn refused(body: &str, expected: &str) {
-        assert_eq!(parse(body.as_bytes(), &T), Err(expected.to_owned()), "{body}");
+        assert_eq!(parse(body.as_bytes(), &T).map_err(|error| error.to_string()), Err(expected.to_owned()), "{body}");
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //! The result is a tree that keeps number literals, and the order and duplicates of object members.
 
 use serde_json::Value;
-use shared_go::quote::Quoted;
+
+use super::error::JsonError;
 
 /// Maximum nesting depth.
 const DEPTH_MAX: usize = 128;
@@ -24,6 +25,12 @@ pub(super) enum Json {
     Object(Vec<(String, Self)>),
 }
 
+/// A number that no float can hold.
+#[derive(Debug, PartialEq)]
+pub(super) struct OutOfRange {
+    pub(super) literal: String,
+}
+
 impl Json {
     /// Go's name of the type.
     pub(super) fn kind(&self) -> &'static str {
@@ -37,21 +44,21 @@ impl Json {
         }
     }
 
-    /// Converts to `serde_json`. The error is the literal of a number that is out of range.
-    pub(super) fn into_value(self) -> Result<Value, String> {
+    /// Converts to `serde_json`.
+    pub(super) fn into_value(self) -> Result<Value, OutOfRange> {
         Ok(match self {
             Self::Null => Value::Null,
             Self::Bool(value) => value.into(),
             Self::Number(literal) => {
                 let whole = literal.parse::<i64>().ok().map(Value::from);
                 let number = whole.or_else(|| parse_float(&literal).map(Value::from));
-                number.ok_or(literal)?
+                number.ok_or(OutOfRange { literal })?
             }
             Self::Text(text) => text.into(),
             Self::List(list) => Value::Array(list.into_iter().map(Self::into_value).collect::<Result<_, _>>()?),
             Self::Object(fields) => {
                 let fields = fields.into_iter().map(|(name, value)| Ok((name, value.into_value()?)));
-                Value::Object(fields.collect::<Result<_, String>>()?)
+                Value::Object(fields.collect::<Result<_, OutOfRange>>()?)
             }
         })
     }
@@ -63,9 +70,9 @@ pub(super) fn parse_float(literal: &str) -> Option<f64> {
 }
 
 /// Parses the first value. Like Go, ignores what follows it.
-pub(super) fn first_value(body: &[u8]) -> Result<Json, String> {
+pub(super) fn first_value(body: &[u8]) -> Result<Json, JsonError> {
     if body.trim_ascii().is_empty() {
-        return Err("EOF".to_owned());
+        return Err(JsonError::Empty);
     }
     Scanner { rest: body, depth: 0, objects: 0, values: 0 }.value()
 }
@@ -79,18 +86,18 @@ struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     /// Returns the next byte without consuming it.
-    fn peek(&self) -> Result<u8, String> {
-        self.rest.first().copied().ok_or_else(|| "unexpected EOF".to_owned())
+    fn peek(&self) -> Result<u8, JsonError> {
+        self.rest.first().copied().ok_or(JsonError::Truncated)
     }
 
-    fn next(&mut self) -> Result<u8, String> {
+    fn next(&mut self) -> Result<u8, JsonError> {
         let byte = self.peek()?;
         self.rest = &self.rest[1..];
         Ok(byte)
     }
 
     /// Consumes white space and returns the byte after it.
-    fn next_token(&mut self) -> Result<u8, String> {
+    fn next_token(&mut self) -> Result<u8, JsonError> {
         loop {
             match self.next()? {
                 b' ' | b'\t' | b'\r' | b'\n' => {}
@@ -99,12 +106,12 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn value(&mut self) -> Result<Json, String> {
+    fn value(&mut self) -> Result<Json, JsonError> {
         let before = self.rest;
         self.values += 1;
         match self.next_token()? {
-            _ if self.values > VALUES_MAX => Err(format!("the body has more than {VALUES_MAX} JSON values")),
-            b'{' if self.objects == OBJECTS_MAX => Err(format!("the body has more than {OBJECTS_MAX} JSON objects")),
+            _ if self.values > VALUES_MAX => Err(JsonError::TooMany { limit: VALUES_MAX, what: "values" }),
+            b'{' if self.objects == OBJECTS_MAX => Err(JsonError::TooMany { limit: OBJECTS_MAX, what: "objects" }),
             token @ (b'{' | b'[') if self.depth == DEPTH_MAX => Err(invalid(token, "exceeded max depth")),
             b'{' => self.nested(Self::object),
             b'[' => self.nested(Self::list),
@@ -121,14 +128,14 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn nested(&mut self, read: fn(&mut Self) -> Result<Json, String>) -> Result<Json, String> {
+    fn nested(&mut self, read: fn(&mut Self) -> Result<Json, JsonError>) -> Result<Json, JsonError> {
         self.depth += 1;
         let value = read(self)?;
         self.depth -= 1;
         Ok(value)
     }
 
-    fn object(&mut self) -> Result<Json, String> {
+    fn object(&mut self) -> Result<Json, JsonError> {
         self.objects += 1;
         let mut fields = Vec::new();
         let mut token = self.next_token()?;
@@ -152,7 +159,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn list(&mut self) -> Result<Json, String> {
+    fn list(&mut self) -> Result<Json, JsonError> {
         let mut list = Vec::new();
         let before = self.rest;
         if self.next_token()? == b']' {
@@ -170,7 +177,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Invalid UTF-8 and unpaired surrogates become U+FFFD.
-    fn string(&mut self) -> Result<String, String> {
+    fn string(&mut self) -> Result<String, JsonError> {
         let mut bytes = Vec::new();
         loop {
             let is_plain = |byte: &u8| *byte >= 0x20 && !matches!(byte, b'"' | b'\\');
@@ -188,7 +195,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn escaped(&mut self) -> Result<char, String> {
+    fn escaped(&mut self) -> Result<char, JsonError> {
         Ok(match self.next()? {
             b'b' => '\u{8}',
             b'f' => '\u{c}',
@@ -214,7 +221,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// The four hexadecimal digits of a `\\u` escape.
-    fn utf16_unit(&mut self) -> Result<u16, String> {
+    fn utf16_unit(&mut self) -> Result<u16, JsonError> {
         let mut unit = 0;
         for _ in 0..4 {
             let byte = self.next()?;
@@ -225,17 +232,17 @@ impl<'a> Scanner<'a> {
         Ok(unit)
     }
 
-    fn literal(&mut self, word: &str) -> Result<(), String> {
+    fn literal(&mut self, word: &'static str) -> Result<(), JsonError> {
         for expected in word.chars().skip(1) {
             let byte = self.next()?;
             if char::from(byte) != expected {
-                return Err(invalid(byte, &format!("in literal {word} (expecting '{expected}')")));
+                return Err(JsonError::Literal { byte, word, expected });
             }
         }
         Ok(())
     }
 
-    fn number(&mut self, first: u8) -> Result<(), String> {
+    fn number(&mut self, first: u8) -> Result<(), JsonError> {
         let first = if first == b'-' { self.next()? } else { first };
         match first {
             b'0' => {}
@@ -257,7 +264,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// At least one digit.
-    fn digit(&mut self, place: &str) -> Result<(), String> {
+    fn digit(&mut self, place: &'static str) -> Result<(), JsonError> {
         let byte = self.next()?;
         if !byte.is_ascii_digit() {
             return Err(invalid(byte, place));
@@ -281,26 +288,25 @@ fn lossy(bytes: &[u8]) -> String {
     bytes.utf8_chunks().map(one).collect()
 }
 
-/// Go's error for an unexpected byte, which it shows as the character with that code.
-fn invalid(byte: u8, place: &str) -> String {
-    let shown = match byte {
-        b'\'' => "\\'".to_owned(),
-        b'"' => "\"".to_owned(),
-        byte => Quoted(char::from(byte).encode_utf8(&mut [0; 4])).to_string().trim_matches('"').to_owned(),
-    };
-    format!("invalid character '{shown}' {place}")
+fn invalid(byte: u8, place: &'static str) -> JsonError {
+    JsonError::Invalid { byte, place }
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
-    use super::{Json, first_value};
+    use super::{Json, OutOfRange, first_value};
 
     #[test]
     fn syntax_errors_have_gos_text() {
-        let check =
-            |text: &str, expected: &str| assert_eq!(first_value(text.as_bytes()), Err(expected.to_owned()), "{text}");
+        let check = |text: &str, expected: &str| {
+            assert_eq!(
+                first_value(text.as_bytes()).map_err(|error| error.to_string()),
+                Err(expected.to_owned()),
+                "{text}"
+            )
+        };
         check("", "EOF");
         check(" \n", "EOF");
         let cuts = ["{", "{\"a\"", "{\"a\":", "{\"a\":1", "{\"a\":1,", "[", "[1", "\"a", "\"\\", "\"\\u1", "tru", "-"];
@@ -326,13 +332,16 @@ mod tests {
         check("1e+x", "invalid character 'x' in exponent of numeric literal");
         check(&"[".repeat(100_000), "invalid character '[' exceeded max depth");
         check(&"{\"a\":".repeat(100_000), "invalid character '{' exceeded max depth");
-        assert_eq!(first_value(b"\xff"), Err("invalid character 'ÿ' looking for beginning of value".to_owned()));
+        assert_eq!(
+            first_value(b"\xff").map_err(|error| error.to_string()),
+            Err("invalid character 'ÿ' looking for beginning of value".to_owned())
+        );
     }
 
     #[test]
     fn first_value_is_parsed_as_by_go() {
         let check = |text: &[u8], expected: serde_json::Value| {
-            assert_eq!(first_value(text).and_then(Json::into_value), Ok(expected), "{}", String::from_utf8_lossy(text));
+            assert_eq!(first_value(text).map(Json::into_value), Ok(Ok(expected)), "{}", String::from_utf8_lossy(text));
         };
         check(
             br#" {"a": [1, -0.5e-3, "x\n\/", true, false, null, {}, []]} x"#,
@@ -344,6 +353,6 @@ mod tests {
         check(br#""\ud800 \ud800\u0041 \ude00""#, json!("\u{fffd} \u{fffd}A \u{fffd}"));
         check(b"\"a\xff\xe2\x82b\"", json!("a\u{fffd}\u{fffd}\u{fffd}b"));
         assert_eq!(first_value(b"[ 1e3]"), Ok(Json::List(vec![Json::Number("1e3".to_owned())])));
-        assert_eq!(first_value(b"1e999").and_then(Json::into_value), Err("1e999".to_owned()));
+        assert_eq!(first_value(b"1e999").map(Json::into_value), Ok(Err(OutOfRange { literal: "1e999".to_owned() })));
     }
 }

@@ -105,7 +105,7 @@ impl Recovery {
     }
 }
 
-fn refuse(dir: &Path, why: &str) -> OpenError {
+fn refuse(dir: &Path, why: &(impl std::fmt::Display + ?Sized)) -> OpenError {
     OpenError::Refused(format!(
         "recovery failed with {}: {why}; nothing was changed. Correct that file ({EXPLANATION} beside it shows its \
          form) or remove it, then start the agent again",
@@ -157,7 +157,12 @@ async fn read_batch(log: &mut LogStore, from: u64, end: u64) -> io::Result<Vec<E
 }
 
 /// The file has no names: known servers keep theirs, and the leader learns the others.
-fn to_membership(listed: &[ListedServer], own: ServerId, name: &str, old: &[RaftPeer]) -> Result<Membership, String> {
+fn to_membership(
+    listed: &[ListedServer],
+    own: ServerId,
+    name: &str,
+    old: &[RaftPeer],
+) -> Result<Membership, impl std::error::Error + use<>> {
     let name_of = |server: &ListedServer| {
         let id = server.id.to_string();
         let old = old.iter().find(|peer| peer.id == id).map(|peer| peer.node.clone());
@@ -168,7 +173,7 @@ fn to_membership(listed: &[ListedServer], own: ServerId, name: &str, old: &[Raft
     };
     let voters = listed.iter().filter(|server| server.is_voter).map(|server| ServerId::from(server.id)).collect();
     let nodes: BTreeMap<_, _> = listed.iter().map(node).collect();
-    Membership::new(vec![voters], nodes).map_err(|error| error.to_string())
+    Membership::new(vec![voters], nodes)
 }
 
 /// Writes `peers.info.json` whenever the configuration changes, until `tasks` end.

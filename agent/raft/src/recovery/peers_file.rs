@@ -28,50 +28,67 @@ pub(crate) struct ListedServer {
     pub(crate) is_voter: bool,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PeersFileError {
+    #[error("invalid JSON array: {0}")]
+    Json(serde_json::Error),
+    #[error("invalid server {value}: {cause}")]
+    Server { value: serde_json::Value, cause: serde_json::Error },
+    #[error("invalid server ID \"{0}\": it has to be a UUID")]
+    Id(String),
+    #[error("invalid address \"{address}\" of server {id}: it has to be an IP address and port")]
+    Address { address: String, id: Uuid },
+    #[error(
+        "{address} has no \"id\", which may be left out only for addresses in the current configuration ({current})"
+    )]
+    NoId { address: String, current: String },
+    #[error("server {0} is in it twice")]
+    ServerTwice(Uuid),
+    #[error("address {0} is in it twice")]
+    AddressTwice(String),
+    #[error("it has no voter, and at least one is needed")]
+    NoVoter,
+    #[error("it does not have this server, {0}")]
+    LacksThisServer(Uuid),
+}
+
 /// Returns the new configuration, or why `text` is refused. `own` is this server. `current` is the current
 /// configuration, which the form with addresses alone takes the IDs from.
-pub(crate) fn parse(text: &str, own: Uuid, current: &[RaftPeer]) -> Result<Vec<ListedServer>, String> {
-    let all: Vec<serde_json::Value> =
-        serde_json::from_str(text).map_err(|error| format!("invalid JSON array: {error}"))?;
+pub(crate) fn parse(text: &str, own: Uuid, current: &[RaftPeer]) -> Result<Vec<ListedServer>, PeersFileError> {
+    let all: Vec<serde_json::Value> = serde_json::from_str(text).map_err(PeersFileError::Json)?;
     let listed: Vec<ListedServer> = all.iter().map(|one| parse_server(one, current)).collect::<Result<_, _>>()?;
     let (mut ids, mut addresses) = (BTreeSet::new(), BTreeSet::new());
     for server in &listed {
         if !ids.insert(server.id) {
-            return Err(format!("server {} is in it twice", server.id));
+            return Err(PeersFileError::ServerTwice(server.id));
         }
         if !addresses.insert(&server.address) {
-            return Err(format!("address {} is in it twice", server.address));
+            return Err(PeersFileError::AddressTwice(server.address.clone()));
         }
     }
     if !listed.iter().any(|server| server.is_voter) {
-        return Err("it has no voter, and at least one is needed".to_owned());
+        return Err(PeersFileError::NoVoter);
     }
     if !ids.contains(&own) {
-        return Err(format!("it does not have this server, {own}"));
+        return Err(PeersFileError::LacksThisServer(own));
     }
     Ok(listed)
 }
 
-fn parse_server(value: &serde_json::Value, current: &[RaftPeer]) -> Result<ListedServer, String> {
+fn parse_server(value: &serde_json::Value, current: &[RaftPeer]) -> Result<ListedServer, PeersFileError> {
     if let Some(address) = value.as_str() {
         let peer = current.iter().find(|peer| peer.address == address);
         let id = peer.and_then(|peer| peer.id.parse().ok()).ok_or_else(|| {
             let current = current.iter().map(|peer| peer.address.as_str()).collect::<Vec<_>>().join(", ");
-            format!(
-                "{address} has no \"id\", which may be left out only for addresses in the current configuration \
-                 ({current})"
-            )
+            PeersFileError::NoId { address: address.to_owned(), current }
         })?;
         return Ok(ListedServer { id, address: address.to_owned(), is_voter: true });
     }
-    let record: ServerRecord =
-        serde_json::from_value(value.clone()).map_err(|error| format!("invalid server {value}: {error}"))?;
-    let id = record.id.parse().map_err(|_| format!("invalid server ID \"{}\": it has to be a UUID", record.id))?;
+    let record: ServerRecord = serde_json::from_value(value.clone())
+        .map_err(|cause| PeersFileError::Server { value: value.clone(), cause })?;
+    let id = record.id.parse().map_err(|_| PeersFileError::Id(record.id.clone()))?;
     if record.address.parse::<SocketAddr>().is_err() {
-        return Err(format!(
-            "invalid address \"{}\" of server {id}: it has to be an IP address and port",
-            record.address
-        ));
+        return Err(PeersFileError::Address { address: record.address, id });
     }
     Ok(ListedServer { id, address: record.address, is_voter: !record.non_voter })
 }
@@ -148,7 +165,7 @@ mod tests {
     }
 
     fn read(text: &str) -> Result<Vec<ListedServer>, String> {
-        parse(text, Uuid::from_u128(1), &peers())
+        parse(text, Uuid::from_u128(1), &peers()).map_err(|error| error.to_string())
     }
 
     fn listed(id: u128, address: &str, is_voter: bool) -> ListedServer {
@@ -208,6 +225,6 @@ mod tests {
         let example =
             EXPLANATION.split_once("\n[\n").and_then(|(_, rest)| rest.split_once("\n]\n")).expect("an example").0;
         let own = "5c3bf3b5-1f2b-4d8c-9a63-0d6a51f5c1a1".parse().expect("an ID");
-        assert_eq!(parse(&format!("[{example}]"), own, &[]).map(|all| all.len()), Ok(2));
+        assert_eq!(parse(&format!("[{example}]"), own, &[]).map(|all| all.len()).ok(), Some(2));
     }
 }

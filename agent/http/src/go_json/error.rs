@@ -1,0 +1,45 @@
+//! Why a JSON body is refused, with the texts of Go.
+
+use shared_go::quote::Quoted;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum JsonError {
+    #[error("EOF")]
+    Empty,
+    #[error("unexpected EOF")]
+    Truncated,
+    #[error("invalid character '{}' {place}", shown(*.byte))]
+    Invalid { byte: u8, place: &'static str },
+    #[error("invalid character '{}' in literal {word} (expecting '{expected}')", shown(*.byte))]
+    Literal { byte: u8, word: &'static str, expected: char },
+    #[error("the body has more than {limit} JSON {what}")]
+    TooMany { limit: usize, what: &'static str },
+    #[error("json: unknown field {}", Quoted(.0))]
+    UnknownField(String),
+    #[error("json: cannot unmarshal {actual} into Go value of type {expected}")]
+    BodyType { actual: String, expected: &'static str },
+    /// `field` begins with the name of its struct.
+    #[error("json: cannot unmarshal {actual} into Go struct field {field} of type {expected}")]
+    FieldType { actual: String, field: String, expected: &'static str },
+    #[error("time: invalid duration \"{0}\"")]
+    Duration(String),
+    /// `cause` quotes the text without its sign, Go's error with it.
+    #[error("{}", with_sign(.text, .cause))]
+    DurationSyntax { text: String, cause: shared_go::duration::ParseError },
+    #[error("strconv.ParseFloat: parsing {}: {reason}", Quoted(.literal))]
+    Float { literal: String, reason: &'static str },
+}
+
+/// Go shows a byte as the character with that code.
+fn shown(byte: u8) -> String {
+    match byte {
+        b'\'' => "\\'".to_owned(),
+        b'"' => "\"".to_owned(),
+        byte => Quoted(char::from(byte).encode_utf8(&mut [0; 4])).to_string().trim_matches('"').to_owned(),
+    }
+}
+
+fn with_sign(text: &str, cause: &shared_go::duration::ParseError) -> String {
+    let magnitude = text.strip_prefix('-').unwrap_or(text);
+    cause.to_string().replace(&format!("{magnitude:?}"), &format!("\"{text}\""))
+}
