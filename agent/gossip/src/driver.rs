@@ -5,12 +5,13 @@
 //! reader is slow: the watch of members always has the current state.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::clock;
 use agent_runtime::sockets::Datagrams;
 use agent_runtime::tasks::Tasks;
-use agent_runtime::{clock, partition};
 use agent_swim::codec::kind;
 use agent_swim::key_query::KeyAction;
 use agent_swim::name::Name;
@@ -48,6 +49,7 @@ pub(super) struct DriverParts {
     pub(super) serf_events: SerfEventSender,
     pub(super) udp: Datagrams,
     pub(super) listener: TcpListener,
+    pub(super) local: IpAddr,
     pub(super) members: watch::Sender<Arc<Vec<MemberState>>>,
     pub(super) stats: watch::Sender<Stats>,
     pub(super) member_events: mpsc::Sender<MemberEvent>,
@@ -70,6 +72,8 @@ pub(super) struct Driver {
     /// Replies to streams that peers opened.
     stream_replies: BTreeMap<StreamId, oneshot::Sender<Vec<u8>>>,
     stream_events: mpsc::Sender<StreamEvent>,
+    /// The address that the sockets are bound to.
+    local: IpAddr,
     has_left: bool,
     traffic: Traffic,
     decrypt_failures: Arc<DecryptFailureLog>,
@@ -90,6 +94,7 @@ impl Driver {
         };
         tasks.spawn("gossip-listen", listen(parts.listener, context, tasks.clone()));
         let mut driver = Self {
+            local: parts.local,
             swim: parts.swim,
             scope: parts.scope,
             keyring: parts.keyring,
@@ -145,9 +150,6 @@ impl Driver {
         for _ in 0..PACKETS_PER_TURN {
             // Either no packet is left, or the error is about a packet that we sent earlier.
             let Ok((length, from)) = self.udp.try_recv_from(buffer) else { return };
-            if partition::is_blocked(from.ip()) {
-                continue;
-            }
             self.traffic.udp_received.increment(length as u64);
             if buffer[..length].first() == Some(&kind::LABEL) {
                 metrics::counter!(LABELLED).increment(1);
@@ -193,9 +195,6 @@ impl Driver {
 
     async fn perform(&mut self, out: &mut Output) {
         for Packet { to, bytes } in out.packets.drain(..) {
-            if partition::is_blocked(to.ip()) {
-                continue;
-            }
             let sealed = self.keyring.encrypt_packet(bytes);
             // A packet that cannot be sent counts as lost.
             if let Ok(sent) = self.udp.send_to(&sealed, to).await {
@@ -204,11 +203,11 @@ impl Driver {
         }
         for dial in out.dials.drain(..) {
             let (events, keyring, token) = (self.stream_events.clone(), Arc::clone(&self.keyring), self.tasks.token());
-            let traffic = self.traffic.clone();
+            let (local, traffic) = (self.local, self.traffic.clone());
             self.tasks.spawn("gossip-dial", async move {
                 tokio::select! {
                     () = token.cancelled() => {}
-                    () = run_dial(dial, &keyring, &traffic, events) => {}
+                    () = run_dial(local, dial, &keyring, &traffic, events) => {}
                 }
             });
         }

@@ -191,6 +191,7 @@ impl Gossip {
             keyring: Arc::clone(&keyring),
             udp,
             listener,
+            local: bound.ip(),
             members: members_sender,
             stats: stats_sender,
             member_events,

@@ -46,7 +46,7 @@ impl Gossip {
 
     async fn answers_at(&self, name: &str, to: SocketAddr) -> bool {
         let ping = self.keyring.encrypt_stream(Message::Ping(Ping { seq: 1, node: name, source: None }).to_bytes());
-        let answer = exchange(to, &ping, PING_TIMEOUT, &self.keyring, &Traffic::new(self.pool)).await;
+        let answer = exchange(self.local.ip(), to, &ping, PING_TIMEOUT, &self.keyring, &Traffic::new(self.pool)).await;
         answer.is_ok_and(|answer| {
             matches!(StreamMessage::read(&answer.bytes), Ok(StreamMessage::Bare(Message::Ack { .. })))
         })
@@ -60,10 +60,16 @@ impl Gossip {
         };
         let empty_state = stream::push_pull(false, std::iter::empty(), &[]);
         let traffic = Traffic::new(self.pool);
-        let received =
-            exchange(to, &self.keyring.encrypt_stream(empty_state), PREFLIGHT_TIMEOUT, &self.keyring, &traffic)
-                .await
-                .map_err(|failure| JoinError::Unreachable(dial_text(to, &failure)))?;
+        let received = exchange(
+            self.local.ip(),
+            to,
+            &self.keyring.encrypt_stream(empty_state),
+            PREFLIGHT_TIMEOUT,
+            &self.keyring,
+            &traffic,
+        )
+        .await
+        .map_err(|failure| JoinError::Unreachable(dial_text(to, &failure)))?;
         // Other responses are reported by the join itself.
         let Ok(StreamMessage::PushPull(theirs)) = StreamMessage::read(&received.bytes) else { return Ok(()) };
         let living = theirs.members.iter().filter(|(_, state)| matches!(state, State::Alive | State::Suspect));

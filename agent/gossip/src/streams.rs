@@ -2,12 +2,12 @@
 //!
 //! Each task reports to the pool's task with a [`StreamEvent`], because only that task may call the state machine.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use agent_runtime::connection_limit::ConnectionLimit;
+use agent_runtime::sockets;
 use agent_runtime::tasks::Tasks;
-use agent_runtime::{partition, sockets};
 use agent_swim::query::ReplyTo;
 use agent_swim::stream::error as error_message;
 use agent_swim::{Dial, DialId, StreamId};
@@ -52,8 +52,15 @@ pub(super) enum StreamEvent {
 }
 
 /// Opens a stream, sends a message and waits for the answer.
-pub(super) async fn run_dial(dial: Dial, keyring: &Keyring, traffic: &Traffic, events: mpsc::Sender<StreamEvent>) {
-    let event = match exchange(dial.to, &keyring.encrypt_stream(dial.bytes), dial.limit, keyring, traffic).await {
+pub(super) async fn run_dial(
+    local: IpAddr,
+    dial: Dial,
+    keyring: &Keyring,
+    traffic: &Traffic,
+    events: mpsc::Sender<StreamEvent>,
+) {
+    let event = match exchange(local, dial.to, &keyring.encrypt_stream(dial.bytes), dial.limit, keyring, traffic).await
+    {
         Ok(received) => StreamEvent::DialAnswered { dial: dial.id, received },
         Err(failure) => {
             let reason = dial_text(dial.to, &failure);
@@ -108,7 +115,6 @@ pub(super) async fn listen(listener: TcpListener, context: StreamContext, tasks:
 
 async fn serve(mut stream: TcpStream, from: SocketAddr, id: StreamId, context: &StreamContext) {
     let StreamContext { keyring, traffic, events, .. } = context;
-    partition::wait_until_unblocked(from.ip()).await;
     let received = match read_message(&mut stream, keyring, traffic, &traffic.large_requests).await {
         Ok(received) => received,
         Err(failure) => {

@@ -1,11 +1,10 @@
 //! Gossip over TCP: one message in each direction, limited in time and size, because any host may connect.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_runtime::partition;
 use agent_swim::codec::kind;
 use agent_swim::stream::{Scan, decompress_message, decompress_within};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -40,8 +39,9 @@ impl StreamFailure {
     }
 }
 
-/// Connects, sends a message and reads the response.
+/// Connects, sends a message and reads the response. `local` is the address that this agent is bound to.
 pub(super) async fn exchange(
+    local: IpAddr,
     to: SocketAddr,
     bytes: &[u8],
     limit: Duration,
@@ -49,8 +49,9 @@ pub(super) async fn exchange(
     traffic: &Traffic,
 ) -> Result<Received, StreamFailure> {
     let attempt = async {
-        partition::wait_until_unblocked(to.ip()).await;
-        let mut stream = TcpStream::connect(to).await.map_err(StreamFailure::Connect)?;
+        // The kernel would choose 127.0.0.1 for all agents on loopback addresses.
+        let source = Some(local).filter(|local| local.is_loopback() && to.ip().is_loopback());
+        let mut stream = agent_runtime::sockets::connect(to, source).await.map_err(StreamFailure::Connect)?;
         // Nagle would hold back the last segment until earlier ones are acknowledged.
         stream.set_nodelay(true).map_err(StreamFailure::Exchange)?;
         traffic.tcp_connect.increment(1);

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use agent_runtime::tasks::Tasks;
-use agent_runtime::{clock, partition};
+use agent_runtime::{clock, sockets};
 use agent_tls::RpcClient;
 use agent_tls::handshake::explain;
 use bytes::{Bytes, BytesMut};
@@ -20,7 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use shared_time::Moment;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -117,8 +117,8 @@ impl Connection {
         let (token, calls) = (tasks.token(), Arc::clone(&shared));
         tasks.spawn("rpc client connection", async move {
             tokio::select! {
-                () = read_frames(read, address, &calls) => {}
-                () = write_frames(write, address, frames, &calls) => {}
+                () = read_frames(read, &calls) => {}
+                () = write_frames(write, frames, &calls) => {}
                 () = token.cancelled() => {}
             }
             calls.close();
@@ -299,12 +299,7 @@ pub(super) async fn open_stream(
     before_tls: &[u8],
 ) -> Result<Stream, DialError> {
     let failed = dial_error;
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.map_err(failed)?;
-    if let Some(source) = source.filter(|source| source.is_ipv4() == address.is_ipv4()) {
-        socket.bind(SocketAddr::new(source, 0)).map_err(failed)?;
-    }
-    partition::wait_until_unblocked(address.ip()).await;
-    let mut stream = socket.connect(address).await.map_err(failed)?;
+    let mut stream = sockets::connect(address, source).await.map_err(failed)?;
     set_socket_options(&stream).map_err(failed)?;
     match tls {
         None => Ok(Stream::Plain(stream)),
@@ -348,10 +343,9 @@ pub(super) fn set_socket_options(stream: &TcpStream) -> std::io::Result<()> {
 }
 
 /// Reads responses until the peer closes the connection or sends an invalid frame.
-async fn read_frames(read: ReadHalf, from: SocketAddr, shared: &Shared) {
+async fn read_frames(read: ReadHalf, shared: &Shared) {
     let mut frames = FramedRead::new(read, Codec);
     while let Some(frame) = frames.next().await {
-        partition::wait_until_unblocked(from.ip()).await;
         match frame {
             Ok(Frame::Reply { id, payload }) => shared.complete(id, CallOutcome::Reply(payload)),
             Ok(Frame::Refusal { id, refusal }) => shared.complete(id, CallOutcome::Refused(refusal)),
@@ -366,10 +360,9 @@ async fn read_frames(read: ReadHalf, from: SocketAddr, shared: &Shared) {
 }
 
 /// Writes requests until the last clone of the connection is dropped or the peer stops reading.
-async fn write_frames(mut write: WriteHalf, to: SocketAddr, mut frames: mpsc::Receiver<Outgoing>, shared: &Shared) {
+async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Outgoing>, shared: &Shared) {
     let mut bytes = BytesMut::new();
     while let Some(first) = frames.recv().await {
-        partition::wait_until_unblocked(to.ip()).await;
         let mut next = Some(first);
         while let Some(frame) = next {
             if !encode(frame, shared, &mut bytes) {

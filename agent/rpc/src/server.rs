@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use agent_runtime::connection_limit::{ConnectionLimit, ConnectionPermit};
 use agent_runtime::tasks::Tasks;
-use agent_runtime::{clock, partition, sockets};
+use agent_runtime::{clock, sockets};
 use agent_tls::{Certificates, Purpose, handshake};
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt};
@@ -137,7 +137,6 @@ struct AgentConnection {
 
 /// Performs the handshakes of TLS, if the peer begins with it, and of this protocol. None when one fails.
 async fn open(mut stream: TcpStream, peer: SocketAddr, server: &Server) -> Option<Opened> {
-    partition::wait_until_unblocked(peer.ip()).await;
     set_socket_options(&stream).ok()?;
     let is_tls = match handshake::first_byte(&stream).await? {
         CONSUL_TLS => stream.read_u8().await.is_ok(),
@@ -248,7 +247,7 @@ async fn serve_connection(opened: AgentConnection, peer: SocketAddr, server: &Se
     let (read, write) = stream.into_split();
     tokio::select! {
         () = read_frames(read, server, &connection) => {}
-        () = write_frames(write, peer, queued) => {}
+        () = write_frames(write, queued) => {}
     }
 }
 
@@ -278,7 +277,6 @@ impl Drop for ConnectionGuard<'_> {
 async fn read_frames(read: ReadHalf, server: &Server, connection: &Arc<ServerConnection>) {
     let mut frames = FramedRead::new(read, Codec);
     while let Some(frame) = frames.next().await {
-        partition::wait_until_unblocked(connection.peer.ip()).await;
         match frame {
             Ok(Frame::Request { id, service, left_ms, payload }) => {
                 let kib = u32::try_from(payload.len() >> 10).unwrap_or(u32::MAX).saturating_add(1);
@@ -394,10 +392,9 @@ impl ServerConnection {
 }
 
 /// Writes responses until the connection ends or the peer stops reading.
-async fn write_frames(mut write: WriteHalf, peer: SocketAddr, mut frames: mpsc::Receiver<Frame>) {
+async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Frame>) {
     let mut bytes = BytesMut::new();
     while let Some(first) = frames.recv().await {
-        partition::wait_until_unblocked(peer.ip()).await;
         let mut next = Some(first);
         while let Some(frame) = next {
             if Codec.encode(frame, &mut bytes).is_err() {

@@ -5,7 +5,6 @@ pub mod atomic_file;
 pub mod clock;
 pub mod connection_limit;
 pub mod output_tail;
-pub mod partition;
 pub mod sockets;
 pub mod subprocess;
 pub mod tasks;

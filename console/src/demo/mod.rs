@@ -1,9 +1,11 @@
 //! `console demo`: runs three servers and two clients on loopback addresses and shows them. Keys kill, pause, restart
-//! and isolate the nodes. `console agent` runs the built-in agent alone. The only file that uses the `agent` crate.
+//! and isolate the nodes. `console agent` runs the built-in agent alone. The only module that uses the `agent` crate.
 //!
 //! Each node is a child process of this program, so it can really be killed and paused. Nodes never outlive the demo:
 //! it kills them when it ends, and if it is killed itself, the kernel signals them. A node reads the addresses whose
 //! traffic it must drop from its standard input; only the demo holds the other end of that pipe.
+
+mod partition;
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
@@ -49,9 +51,7 @@ const LOG_LINES: usize = 12;
 pub(crate) fn run_agent(arguments: Vec<OsString>) -> ExitCode {
     let parent = std::env::var(PARENT).ok().and_then(|pid| pid.parse().ok()).and_then(Pid::from_raw);
     // Only nodes of a demo take partitions from standard input.
-    if parent.is_some()
-        && (!end_with_parent(parent) || agent_runtime::partition::follow_orders(std::io::stdin()).is_err())
-    {
+    if parent.is_some() && (!end_with_parent(parent) || partition::follow_orders(std::io::stdin()).is_err()) {
         return ExitCode::FAILURE;
     }
     let directory = parent.and_then(|_| std::env::var_os(DIRECTORY)).map(PathBuf::from);
