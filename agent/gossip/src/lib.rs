@@ -299,7 +299,7 @@ impl Gossip {
         let (reply, outcome) = oneshot::channel();
         let sent = self.requests.send(Request::Join { to, reply }).await;
         match (sent, outcome.await) {
-            (Ok(()), Ok(outcome)) => outcome.map_err(JoinError::Unreachable),
+            (Ok(()), Ok(outcome)) => outcome.map_err(|error| JoinError::Unreachable(error.to_string())),
             _ => Err(JoinError::Unreachable("the agent is stopping".to_owned())),
         }
     }

@@ -13,7 +13,7 @@ type Reply<T> = oneshot::Sender<T>;
 
 #[derive(Debug)]
 pub(super) enum Request {
-    Join { to: SocketAddr, reply: Reply<Result<(), String>> },
+    Join { to: SocketAddr, reply: Reply<Result<(), agent_swim::PushPullError>> },
     ForceLeave { name: String, prune: bool, unresponsive: bool, reply: Reply<Result<(), ForceLeaveRefusal>> },
     Leave { reply: Reply<()> },
     FireEvent { name: String, payload: Vec<u8>, reply: Reply<Result<(), FireEventRefusal>> },
@@ -40,7 +40,7 @@ pub struct PoolCoordinates {
 #[derive(Debug, Default)]
 pub(super) struct PendingReplies {
     last_id: OperationId,
-    joins: BTreeMap<OperationId, Reply<Result<(), String>>>,
+    joins: BTreeMap<OperationId, Reply<Result<(), agent_swim::PushPullError>>>,
     force_leaves: BTreeMap<OperationId, Reply<Result<(), ForceLeaveRefusal>>>,
     leaves: Vec<Reply<()>>,
     events: BTreeMap<OperationId, Reply<Result<(), FireEventRefusal>>>,

@@ -68,6 +68,8 @@ use shared_time::Moment;
 use timing::Timing;
 use user_event::{FireEventRefusal, UserEvent};
 
+pub use self::push_pull::PushPullError;
+
 /// memberlist's protocol versions min, max and current, then serf's.
 /// Consul: 1.8.7 reports 1 5 2 and 2 5 4.
 pub const VERSIONS: [u8; 6] = [1, 5, 2, 2, 5, 4];
@@ -184,7 +186,7 @@ pub enum Notice {
     Member(MemberEvent),
     JoinEnded {
         id: OperationId,
-        outcome: Result<(), String>,
+        outcome: Result<(), PushPullError>,
     },
     ForceLeaveEnded {
         id: OperationId,

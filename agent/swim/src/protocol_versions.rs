@@ -16,6 +16,17 @@ struct VersionRange {
     current: u8,
 }
 
+/// A member speaks a version that another does not. The text is memberlist's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Node '{name}' {what} version ({current}) is incompatible: [{min}, {max}]")]
+pub struct Incompatible {
+    name: String,
+    what: &'static str,
+    current: u8,
+    min: u8,
+    max: u8,
+}
+
 /// memberlist's protocol, then its delegate's, which is serf's.
 fn version_ranges(versions: [u8; 6]) -> [VersionRange; 2] {
     let [min, max, current, delegate_min, delegate_max, delegate_cur] = versions;
@@ -30,11 +41,11 @@ pub(super) fn is_compatible(versions: [u8; 6]) -> bool {
     })
 }
 
-/// Checks the members of a push/pull together with our own. The error text is memberlist's.
+/// Checks the members of a push/pull together with our own.
 pub(super) fn check<'a, K: Iterator<Item = &'a Member>>(
     received: &[(Alive<'_>, State)],
     known: impl Fn() -> K,
-) -> Result<(), String> {
+) -> Result<(), Incompatible> {
     let received = received.iter().map(|(member, state)| (member.node, version_ranges(member.versions), *state));
     let known = || known().map(|member| (&*member.name, version_ranges(member.versions), member.state));
     let mut shared = [VersionRange { min: 0, max: u8::MAX, current: 0 }; 2];
@@ -48,11 +59,8 @@ pub(super) fn check<'a, K: Iterator<Item = &'a Member>>(
     for (name, versions, _) in received.chain(known()).filter(|(_, _, state)| *state == State::Alive) {
         for ((shared, of_one), what) in shared.iter().zip(versions).zip(["protocol", "delegate protocol"]) {
             if of_one.current < shared.min || of_one.current > shared.max {
-                let VersionRange { min, max, .. } = shared;
-                return Err(format!(
-                    "Node '{name}' {what} version ({}) is incompatible: [{min}, {max}]",
-                    of_one.current
-                ));
+                let VersionRange { min, max, .. } = *shared;
+                return Err(Incompatible { name: name.to_owned(), what, current: of_one.current, min, max });
             }
         }
     }
@@ -91,7 +99,10 @@ mod tests {
                 (Alive { incarnation: 1, node, address, meta: &[], versions: *versions }, *state)
             })
             .collect();
-        assert_eq!(check(&members, std::iter::empty), expected.map_err(str::to_owned));
+        assert_eq!(
+            check(&members, std::iter::empty).map_err(|error| error.to_string()),
+            expected.map_err(str::to_owned)
+        );
     }
 
     #[test]

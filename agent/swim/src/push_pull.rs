@@ -37,10 +37,28 @@ pub(super) enum DialPurpose {
     },
 }
 
+/// Why no state was merged with a peer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PushPullError {
+    #[error("too many streams are open")]
+    Busy,
+    /// The driver's text for a failed connection.
+    #[error("{0}")]
+    Stream(String),
+    #[error("remote error: {0}")]
+    Remote(String),
+    #[error("the response is not a push/pull state")]
+    Malformed,
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+    #[error(transparent)]
+    Incompatible(#[from] protocol_versions::Incompatible),
+}
+
 impl Swim {
     pub(super) fn start_join(&mut self, id: OperationId, to: SocketAddr, out: &mut Output) {
         if !self.dial_push_pull(to, true, DialPurpose::Join { id }, out) {
-            let outcome = Err("too many streams are open".to_owned());
+            let outcome = Err(PushPullError::Busy);
             out.notices.push(Notice::JoinEnded { id, outcome });
         }
     }
@@ -150,10 +168,9 @@ impl Swim {
         }
         // Consul: a rejected peer gets our state nevertheless, and finds the reason by its own checks.
         let ours = self.local_state(false);
-        let merged =
-            outcome.map_err(|rejection| rejection.to_string()).and_then(|()| self.merge(now, theirs, false, out));
+        let merged = outcome.map_err(PushPullError::from).and_then(|()| self.merge(now, theirs, false, out));
         if let Err(reason) = merged {
-            out.notices.push(Notice::Log(LogEvent::MergeRejected { from, reason }));
+            out.notices.push(Notice::Log(LogEvent::MergeRejected { from, reason: reason.to_string() }));
         }
         ours
     }
@@ -173,12 +190,12 @@ impl Swim {
             Ok(StreamMessage::PushPull(theirs)) => {
                 let is_join = matches!(purpose, DialPurpose::Join { .. });
                 let outcome = if is_join { self.check_merge(now, &theirs.members, out) } else { Ok(()) };
-                outcome.map_err(|rejection| rejection.to_string()).and_then(|()| self.merge(now, &theirs, is_join, out))
+                outcome.map_err(PushPullError::from).and_then(|()| self.merge(now, &theirs, is_join, out))
             }
-            Ok(StreamMessage::Error(text)) => Err(format!("remote error: {text}")),
+            Ok(StreamMessage::Error(text)) => Err(PushPullError::Remote(text.to_string())),
             Ok(_) | Err(_) => {
                 self.counters.malformed += 1;
-                Err("the response is not a push/pull state".to_owned())
+                Err(PushPullError::Malformed)
             }
         };
         self.finish_dial(purpose, outcome, out);
@@ -194,12 +211,12 @@ impl Swim {
     ) {
         match self.dials.remove(&dial) {
             Some(DialPurpose::Ping { seq }) if refused => self.on_stream_refused(now, seq),
-            Some(purpose) => self.finish_dial(purpose, Err(reason), out),
+            Some(purpose) => self.finish_dial(purpose, Err(PushPullError::Stream(reason)), out),
             None => {}
         }
     }
 
-    fn finish_dial(&mut self, purpose: DialPurpose, outcome: Result<(), String>, out: &mut Output) {
+    fn finish_dial(&mut self, purpose: DialPurpose, outcome: Result<(), PushPullError>, out: &mut Output) {
         match (purpose, outcome) {
             (DialPurpose::Join { id }, outcome) => {
                 if outcome.is_ok() {
@@ -208,17 +225,23 @@ impl Swim {
                 out.notices.push(Notice::JoinEnded { id, outcome });
             }
             (DialPurpose::PushPull { with }, Err(reason)) => {
-                out.notices.push(Notice::Log(LogEvent::PushPullFailed { with, reason }));
+                out.notices.push(Notice::Log(LogEvent::PushPullFailed { with, reason: reason.to_string() }));
             }
             (DialPurpose::PushPull { .. } | DialPurpose::Reconnect | DialPurpose::Ping { .. }, _) => {}
         }
     }
 
     /// Merges a peer's state, or returns why it was rejected. `is_join`: the response to our own join.
-    fn merge(&mut self, now: Moment, theirs: &PushPull<'_>, is_join: bool, out: &mut Output) -> Result<(), String> {
+    fn merge(
+        &mut self,
+        now: Moment,
+        theirs: &PushPull<'_>,
+        is_join: bool,
+        out: &mut Output,
+    ) -> Result<(), PushPullError> {
         if let Err(reason) = protocol_versions::check(&theirs.members, || self.members.values()) {
             self.counters.merges_rejected += 1;
-            return Err(reason);
+            return Err(reason.into());
         }
         let me = Name::clone(&self.me);
         for (member, state) in &theirs.members {

@@ -40,8 +40,8 @@ pub fn replay(options: &Options) -> Result<ExitCode> {
         },
         _ => bail!("replay shows one recording"),
     };
-    let failed = |error: String| eyre!("{}: {error}", path.display());
-    let recording = Recording::open(&path).map_err(|error| failed(error.to_string()))?;
+    let failed = |error: recording::ReadError| eyre!("{}: {error}", path.display());
+    let recording = Recording::open(&path).map_err(|error| eyre!("{}: {error}", path.display()))?;
     let end = Seek { to: SeekTo::End, screen: Screen::Overview, leaders: false };
     let last = recording.chapter(end).map_err(failed)?;
     let ended_at = last.history.ended_at().unwrap_or_else(|| recording.start());

@@ -484,7 +484,9 @@ impl Console<'_> {
     /// Reads a part of the recording on another thread.
     fn seek(&mut self, seek: Seek) {
         let recordings = self.recordings.clone();
-        self.seeks.spawn_blocking(move || (seek, recording::read(&recordings, seek).map(Box::new)));
+        self.seeks.spawn_blocking(move || {
+            (seek, recording::read(&recordings, seek).map(Box::new).map_err(|error| error.to_string()))
+        });
     }
 
     fn apply_to_demo(&mut self, node: String, action: DemoAction) -> Result<()> {

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-pub use reader::{OpenError, Recording};
+pub use reader::{OpenError, ReadError, Recording};
 pub use recorder::{Recorder, record};
 pub use redact::Redactor;
 use serde::{Deserialize, Serialize};
@@ -82,12 +82,12 @@ pub fn own_directory() -> Option<PathBuf> {
 }
 
 /// Reads the part around a moment from the first path that holds a recording.
-pub fn read(paths: &[PathBuf], seek: Seek) -> Result<Chapter, String> {
-    let mut error = "no recorder has run on this machine".to_owned();
+pub fn read(paths: &[PathBuf], seek: Seek) -> Result<Chapter, ReadError> {
+    let mut error = ReadError::NoRecorder;
     for path in paths {
         match Recording::open(path) {
             Ok(recording) => return recording.chapter(seek),
-            Err(reason) => error = format!("{}: {reason}", path.display()),
+            Err(cause) => error = ReadError::Open { path: path.clone(), cause },
         }
     }
     Err(error)
@@ -113,9 +113,17 @@ fn public_address(agent: &Settings) -> String {
     agent.address.rsplit_once('@').map_or(agent.address.as_str(), |(_, host)| host).to_owned()
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LimitError {
+    #[error("{0:?} is no duration, such as 7d, 12h or 90m")]
+    Age(String),
+    #[error("{0:?} is no size of at least 1M, such as 500M or 2G")]
+    Size(String),
+}
+
 /// Parses a duration such as `7d`, `12h` or `90m`.
-pub fn parse_age(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is no duration, such as 7d, 12h or 90m");
+pub fn parse_age(text: &str) -> Result<Duration, LimitError> {
+    let wrong = || LimitError::Age(text.to_owned());
     let unit = text.chars().last().ok_or_else(wrong)?;
     let seconds = match unit {
         'd' => 86_400,
@@ -129,8 +137,8 @@ pub fn parse_age(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses a size such as `500M` or `2G`.
-pub fn parse_size(text: &str) -> Result<u64, String> {
-    let wrong = || format!("{text:?} is no size of at least 1M, such as 500M or 2G");
+pub fn parse_size(text: &str) -> Result<u64, LimitError> {
+    let wrong = || LimitError::Size(text.to_owned());
     let unit = text.chars().last().ok_or_else(wrong)?;
     let factor = match unit {
         'M' => 1 << 20,

@@ -30,6 +30,19 @@ const SCREEN: (u16, u16) = (120, 36);
 const EARLIER_EVENTS: usize = 50;
 const EARLIER_SEGMENTS_MAX: usize = 3;
 
+/// Why the part of a recording around a moment cannot be shown.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    #[error("no recorder has run on this machine")]
+    NoRecorder,
+    #[error("{path}: {cause}")]
+    Open { path: PathBuf, cause: OpenError },
+    #[error("{path}: {cause}")]
+    Segment { path: PathBuf, cause: io::Error },
+    #[error("there is no {side} event in the recording")]
+    NoEvent { side: &'static str },
+}
+
 /// Why a file or directory cannot be opened as a recording.
 #[derive(Debug)]
 pub enum OpenError {
@@ -119,7 +132,7 @@ impl Recording {
     }
 
     /// Reads the part of the recording that contains the moment.
-    pub fn chapter(&self, seek: Seek) -> Result<Chapter, String> {
+    pub fn chapter(&self, seek: Seek) -> Result<Chapter, ReadError> {
         let last = self.segments.len() - 1;
         let up_to = |at: WallTime| self.segments.partition_point(|(_, header)| header.start <= at).saturating_sub(1);
         let (candidates, at): (Vec<usize>, _) = match seek.to {
@@ -142,15 +155,15 @@ impl Recording {
             }
         }
         let side = if is_before { "earlier" } else { "later" };
-        Err(format!("there is no {side} event in the recording"))
+        Err(ReadError::NoEvent { side })
     }
 
     /// The state at the end of the recording, with the events of at least its last file.
-    pub fn last_model(&self) -> Result<Model, String> {
+    pub fn last_model(&self) -> Result<Model, ReadError> {
         Ok(self.read_model(self.segments.len() - 1)?.0)
     }
 
-    fn read(&self, segment: usize) -> Result<Chapter, String> {
+    fn read(&self, segment: usize) -> Result<Chapter, ReadError> {
         let (mut model, omitted) = self.read_model(segment)?;
         Ok(Chapter {
             history: std::mem::take(&mut model.history),
@@ -169,7 +182,7 @@ impl Recording {
     }
 
     /// Reads a segment, after the one before it.
-    fn read_model(&self, segment: usize) -> Result<(Model, Omitted), String> {
+    fn read_model(&self, segment: usize) -> Result<(Model, Omitted), ReadError> {
         let first = self.first_of(segment);
         let mut model = self.empty_model(segment);
         let mut start = Some(Start { retention: Retention::All, earlier: self.earlier_events(first, segment) });
@@ -181,7 +194,7 @@ impl Recording {
             if let Err(error) = read.map(|found| omitted = omitted.and(found))
                 && at == segment
             {
-                return Err(format!("{}: {error}", path.display()));
+                return Err(ReadError::Segment { path: path.clone(), cause: error });
             }
         }
         Ok((model, omitted))
