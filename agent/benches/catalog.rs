@@ -9,10 +9,11 @@
 
 use std::time::Duration;
 
+use agent_backend::calls::Read;
+use agent_backend::calls::health::ServiceHealth;
 use agent_http::render_instances;
 use agent_store::Store;
 use agent_store::command::{CheckFields, CheckStatus, NodeFields, Registration, ServiceFields};
-use agent_store::query::{Answer, Query};
 use shared_time::WallTime;
 
 #[global_allocator]
@@ -93,11 +94,11 @@ fn spent() -> Duration {
 }
 
 /// CPU time of one round.
-fn each(mut round: impl FnMut(&Query)) -> Duration {
+fn each(mut round: impl FnMut(&ServiceHealth)) -> Duration {
     let before = spent();
     for at in 0..ROUNDS {
         let service = format!("service-{:03}", at % NAMES);
-        round(&Query::ServiceHealth { service, tag: None, passing_only: false });
+        round(&ServiceHealth::of(service));
     }
     (spent() - before) / u32::try_from(ROUNDS).unwrap_or(u32::MAX)
 }
@@ -107,17 +108,14 @@ fn main() {
     let store = large();
     let taken = resident().saturating_sub(before);
     println!("{NODES} nodes, {} instances: {} MiB (budget 200)", NODES * INSTANCES, taken >> 20);
-    let found = each(|query| {
-        let (_, answer) = store.query(query);
-        assert!(matches!(answer, Answer::Health(rows) if rows.len() == 100));
-    });
+    let found = each(|query| assert_eq!(query.run(&store).len(), 100));
     println!("100 instances of a service out of the state: {} us", found.as_micros());
     let mut last = None;
-    let drawn = each(|query| last = render_instances(store.query(query).1));
+    let drawn = each(|query| last = render_instances(query.run(&store)));
     let last = last.unwrap_or_default();
     let rows: Vec<serde_json::Value> = serde_json::from_slice(&last).unwrap_or_default();
     assert_eq!(rows.len(), 100, "instances in the answer");
     println!("the same as {} bytes of JSON: {} us (budget 1000)", last.len(), drawn.as_micros());
-    let index = each(|query| assert!(store.index(query) > 1));
+    let index = each(|query| assert!(query.index(&store) > 1));
     println!("its index: {} ns", index.as_nanos());
 }

@@ -5,12 +5,12 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_store::Store;
 use agent_store::command::SessionBehavior;
 use agent_store::query::{
-    AclPolicy, AclQuery, AclRoleRow, AclTokenRow, Answer, AutopilotEntry, Check, KvEntry, Node, NodeHealth,
-    PreparedQuery, Query, Service, Session,
+    AclPolicy, AclRoleRow, AclTokenRow, AutopilotEntry, Check, KvEntry, Node, NodeHealth, PreparedQuery, Service,
+    Session,
 };
+use agent_store::{Store, Topic};
 use bytes::Bytes;
 
 use super::record::{self, Key, KeyEntry, Registration, TableIndex, Texts};
@@ -40,45 +40,21 @@ pub struct Export {
 
 impl Export {
     pub fn new(view: &Store) -> Self {
-        let mut export = Self {
-            last_index: 0,
-            nodes: Vec::new(),
-            sessions: Vec::new(),
-            keys: Vec::new(),
-            prepared_queries: Vec::new(),
-            autopilot: None,
-            acl_tokens: Vec::new(),
-            acl_policies: Vec::new(),
-            acl_roles: Vec::new(),
+        let all_keys = Topic::KvPrefix(String::new());
+        let topics = [Topic::Catalog, Topic::Sessions, all_keys, Topic::PreparedQueries, Topic::Autopilot, Topic::Acl];
+        Self {
+            last_index: topics.iter().map(|topic| view.index_of(topic)).fold(0, u64::max),
+            nodes: view.node_dump(),
+            sessions: view.sessions(),
+            keys: view.kv_entries(""),
+            prepared_queries: view.prepared_queries(),
+            autopilot: view.autopilot(),
+            acl_tokens: view.acl_tokens(None, None),
+            acl_policies: view.acl_policies(),
+            acl_roles: view.acl_roles(None),
             acl_bootstrap_index: view.acl_bootstrap_index(),
             unused: view.unused_records().cloned().collect(),
-        };
-        let queries = [
-            Query::NodeHealth { node: None },
-            Query::Sessions,
-            Query::KvList { prefix: String::new() },
-            Query::PreparedQueries,
-            Query::Autopilot,
-            Query::Acl(AclQuery::Tokens { policy: None, role: None }),
-            Query::Acl(AclQuery::Policies),
-            Query::Acl(AclQuery::Roles { policy: None }),
-        ];
-        for query in queries {
-            let (index, answer) = view.query(&query);
-            export.last_index = export.last_index.max(index);
-            match answer {
-                Answer::NodeHealth(nodes) => export.nodes = nodes,
-                Answer::Sessions(sessions) => export.sessions = sessions,
-                Answer::KvPairs(keys) => export.keys = keys,
-                Answer::PreparedQueries(queries) => export.prepared_queries = queries,
-                Answer::Autopilot(entry) => export.autopilot = entry,
-                Answer::AclTokens(tokens) => export.acl_tokens = tokens,
-                Answer::AclPolicies(policies) => export.acl_policies = policies,
-                Answer::AclRoles(roles) => export.acl_roles = roles,
-                other => unreachable!("the answer to {query:?} is {other:?}"),
-            }
         }
-        export
     }
 
     /// The index of the last change.

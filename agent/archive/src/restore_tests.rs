@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use agent_store::Store;
+use agent_store::Topic;
 use agent_store::command::{self, AclCommand, Command, KvCommand, Outcome, RestoreCommand};
-use agent_store::query::{AclQuery, Answer, Query};
 use agent_store::restore::PieceWriter;
 use shared_api::registration::UNREGISTERED_META;
 use shared_time::WallTime;
@@ -117,12 +117,12 @@ fn an_archive_of_consul_is_restored_and_saved_with_the_same_records() {
 #[test]
 fn the_restored_state_answers_and_a_snapshot_of_it_is_equal() {
     let (server, _) = restored();
-    let Answer::KvPairs(keys) = server.store.query(&Query::KvList { prefix: String::new() }).1 else { panic!("keys") };
+    let keys = server.store.kv_entries("");
     let keys: BTreeMap<_, _> = keys.iter().map(|entry| (&*entry.key, entry)).collect();
     assert_eq!(keys.keys().copied().collect::<Vec<_>>(), ["a", "empty", "lock"]);
-    let Answer::Sessions(sessions) = server.store.query(&Query::Sessions).1 else { panic!("sessions") };
+    let sessions = server.store.sessions();
     assert_eq!(keys["lock"].session, Some(sessions[0].fields.id));
-    let Answer::PreparedQueries(queries) = server.store.query(&Query::PreparedQueries).1 else { panic!("queries") };
+    let queries = server.store.prepared_queries();
     assert_eq!(queries.len(), 2);
     let mut dump = Vec::new();
     server.store.dump(&mut dump).expect("memory");
@@ -133,15 +133,9 @@ fn the_restored_state_answers_and_a_snapshot_of_it_is_equal() {
 fn a_restored_node_is_unregistered_until_its_agent_writes_it() {
     let unregistered = |store: &Store| {
         let meta = [(UNREGISTERED_META.to_owned(), String::new())].into();
-        let (index, answer) = store.query(&Query::OnNodes { meta, of: Box::new(Query::Nodes) });
-        let Answer::Nodes(nodes) = answer else { panic!("nodes") };
-        (index, nodes)
+        (store.index_of(&Topic::Nodes), store.nodes(&meta))
     };
-    let for_agent = |store: &Store, name: &str| match store.query(&Query::NodeHealth { node: Some(name.to_owned()) }).1
-    {
-        Answer::NodeHealth(mut found) => found.remove(0).node,
-        _ => panic!("a node"),
-    };
+    let for_agent = |store: &Store, name: &str| store.node_for_agent(name).expect("a node").node;
     let (mut server, _) = restored();
     let (index, all) = unregistered(&server.store);
     let node = all.iter().find(|node| for_agent(&server.store, &node.fields.name) != **node).expect("an agent");
@@ -153,7 +147,7 @@ fn a_restored_node_is_unregistered_until_its_agent_writes_it() {
     let (later, rest) = unregistered(&server.store);
     assert!(later > index && rest.len() == all.len() - 1 && !rest.contains(node));
     assert_eq!(for_agent(&server.store, &node.fields.name), *node);
-    assert_eq!(server.store.query(&Query::Nodes).1, Answer::Nodes(all));
+    assert_eq!(server.store.nodes(&BTreeMap::new()), all);
     server.restore(GENUINE);
     assert_eq!(unregistered(&server.store).1, rest, "a restore into a running cluster");
 }
@@ -162,22 +156,23 @@ fn a_restored_node_is_unregistered_until_its_agent_writes_it() {
 fn later_writes_have_higher_indexes_than_the_archive() {
     let (mut server, contents) = restored();
     assert!(contents.last_index > server.index, "the archive comes from a longer log");
-    let (restored_at, _) = server.store.query(&Query::KvGet { key: "a".to_owned() });
+    let key = Topic::KvKey("a".to_owned());
+    let restored_at = server.store.index_of(&key);
     assert!(restored_at > contents.last_index, "a waiting query sees the restore");
     server.apply(Command::Kv(KvCommand::Set { key: "a".to_owned(), value: "new".into(), flags: 0 }));
-    let (index, answer) = server.store.query(&Query::KvGet { key: "a".to_owned() });
+    let index = server.store.index_of(&key);
     assert!(index > restored_at);
-    assert!(matches!(answer, Answer::KvPair(Some(entry)) if entry.modify_index == index));
+    assert_eq!(server.store.kv_entry("a").map(|entry| entry.modify_index), Some(index));
     // An archive with lower indexes does not set them back.
     server.restore(GENUINE);
-    assert!(server.store.query(&Query::KvGet { key: "a".to_owned() }).0 > index);
+    assert!(server.store.index_of(&key) > index);
 }
 
 #[test]
 fn a_restore_takes_effect_whole_or_not_at_all() {
     let mut server = Server { store: Store::default(), index: 5 };
     server.apply(Command::Kv(KvCommand::Set { key: "own".to_owned(), value: "x".into(), flags: 0 }));
-    let before = server.store.query(&Query::KvList { prefix: String::new() });
+    let before = (server.store.kv_index(), server.store.kv_entries(""));
     let (first, second) = (Uuid::from_u128(1), Uuid::from_u128(2));
     let restore = |command| Command::Restore(command);
     let commit = |id, pieces| restore(RestoreCommand::Commit { id, pieces, checksum: 0, last_index: 9 });
@@ -196,11 +191,11 @@ fn a_restore_takes_effect_whole_or_not_at_all() {
     server.apply(restore(RestoreCommand::Begin { id: second }));
     refused(server.apply(piece(first, 0)));
     refused(server.apply(commit(second, 1)));
-    assert_eq!(server.store.query(&Query::KvList { prefix: String::new() }), before);
+    assert_eq!((server.store.kv_index(), server.store.kv_entries("")), before);
     server.apply(restore(RestoreCommand::Begin { id: second }));
     assert_eq!(server.apply(commit(second, 0)), Outcome::Done);
     assert_eq!(server.apply(commit(second, 0)), Outcome::Done, "a repeated commit changes nothing");
-    assert_eq!(server.store.query(&Query::KvList { prefix: String::new() }).1, Answer::KvPairs(Vec::new()));
+    assert_eq!(server.store.kv_entries(""), []);
 }
 
 /// Restores the access control of the archive as versions did that had none: as records without a use.
@@ -237,8 +232,8 @@ fn restored_by_an_earlier_version() -> Server {
 #[test]
 fn access_control_that_an_earlier_version_restored_takes_effect_once() {
     let mut server = restored_by_an_earlier_version();
-    let tokens = |server: &Server| server.store.query(&Query::Acl(AclQuery::Tokens { policy: None, role: None })).1;
-    assert_eq!(tokens(&server), Answer::AclTokens(Vec::new()));
+    let tokens = |server: &Server| server.store.acl_tokens(None, None);
+    assert_eq!(tokens(&server), []);
     let unused = server.store.unused_records().count();
     let adopted = adoption(&server.store).expect("access control");
     assert_eq!((adopted.tokens.len(), adopted.policies.len(), adopted.roles.len()), (3, 2, 1));
@@ -249,7 +244,7 @@ fn access_control_that_an_earlier_version_restored_takes_effect_once() {
     assert_eq!(server.store.unused_records().count(), unused - 10);
     assert_eq!(adoption(&server.store), None);
     // Two leaders may propose it.
-    let before = server.store.query(&Query::Acl(AclQuery::Policies));
+    let before = (server.store.acl_index(), server.store.acl_policies());
     server.apply(command());
-    assert_eq!(server.store.query(&Query::Acl(AclQuery::Policies)), before);
+    assert_eq!((server.store.acl_index(), server.store.acl_policies()), before);
 }

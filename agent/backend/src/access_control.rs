@@ -13,7 +13,7 @@ use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_store::Store;
 use agent_store::command::{ANONYMOUS_TOKEN, Secret};
-use agent_store::query::{AclIdentity, Answer, Query};
+use agent_store::query::AclIdentity;
 use lru::LruCache;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
@@ -21,9 +21,11 @@ use shared_time::{Moment, WallTime};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::calls::Read;
+use super::calls::acl::ResolveToken;
+use super::exchange::Reading;
 use super::route::AttemptError;
-use super::wire::{Request, Response};
-use super::{Consistency, Error, Options, ReadOptions, ServerPool};
+use super::{Error, Options, ReadOptions, ServerPool};
 use crate::agent_tokens::AgentTokens;
 
 /// The secret of the token for requests without one.
@@ -211,9 +213,9 @@ impl AccessControl {
         remembered.tokens.peek(&digest(secret)).map_or_else(String::new, |known| known.identity.accessor.to_string())
     }
 
-    fn query(&self, secret: &str) -> Query {
+    fn call(&self, secret: &str) -> ResolveToken {
         let secret = if secret.is_empty() { ANONYMOUS } else { secret };
-        Query::AclIdentity { secret: secret.into(), datacenter: self.0.datacenter.clone() }
+        ResolveToken { secret: secret.into(), datacenter: self.0.datacenter.clone() }
     }
 
     /// Resolves a token by the state of this server. None: access control is off.
@@ -224,10 +226,7 @@ impl AccessControl {
             Some(known) if known.valid == valid => return known.authorizer(now).map(Some),
             other => other.cloned(),
         };
-        let found = match view.query(&self.query(secret)).1 {
-            Answer::AclIdentity(found) => found,
-            _ => None,
-        };
+        let found = self.call(secret).run(view);
         // A server without the state does not know what the anonymous token is denied. Consul refuses too.
         let fallback = || anonymous_without_policies(secret).filter(|_| !view.is_new());
         let identity = found.or_else(fallback).ok_or(Error::AclNotFound)?;
@@ -290,9 +289,7 @@ impl AccessControl {
                 remembered.retry_at = Some(clock::now() + RETRY_AFTER);
             }
         }
-        let read = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
-        let request = Request::read(self.query(secret), read);
-        let answer = timeout(ANSWER_TIME_MAX, ask_each(servers, &request, options)).await;
+        let answer = timeout(ANSWER_TIME_MAX, ask_each(servers, &self.call(secret), options)).await;
         let identity = match answer.unwrap_or(Err(Error::NoServers)) {
             Ok(identity) => identity.or_else(|| anonymous_without_policies(secret)),
             Err(error) if matches!(error.origin(), Error::AclNotFound) => None,
@@ -324,14 +321,13 @@ impl AccessControl {
 /// Asks one server after the other. [`Error::NoServers`]: none can answer now.
 async fn ask_each(
     servers: &ServerPool,
-    request: &Request,
+    call: &ResolveToken,
     options: &Options,
 ) -> Result<Option<Arc<AclIdentity>>, Error> {
     servers.first_known().await;
     for _ in 0..servers.count().min(ATTEMPTS_MAX) {
-        match servers.send_to_any(request, None, options).await {
-            Ok(Response::Read { answer: Answer::AclIdentity(identity), .. }) => return Ok(identity),
-            Ok(_) => return Err(super::mismatch()),
+        match servers.send_to_any(&Reading { call, options: ReadOptions::STALE, shared: None }, None, options).await {
+            Ok(reply) => return Ok(reply.answer.evaluate()),
             Err(AttemptError::Permanent(error)) => return Err(error),
             Err(AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_)) => {}
         }

@@ -5,15 +5,18 @@ use std::time::Duration;
 
 use agent_acl::{Access, AclTokens, DefaultPolicy, DownPolicy, Resource};
 use agent_runtime::tasks::Tasks;
+use agent_store::command::Command;
 use agent_store::command::{
     AclBuiltin, AclCommand, AclDraft, AclPolicyFields, AclReference, AclTokenDraft, NodeFields, PreparedQueryCommand,
     PreparedQueryFields, Registration, ServiceFields,
 };
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use shared_events::{MemberState, MemberStatus, Pool};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use super::calls::health::ServiceHealth;
 use super::testing::{Server, set, soon};
 use super::*;
 use crate::agent_tokens::AgentTokens;
@@ -253,9 +256,9 @@ async fn a_template_lends_its_token_only_for_what_it_selects() {
         ("open-web", "vault", vec![]),
         ("open-vault", "vault", vec![]),
     ] {
-        let read = Query::ServiceHealth { service: service.to_owned(), tag: None, passing_only: false };
-        let found = match client.executing(&query, name).read(read, ReadOptions::default()).await {
-            Ok(Reply { answer: Answer::Health(found), .. }) => found,
+        let found = match client.executing(&query, name).call(ServiceHealth::of(service), ReadOptions::default()).await
+        {
+            Ok(reply) => reply.answer,
             Err(error) if matches!(error.origin(), Error::AclNotFound) => Vec::new(),
             other => panic!("{other:?}"),
         };

@@ -1,34 +1,19 @@
-//! PURE: what a request needs, what a token may read, and the answer for one that may read only a part.
+//! PURE: the permissions for writes and for the requests of operators. Those of reads are in their calls.
 //!
-//! A server asks before it executes a request, whoever forwarded it. Each `match` is exhaustive, so that a new query,
-//! command or request does not compile until it is decided here.
-
-use std::sync::Arc;
+//! A server asks before it executes a request, whoever forwarded it. Each `match` is exhaustive, so that a new command
+//! or request does not compile until it is decided here.
 
 use agent_acl::{Access, Authorizer, Resource, Scope};
 use agent_store::command::{
     AclCommand, Command, Deregistration, KvCommand, NodeFields, Outcome, PreparedQueryCommand, Registration,
-    SessionCommand, TxnError, TxnOp, TxnRead,
+    SessionCommand, TxnOp,
 };
-use agent_store::query::{AclQuery, Answer, NodeHealth, PreparedQuery, Query, Session};
+use agent_store::query::NodeHealth;
 use agent_store::{SERF_HEALTH, Store, is_same_name};
 use uuid::Uuid;
 
-use super::filtering;
+use super::calls::txn::{denied_operations, may_read};
 use super::wire::Request;
-
-/// Consul's text for an operation of a transaction.
-const DENIED: &str = "Permission denied";
-
-/// Whether a token gets the answer of a query.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reading {
-    /// The whole one, which all such tokens may share.
-    Whole,
-    /// A part, which [`answer`] makes.
-    Part,
-    Denied,
-}
 
 /// Whether a request may be executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,10 +39,6 @@ pub(super) fn is_public(request: &Request) -> bool {
         Request::RaftPeers { .. } => true,
         // Works only while nobody has a token that could permit it.
         Request::Write(_) => is_bootstrap(request),
-        // The secret of a token is enough to read it and to know what it may do.
-        Request::Read { query, .. } => {
-            matches!(query, Query::AclIdentity { .. } | Query::Acl(AclQuery::TokenWithSecret { .. }))
-        }
         _ => false,
     }
 }
@@ -66,94 +47,9 @@ pub(super) fn is_bootstrap(request: &Request) -> bool {
     matches!(request, Request::Write(Command::Acl(command)) if matches!(**command, AclCommand::Bootstrap { .. }))
 }
 
-/// Decides about a query. `needs_list` is `acl.enable_key_list_policy`.
-pub(super) fn reading(query: &Query, token: &Authorizer, needs_list: bool) -> Reading {
-    let part_unless = |is_whole: bool| if is_whole { Reading::Whole } else { Reading::Part };
-    let denied_unless = |is_allowed: bool| if is_allowed { Reading::Whole } else { Reading::Denied };
-    match query {
-        Query::Nodes => part_unless(token.reads_all(Resource::Node)),
-        Query::Services => part_unless(token.reads_all(Resource::Service)),
-        Query::Node { .. }
-        | Query::ServiceNodes { .. }
-        | Query::NodeChecks { .. }
-        | Query::ServiceChecks { .. }
-        | Query::StateChecks { .. }
-        | Query::ServiceHealth { .. }
-        | Query::NodeHealth { .. }
-        | Query::AtAddress { .. } => part_unless(token.reads_all(Resource::Node) && token.reads_all(Resource::Service)),
-        Query::OnNodes { of, .. } => reading(of, token, needs_list),
-        Query::KvGet { key } => denied_unless(token.allows(Resource::Key, key, Access::Read)),
-        Query::KvList { prefix } | Query::KvKeys { prefix, .. } => {
-            if needs_list && !token.allows(Resource::Key, prefix, Access::List) {
-                return Reading::Denied;
-            }
-            part_unless(token.allows_all_below(Resource::Key, prefix, Access::Read))
-        }
-        Query::Autopilot => denied_unless(token.allows_scope(Scope::Operator, Access::Read)),
-        Query::Sessions | Query::Session { .. } | Query::NodeSessions { .. } => {
-            part_unless(token.reads_all(Resource::Session))
-        }
-        Query::Txn(_) => Reading::Part,
-        // Public.
-        Query::AclIdentity { .. } => Reading::Whole,
-        // Anybody may read the token that they have.
-        Query::Acl(AclQuery::TokenWithSecret { .. }) => Reading::Whole,
-        Query::Acl(_) if token.allows_scope(Scope::Acl, Access::Write) => Reading::Whole,
-        Query::Acl(_) if token.allows_scope(Scope::Acl, Access::Read) => Reading::Part,
-        Query::Acl(_) => Reading::Denied,
-        // The name is enough to execute a query. Its service is then read with the rights of the token.
-        Query::PreparedQueries | Query::PreparedQuery { .. } | Query::ResolvePreparedQuery { .. } => {
-            part_unless(token.allows_scope(Scope::Acl, Access::Write))
-        }
-        Query::List(_) => part_unless(
-            [Resource::Node, Resource::Service, Resource::Key, Resource::Session]
-                .into_iter()
-                .all(|resource| token.reads_all(resource)),
-        ),
-    }
-}
-
-/// Runs a query for a token that may read a part of the answer. None: it asks for a single thing that it may not read.
-pub(super) fn answer(view: &Store, query: &Query, token: &Authorizer) -> Option<(u64, Answer)> {
-    let (index, answer) = match query {
-        // Folders are made of the keys that it may read.
-        Query::KvKeys { prefix, separator } => {
-            let (index, answer) = view.query(&Query::KvList { prefix: prefix.clone() });
-            (index, filtering::folders(answer, prefix, separator, token))
-        }
-        Query::List(list) => {
-            let visible = filtering::visible_state(view, &list.of, token);
-            let list = filtering::visible_members(list.clone(), token);
-            (view.index(query), visible.query(&Query::List(list)).1)
-        }
-        Query::Txn(reads) => {
-            let errors = txn_errors(reads.iter().map(|read| may_read(read, token)));
-            let (index, answer) = view.query(query);
-            (index, if errors.is_empty() { filtering::filter(answer, token) } else { Answer::Txn(Err(errors)) })
-        }
-        Query::PreparedQueries => {
-            let (index, answer) = view.query(query);
-            (index, filtering::listed_queries(answer, token))
-        }
-        _ => {
-            let (index, answer) = view.query(query);
-            (index, filtering::filter(answer, token))
-        }
-    };
-    let is_denied = match (&answer, query) {
-        (Answer::PreparedQueries(found), Query::PreparedQuery { .. }) => {
-            !found.iter().all(|query| filtering::may_read_query(query, token))
-        }
-        _ => false,
-    };
-    (!is_denied).then_some((index, answer))
-}
-
 /// Decides about every request but reads.
 pub(super) fn decide(request: &Request, view: &Store, token: &Authorizer) -> Decision {
     match request {
-        // [`reading`] decides, once the answer is there.
-        Request::Read { .. } => Decision::Allowed,
         Request::Write(command) => command_decision(command, view, token),
         // Public.
         Request::RaftPeers { .. } => Decision::Allowed,
@@ -164,8 +60,10 @@ pub(super) fn decide(request: &Request, view: &Store, token: &Authorizer) -> Dec
         Request::OpenSnapshot { .. } | Request::ReadSnapshot { .. } => {
             token.allows_scope(Scope::Acl, Access::Write).into()
         }
-        // The server takes the token off before it asks.
-        Request::WithToken { .. } | Request::ExecuteQuery { .. } => Decision::Denied,
+        // The server takes the token off and turns a read into its call before it asks.
+        Request::Read { .. } | Request::Call { .. } | Request::WithToken { .. } | Request::ExecuteQuery { .. } => {
+            Decision::Denied
+        }
     }
 }
 
@@ -182,7 +80,8 @@ fn command_decision(command: &Command, view: &Store, token: &Authorizer) -> Deci
         // Only the leader proposes it, for itself.
         Command::Session(SessionCommand::Expire { .. }) => Decision::Denied,
         Command::Txn(operations) => {
-            let errors = txn_errors(operations.iter().map(|operation| may_operate(operation, operations, view, token)));
+            let errors =
+                denied_operations(operations.iter().map(|operation| may_operate(operation, operations, view, token)));
             if errors.is_empty() { Decision::Allowed } else { Decision::Outcome(Outcome::Txn(Box::new(Err(errors)))) }
         }
         Command::PreparedQuery(command) => may_change_query(command, view, token).into(),
@@ -307,35 +206,19 @@ fn deregister_decision(what: &Deregistration, view: &Store, token: &Authorizer) 
     (!service.is_empty() && token.allows(Resource::Service, service, Access::Write)).into()
 }
 
-fn session(view: &Store, id: Uuid) -> Option<Arc<Session>> {
-    match view.query(&Query::Session { id }).1 {
-        Answer::Sessions(mut found) => found.pop(),
-        _ => None,
-    }
-}
-
 /// A session that does not exist is not changed.
 fn may_change_session(view: &Store, id: Uuid, token: &Authorizer) -> bool {
-    session(view, id).is_none_or(|session| token.allows(Resource::Session, &session.fields.node, Access::Write))
+    view.session(id).is_none_or(|session| token.allows(Resource::Session, &session.fields.node, Access::Write))
 }
 
 fn may_change_query(command: &PreparedQueryCommand, view: &Store, token: &Authorizer) -> bool {
     let may_write = |name: Option<&str>| name.is_none_or(|name| token.allows(Resource::Query, name, Access::Write));
-    let may_change = |id: Uuid| {
-        let Answer::PreparedQueries(found) = view.query(&Query::PreparedQuery { id }).1 else { return false };
-        found.iter().all(|query: &Arc<PreparedQuery>| may_write(query.fields.acl_name()))
-    };
+    let may_change = |id: Uuid| view.prepared_query(id).is_none_or(|query| may_write(query.fields.acl_name()));
     match command {
         PreparedQueryCommand::Create(query) => may_write(query.acl_name()),
         PreparedQueryCommand::Update(query) => may_write(query.acl_name()) && may_change(query.id),
         PreparedQueryCommand::Delete { id } => may_change(*id),
     }
-}
-
-/// The errors of the operations that are not allowed.
-fn txn_errors(are_allowed: impl Iterator<Item = bool>) -> Vec<TxnError> {
-    let denied = (0..).zip(are_allowed).filter(|(_, is_allowed)| !is_allowed);
-    denied.map(|(op, _)| TxnError { op, what: DENIED.to_owned() }).collect()
 }
 
 /// Whether one of the operations registers this service. That one needs the rights for it.
@@ -368,20 +251,5 @@ fn may_operate(operation: &TxnOp, all: &[TxnOp], view: &Store, token: &Authorize
             },
         },
         TxnOp::Deregister { what, .. } => deregister_decision(what, view, token) == Decision::Allowed,
-    }
-}
-
-/// Consul: results are filtered. Only comparisons fail, since their outcome tells of the key.
-fn may_read(read: &TxnRead, token: &Authorizer) -> bool {
-    match read {
-        TxnRead::CheckIndex { key, .. } | TxnRead::CheckSession { key, .. } | TxnRead::CheckNotExists { key } => {
-            token.allows(Resource::Key, key, Access::Read)
-        }
-        TxnRead::Invalid(_)
-        | TxnRead::Get { .. }
-        | TxnRead::GetTree { .. }
-        | TxnRead::Node { .. }
-        | TxnRead::Service { .. }
-        | TxnRead::Check { .. } => true,
     }
 }

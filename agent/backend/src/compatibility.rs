@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use agent_store::Store;
-use agent_store::query::Query;
 use shared_events::RaftPeer;
 
 use super::Error;
+use super::released::{Answer, Query};
 use super::wire::{Request, Response};
 
 /// Returns the error of a command of this `format` unless every other server reads it. `format_of` is the format that
@@ -49,17 +49,20 @@ pub(super) fn unsupported(server: &str) -> Error {
 pub(super) fn empty_response(request: &Request) -> Option<(Duration, Response)> {
     let Request::Read { query, min_index, wait_ms, .. } = request else { return None };
     // An empty answer about access control would deny what other servers permit.
-    if query.format() != 2 || matches!(query, Query::Txn(_)) {
-        return None;
-    }
-    let (index, answer) = Store::default().query(query);
-    let wait = if *min_index >= index { Duration::from_millis(*wait_ms) } else { Duration::ZERO };
-    Some((wait, Response::Read { index, answer, known_leader: true, last_contact_ms: 0 }))
+    let answer = match query {
+        Query::Sessions | Query::Session { .. } | Query::NodeSessions { .. } => Answer::Sessions(Vec::new()),
+        Query::PreparedQueries | Query::PreparedQuery { .. } | Query::ResolvePreparedQuery { .. } => {
+            Answer::PreparedQueries(Vec::new())
+        }
+        Query::List(list) => Answer::List(Box::new(Store::default().list(list))),
+        _ => return None,
+    };
+    let wait = if *min_index > 0 { Duration::from_millis(*wait_ms) } else { Duration::ZERO };
+    Some((wait, Response::Read { index: 1, answer, known_leader: true, last_contact_ms: 0 }))
 }
 
 #[cfg(test)]
 mod tests {
-    use agent_store::query::Answer;
 
     use super::*;
 

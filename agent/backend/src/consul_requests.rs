@@ -7,8 +7,8 @@ use futures_util::FutureExt;
 use shared_api::coordinate::Coordinate;
 
 use super::query_execution::{ExecutedQuery, QueryExecution};
-use super::wire::{Request, Response, WireConsistency};
-use super::{Backend, Consistency, Error, mismatch};
+use super::wire::{Request, WireConsistency};
+use super::{Backend, Consistency, Error};
 
 impl Backend {
     /// Whether the next request goes to one of HashiCorp's servers. An agent that joins waits for the first server.
@@ -27,10 +27,7 @@ impl Backend {
         consistency: Consistency,
     ) -> Result<Option<ExecutedQuery>, Error> {
         let consistency = WireConsistency::from(consistency);
-        match self.send(Request::ExecuteQuery { query: Box::new(query), consistency }).await? {
-            Response::Executed(executed) => Ok(executed.map(|executed| *executed)),
-            _ => Err(mismatch()),
-        }
+        self.send(Request::ExecuteQuery { query: Box::new(query), consistency }).await
     }
 
     /// Tells the coordinate of a node to a server that does not learn it by gossip.

@@ -8,8 +8,16 @@ use uuid::Uuid;
 pub(super) struct Credentials {
     /// Empty: the anonymous token.
     pub(super) secret: Arc<str>,
-    /// The prepared query that the request is a part of.
-    pub(super) executes: Option<Uuid>,
+    pub(super) execution: Option<Execution>,
     /// This agent has access control: the request must not go to a server of an earlier version, which has none.
     pub(super) is_required: bool,
+}
+
+/// The execution of a prepared query that has a token of its own. That one reads the service, and its secret stays on
+/// the servers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Execution {
+    pub(super) query: Uuid,
+    /// The name that was asked for, from which a server derives the service of a template.
+    pub(super) name: Arc<str>,
 }

@@ -35,6 +35,7 @@ pub(super) fn classify_remote_error(error: Error) -> AttemptError {
         Error::NoLeader | Error::NoServers | Error::NotLeader => AttemptError::NotApplied(error),
         Error::OutcomeUnknown(_) | Error::Unreachable(_) => AttemptError::MaybeApplied(error),
         Error::Refused(_)
+        | Error::NoPath
         | Error::TooManyWaiting(_)
         | Error::RateExceeded
         | Error::PermissionDenied

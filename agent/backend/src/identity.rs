@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use agent_acl::{Authorizer, DefaultPolicy};
 use agent_store::Store;
-use agent_store::command::{PreparedQueryFields, Secret};
-use agent_store::query::{Answer, Query};
+use agent_store::command::{PreparedQueryFields, QueriedService, Secret};
 use futures_util::FutureExt;
 use tokio::sync::watch;
-use uuid::Uuid;
 
 use super::access_control::AccessControl;
-use super::credentials::Credentials;
+use super::credentials::{Credentials, Execution};
+use super::permission::{Extent, Permission};
 use super::{Backend, Error};
 use crate::agent_tokens::AgentTokens;
 use crate::query_rules;
@@ -29,17 +28,15 @@ pub(super) enum Identity {
     Dns,
     /// The secret of a token. Empty: the anonymous one.
     Token(Arc<str>),
-    /// A token that executes the prepared query with this ID. If the query has a token of its own, that one reads the
-    /// service, and its secret stays on the servers. The caller's token then decides nothing, and `token` has the name
-    /// that was asked for instead, from which a server derives the service of a template.
-    Execution { query: Uuid, token: Arc<str> },
+    /// A token that executes a prepared query, whose own token counts for its service.
+    Execution { execution: Execution, token: Arc<str> },
 }
 
 impl Identity {
     /// The identity behind a request of another agent.
-    pub(super) fn sent(token: &str, executes: Option<Uuid>) -> Self {
-        match executes {
-            Some(query) => Self::Execution { query, token: token.into() },
+    pub(super) fn sent(token: &str, execution: Option<Execution>) -> Self {
+        match execution {
+            Some(execution) => Self::Execution { execution, token: token.into() },
             None => Self::Token(token.into()),
         }
     }
@@ -60,6 +57,16 @@ impl Identity {
 #[derive(Clone, Copy)]
 pub(super) struct Rights<'a>(Option<(&'a Identity, &'a AccessControl)>);
 
+/// How much of a reply a caller gets.
+pub(super) enum Grant {
+    Whole,
+    /// The rows that the token may read. A prepared query lends its token only for the instances of its `selection`.
+    Part {
+        token: Arc<Authorizer>,
+        selection: Option<Box<QueriedService>>,
+    },
+}
+
 impl Rights<'_> {
     /// Everything is allowed.
     pub(super) const ALL: Self = Self(None);
@@ -70,46 +77,42 @@ impl Rights<'_> {
         access.resolve(view, &identity.secret(access))
     }
 
-    /// The rights to read the answer to a query.
-    pub(super) fn reader(self, view: &Store, query: &Query) -> Result<Option<Arc<Authorizer>>, Error> {
-        match (self.lender(view, query), self.0) {
-            (Some(lender), Some((_, access))) => access.resolve(view, &lender.token),
-            _ => self.authorizer(view),
+    /// Decides about a read.
+    pub(super) fn grant(self, view: &Store, permission: Permission<'_>) -> Result<Grant, Error> {
+        let (Some((_, access)), false) = (self.0, permission == Permission::Public) else { return Ok(Grant::Whole) };
+        if let Permission::Instances(service) = permission
+            && let Some(lender) = self.lender(view, service)
+            && let Some(token) = access.resolve(view, &lender.token)?
+        {
+            return Ok(Grant::Part { token, selection: Some(Box::new(lender.service)) });
+        }
+        let Some(token) = self.authorizer(view)? else { return Ok(Grant::Whole) };
+        match permission.extent(&token, access.settings().is_some_and(|settings| settings.needs_list)) {
+            Extent::Whole => Ok(Grant::Whole),
+            Extent::Part => Ok(Grant::Part { token, selection: None }),
+            Extent::Denied => Err(Error::PermissionDenied),
         }
     }
 
-    /// The prepared query whose token counts for `read`, as it is executed: it has a token, and `read` is a read of its
-    /// service.
-    pub(super) fn lender(self, view: &Store, read: &Query) -> Option<PreparedQueryFields> {
-        let (Identity::Execution { query: id, token: name }, _) = self.0? else { return None };
-        let Query::ServiceHealth { service, .. } = read else { return None };
-        let found = |query| match view.query(&query).1 {
-            Answer::PreparedQueries(mut found) => found.pop(),
-            _ => None,
-        };
-        let query = found(Query::PreparedQuery { id: *id }).filter(|query| !query.fields.token.is_empty())?;
+    /// The prepared query that lends its token for a read of `service`, as it is executed.
+    fn lender(self, view: &Store, service: &str) -> Option<PreparedQueryFields> {
+        let (Identity::Execution { execution: Execution { query: id, name }, .. }, _) = self.0? else { return None };
+        let query = view.prepared_query(*id).filter(|query| !query.fields.token.is_empty())?;
         let fields = &query.fields;
         if !fields.is_template() {
-            return (fields.service.service == *service).then(|| fields.clone());
+            return (fields.service.service == service).then(|| fields.clone());
         }
         // Earlier versions send no name. These guesses find that of most templates.
         let rest = fields.variable_part(service).unwrap_or(service);
         let names = [name.to_string(), format!("{}{rest}", fields.name), rest.to_owned()];
-        let is_its = |name: &String| {
-            found(Query::ResolvePreparedQuery { id_or_name: name.clone() }).is_some_and(|found| found.fields.id == *id)
-        };
+        let is_its = |name: &String| view.resolve_prepared_query(name).is_some_and(|found| found.fields.id == *id);
         let mut rendered = names.into_iter().filter(is_its).filter_map(|name| query_rules::render(fields, &name).ok());
-        rendered.find(|rendered| rendered.service.service == *service)
+        rendered.find(|rendered| rendered.service.service == service)
     }
 
     /// Whether the first token belongs to another datacenter.
     pub(super) fn is_secondary(self) -> bool {
         self.0.and_then(|(_, access)| access.settings()).is_some_and(|settings| settings.is_secondary)
-    }
-
-    /// Whether listing keys needs an access of its own.
-    pub(super) fn needs_list(self) -> bool {
-        self.0.and_then(|(_, access)| access.settings()).is_some_and(|settings| settings.needs_list)
     }
 }
 
@@ -128,11 +131,11 @@ impl Backend {
 
     pub(super) fn credentials(&self) -> Credentials {
         let is_required = self.access.settings().is_some();
-        let executes = match self.identity {
-            Identity::Execution { query, .. } => Some(query),
+        let execution = match &self.identity {
+            Identity::Execution { execution, .. } => Some(execution.clone()),
             _ => None,
         };
-        Credentials { secret: self.identity.secret(&self.access), executes, is_required }
+        Credentials { secret: self.identity.secret(&self.access), execution, is_required }
     }
 
     /// The same backend with the rights of a token. Empty: those of a client without one.
@@ -158,8 +161,13 @@ impl Backend {
 
     /// The same backend with the rights to read the service of a prepared query that the token executes under `name`.
     pub fn executing(&self, query: &PreparedQueryFields, name: &str) -> Self {
-        let token = if query.token.is_empty() { self.secret() } else { name.into() };
-        Self { identity: Identity::Execution { query: query.id, token }, ..self.clone() }
+        let execution = (!query.token.is_empty()).then(|| Execution { query: query.id, name: name.into() });
+        Self { identity: Identity::sent(&self.secret(), execution), ..self.clone() }
+    }
+
+    /// The same backend for the agent itself.
+    pub(crate) fn as_agent(&self) -> Self {
+        Self { identity: Identity::Agent, ..self.clone() }
     }
 
     /// The same backend with the rights of the agent's own token, for work that others asked for.
@@ -169,6 +177,7 @@ impl Backend {
 
     /// The rights of the token on this agent. A client asks the servers, unless it remembers.
     pub async fn authorizer(&self) -> Result<Arc<Authorizer>, Error> {
+        self.check_path()?;
         if self.access.settings().is_none() || matches!(self.identity, Identity::Agent) {
             return Ok(self.access.unrestricted());
         }

@@ -2,6 +2,7 @@
 //!
 //! Only the leader executes writes and reads that are not stale; `route` makes sure of that.
 
+use std::fmt::Display;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,8 +14,7 @@ use agent_acl::Authorizer;
 use agent_raft::{ChangeError, Operation, Raft, WriteError};
 use agent_runtime::clock;
 use agent_store::command::{AclCommand, Command, KvCommand, Outcome, SessionCommand};
-use agent_store::query::{Answer, Query};
-use agent_store::{Store, TooLarge};
+use agent_store::{Store, TooLarge, Topic};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
@@ -27,20 +27,24 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::authorization::{self, Decision, Reading};
-use super::identity::Rights;
+use super::authorization::{self, Decision};
+use super::calls::Read;
+use super::calls::txn::readable_results;
+use super::exchange::Reading;
+use super::identity::{Grant, Rights};
+use super::incoming::MethodError;
 use super::latencies::Latencies;
+use super::permission::Permission;
 use super::route::{AttemptError, LocalRole};
 use super::session_timers::SessionTimers;
 use super::snapshot_export::Exports;
 use super::token_expiry::expire_by_wall_clock;
 use super::watches::WAITING_MAX;
-use super::wire::{self, Request, Response};
+use super::wire::{Request, Response};
 use super::{
-    Completion, Consistency, Error, JITTER_FRACTION, LazyAnswer, Options, Peer, PeerSelector, RaftPeers, ReadOptions,
-    Reply, SharedWatch, Status, Watches, compatibility, filtering, session_ttl,
+    Consistency, Error, JITTER_FRACTION, LazyAnswer, Options, Peer, PeerSelector, RaftPeers, Reply, SharedWatch,
+    Status, Watches, compatibility, session_ttl,
 };
-use crate::query_rules;
 
 /// Consul gives an append 30 seconds. Later its outcome is unknown here.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -84,50 +88,32 @@ impl LocalServer {
         }
     }
 
-    /// Executes a request that `route` sent here, if its sender has the rights. `hold_until` is the deadline for a
-    /// leader.
+    /// Executes a write or the request of an operator, if its sender has the permission. `hold_until` is the deadline for
+    /// a leader.
     pub(super) async fn execute(
         &self,
         request: &Request,
         hold_until: Moment,
-        shared: Option<&Arc<dyn SharedWatch>>,
         rights: Rights<'_>,
-    ) -> Result<Completion, AttemptError> {
+    ) -> Result<Response, AttemptError> {
         if rights.is_secondary() && authorization::is_bootstrap(request) {
             tracing::warn!(
                 target: "agent.server.acl",
                 "ACL bootstrap refused: primary_datacenter names another datacenter; set acl.tokens.initial_management"
             );
             // Consul: the text.
-            return Err(refused("ACL support disabled".to_owned()));
+            return Err(refused(MethodError::AclDisabled));
         }
         let rights = if authorization::is_public(request) { Rights::ALL } else { rights };
-        if let Request::Read { query, consistency, min_index, wait_ms } = request {
-            let options = wire::options(*consistency, *min_index, *wait_ms);
-            if let Query::Txn(reads) = query {
-                let view = self.store();
-                rights.reader(&view, query).map_err(AttemptError::Permanent)?;
-                view.check_reads(reads).map_err(too_large)?;
-            }
-            if options.min_index > 0 {
-                self.check_waiting(query, rights)?;
-            }
-            self.until_readable(query, options, hold_until, shared).await?;
-            // Asked after the wait: a token may have lost its rights meanwhile.
-            return self.read(query, rights).map(Completion::Read);
-        }
         let view = self.store();
         let authorizer = rights.authorizer(&view).map_err(AttemptError::Permanent)?;
         match authorizer.as_ref().map_or(Decision::Allowed, |token| authorization::decide(request, &view, token)) {
             Decision::Allowed => {}
             Decision::Denied => return Err(AttemptError::Permanent(Error::PermissionDenied)),
             Decision::Refused(reason) => return Err(refused(reason)),
-            Decision::Outcome(outcome) => {
-                return Ok(Completion::Response(Response::Written { index: 0, outcome }));
-            }
+            Decision::Outcome(outcome) => return Ok(Response::Written { index: 0, outcome }),
         }
-        // Boxed, so that the many blocking queries take no memory for these.
-        self.execute_allowed(request, hold_until, authorizer.as_deref()).boxed().await
+        self.execute_allowed(request, hold_until, authorizer.as_deref()).await
     }
 
     async fn execute_allowed(
@@ -135,11 +121,10 @@ impl LocalServer {
         request: &Request,
         hold_until: Moment,
         authorizer: Option<&Authorizer>,
-    ) -> Result<Completion, AttemptError> {
+    ) -> Result<Response, AttemptError> {
         match request {
-            // `execute` has answered these.
-            Request::Read { .. } | Request::WithToken { .. } | Request::ExecuteQuery { .. } => {
-                Err(refused("the request is not a write".to_owned()))
+            Request::Read { .. } | Request::Call { .. } | Request::WithToken { .. } | Request::ExecuteQuery { .. } => {
+                Err(refused("the request is not a write"))
             }
             Request::Write(command) => {
                 let written = match command {
@@ -151,62 +136,99 @@ impl LocalServer {
                     },
                     _ => self.write(command.clone()).boxed().await?,
                 };
-                Ok(Completion::Response(match (written, authorizer) {
-                    (Response::Written { index, outcome }, Some(token)) => {
-                        Response::Written { index, outcome: filtering::outcome(outcome, token) }
+                Ok(match (written, authorizer) {
+                    (Response::Written { index, outcome: Outcome::Txn(outcome) }, Some(token)) => {
+                        Response::Written { index, outcome: Outcome::Txn(Box::new(readable_results(*outcome, token))) }
                     }
                     (written, _) => written,
-                }))
+                })
             }
-            Request::RaftPeers { .. } => Ok(Completion::Response(self.raft_peers().into())),
-            Request::Operate(operation) => self.operate(*operation).boxed().await.map(Completion::Response),
-            Request::RemovePeer(peer) => self.remove_peer(peer).boxed().await.map(Completion::Response),
-            Request::Health => self.health(hold_until).boxed().await.map(Completion::Response),
+            Request::RaftPeers { .. } => Ok(self.raft_peers().into()),
+            Request::Operate(operation) => self.operate(*operation).boxed().await,
+            Request::RemovePeer(peer) => self.remove_peer(peer).boxed().await,
+            Request::Health => self.health(hold_until).boxed().await,
             Request::OpenSnapshot { stale } => {
                 let consistency = if *stale { Consistency::Stale } else { Consistency::Default };
-                self.open_snapshot(consistency, hold_until).boxed().await.map(Completion::Response)
+                self.open_snapshot(consistency, hold_until).boxed().await
             }
             Request::ReadSnapshot { id, number } => {
                 let chunk = self.exports.read(*id, *number).boxed().await;
-                chunk.map(|chunk| Completion::Response(Response::SnapshotChunk(chunk))).map_err(refused)
+                chunk.map(Response::SnapshotChunk).map_err(refused)
             }
-            Request::RenewSession(id) => self.renew_session(*id, hold_until).boxed().await.map(Completion::Response),
+            Request::RenewSession(id) => self.renew_session(*id, hold_until).boxed().await,
         }
     }
 
-    /// Returns once this server may answer with the consistency asked for, and a blocking query has a newer index
-    /// or its wait is over.
-    async fn until_readable(
+    /// Executes a read, for as much of its reply as the sender may read.
+    pub(super) async fn read<R: Read>(
         &self,
-        query: &Query,
-        options: ReadOptions,
+        reading: &Reading<'_, R>,
         hold_until: Moment,
-        shared: Option<&Arc<dyn SharedWatch>>,
-    ) -> Result<(), AttemptError> {
-        match options.consistency {
+        rights: Rights<'_>,
+    ) -> Result<Reply<LazyAnswer<R>>, AttemptError> {
+        let Reading { call, options, shared } = *reading;
+        let grant = |view: &Store| rights.grant(view, call.permission()).map_err(AttemptError::Permanent);
+        if let Err(error) = call.check_size(&self.store()) {
+            // An unknown token learns nothing of the state.
+            grant(&self.store())?;
+            return Err(too_large(error));
+        }
+        if options.min_index > 0 {
+            // Refuses a blocking query before it waits.
+            grant(&self.store())?;
+        }
+        self.until_consistent(options.consistency, hold_until).await?;
+        let has_changed = || call.has_changed(&self.store(), options.min_index);
+        if options.min_index > 0 && !has_changed() {
+            self.until_changed(call.topic(), &has_changed, options.wait, shared).await?;
+        }
+        let view = self.store();
+        let ((known_leader, last_contact_ms), index) = (self.contact(), call.index(&view));
+        // Asked after the wait: a token may have lost its permissions meanwhile.
+        let answer = match grant(&view)? {
+            Grant::Whole => LazyAnswer::Pending { view, call: call.clone() },
+            Grant::Part { token, selection } => {
+                let mut part = call.filter(&view, &token).map_err(AttemptError::Permanent)?;
+                if let Some(selection) = selection {
+                    R::select(&mut part, &selection);
+                }
+                call.drop_expired(&mut part, clock::wall());
+                LazyAnswer::Ready(part)
+            }
+        };
+        Ok(Reply { index, answer, known_leader, last_contact_ms })
+    }
+
+    /// Returns once this server may answer with this consistency.
+    async fn until_consistent(&self, consistency: Consistency, hold_until: Moment) -> Result<(), AttemptError> {
+        match consistency {
             Consistency::Stale if !self.has_state() => {
                 self.until_state(hold_until).boxed().await.map_err(AttemptError::Permanent)?;
             }
-            Consistency::Default | Consistency::Consistent if !self.is_caught_up(options.consistency) => {
+            Consistency::Default | Consistency::Consistent if !self.is_caught_up(consistency) => {
                 self.barrier(hold_until).boxed().await?;
             }
             _ => {}
         }
-        let is_newer = || {
-            let view = self.raft.store();
-            view.index(query) > options.min_index && !is_still_absent(&view, query, options.min_index)
-        };
-        if options.min_index == 0 || is_newer() {
-            return Ok(());
-        }
-        let watch = self.watches.watch(query.into());
+        Ok(())
+    }
+
+    /// Returns once the reply of a blocking query has changed, or its wait is over.
+    async fn until_changed(
+        &self,
+        topic: Topic,
+        has_changed: &(dyn Fn() -> bool + Sync),
+        wait: Duration,
+        shared: Option<&Arc<dyn SharedWatch>>,
+    ) -> Result<(), AttemptError> {
+        let watch = self.watches.watch(topic);
         let watch = watch.ok_or(AttemptError::Permanent(Error::TooManyWaiting(WAITING_MAX)))?;
         let change = async {
             loop {
                 // Subscribed before the state is read, so that no change between the two is missed.
                 let changed = watch.changed();
                 let followed = shared.filter(|shared| Arc::clone(shared).follows_another());
-                if is_newer() {
+                if has_changed() {
                     shared.into_iter().for_each(|shared| shared.on_change());
                     return;
                 }
@@ -217,13 +239,12 @@ impl LocalServer {
             }
         };
         // A blocking query whose wait is over returns the current answer.
-        let _ = timeout(self.wait(options.wait), change).await;
+        let _ = timeout(self.wait(wait), change).await;
         Ok(())
     }
 
     async fn open_snapshot(&self, consistency: Consistency, hold_until: Moment) -> Result<Response, AttemptError> {
-        self.until_readable(&Query::Nodes, ReadOptions { consistency, ..ReadOptions::default() }, hold_until, None)
-            .await?;
+        self.until_consistent(consistency, hold_until).await?;
         let state = self.state.borrow().clone();
         let (id, index) = self.exports.open(self.raft.store(), &state).await.map_err(refused)?;
         let (known_leader, last_contact_ms) = self.contact();
@@ -290,10 +311,7 @@ impl LocalServer {
         if !self.raft.has_lease() {
             return Err(AttemptError::NotApplied(Error::NotLeader));
         }
-        let Answer::Sessions(mut found) = self.raft.store().query(&Query::Session { id }).1 else {
-            return Ok(Response::Session(None));
-        };
-        let session = found.pop().filter(|session| self.watches.session_timers().renew(session));
+        let session = self.store().session(id).filter(|session| self.watches.session_timers().renew(session));
         Ok(Response::Session(session))
     }
 
@@ -327,8 +345,7 @@ impl LocalServer {
         if let Command::Acl(acl) = &mut command
             && let AclCommand::CreateToken(draft) = &mut **acl
         {
-            expire_by_wall_clock(draft, self.store().time(), clock::wall())
-                .map_err(|error| refused(error.to_string()))?;
+            expire_by_wall_clock(draft, self.store().time(), clock::wall()).map_err(refused)?;
         }
         match timeout(WRITE_TIME_MAX, self.raft.write(command)).await {
             Ok(Ok((_, Outcome::Refused(reason)))) => Err(AttemptError::Permanent(Error::Refused(reason))),
@@ -412,64 +429,18 @@ impl LocalServer {
         RaftPeers { peers: peers.into_iter().map(peer).collect(), leader }
     }
 
-    pub(super) fn revalidate(&self, query: &Query, index: u64, rights: Rights<'_>) -> Option<u64> {
-        let is_same = self.has_state() && self.store().index(query) == index && self.reads_whole(query, rights);
-        is_same.then(|| self.contact().1)
+    pub(super) fn revalidate(&self, call: &impl Read, index: u64, rights: Rights<'_>) -> Option<u64> {
+        let is_same = self.has_state() && call.index(&self.store()) == index;
+        (is_same && self.reads_whole(call.permission(), rights)).then(|| self.contact().1)
     }
 
     /// Whether the token may read the whole answer, as the agent itself does.
-    pub(super) fn reads_whole(&self, query: &Query, rights: Rights<'_>) -> bool {
-        match rights.reader(&self.store(), query) {
-            Ok(None) => true,
-            Ok(Some(token)) => authorization::reading(query, &token, rights.needs_list()) == Reading::Whole,
-            Err(_) => false,
-        }
+    pub(super) fn reads_whole(&self, permission: Permission<'_>, rights: Rights<'_>) -> bool {
+        matches!(rights.grant(&self.store(), permission), Ok(Grant::Whole))
     }
 
     pub(super) fn store(&self) -> Arc<Store> {
         self.raft.store()
-    }
-
-    /// Refuses a blocking query before it waits.
-    fn check_waiting(&self, query: &Query, rights: Rights<'_>) -> Result<(), AttemptError> {
-        match rights.reader(&self.store(), query).map_err(AttemptError::Permanent)? {
-            Some(token) if authorization::reading(query, &token, rights.needs_list()) == Reading::Denied => {
-                Err(AttemptError::Permanent(Error::PermissionDenied))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn read(&self, query: &Query, rights: Rights<'_>) -> Result<Reply<LazyAnswer>, AttemptError> {
-        let view = self.store();
-        let (known_leader, last_contact_ms) = self.contact();
-        let authorizer = rights.reader(&view, query).map_err(AttemptError::Permanent)?;
-        let part = match (&authorizer, rights.lender(&view, query)) {
-            (None, _) => None,
-            // A query lends its token for the instances that it selects.
-            (Some(token), Some(lender)) => {
-                let mut part = authorization::answer(&view, query, token);
-                if let Some((_, Answer::Health(instances))) = &mut part {
-                    query_rules::select(&lender.service, instances);
-                }
-                Some(part)
-            }
-            (Some(token), None) => match authorization::reading(query, token, rights.needs_list()) {
-                Reading::Whole => None,
-                Reading::Part => Some(authorization::answer(&view, query, token)),
-                Reading::Denied => Some(None),
-            },
-        };
-        let (index, answer) = match (part, view.catalog_index(query)) {
-            (Some(None), _) => return Err(AttemptError::Permanent(Error::PermissionDenied)),
-            (Some(Some((index, answer))), _) => (index, ready(query, answer)),
-            (None, Some(index)) => (index, LazyAnswer::Pending { view, query: query.clone() }),
-            (None, None) => {
-                let (index, answer) = view.query(query);
-                (index, ready(query, answer))
-            }
-        };
-        Ok(Reply { index, answer, known_leader, last_contact_ms })
     }
 
     /// Whether a leader is known, and otherwise the milliseconds since the last contact with one.
@@ -522,18 +493,13 @@ impl LocalServer {
     }
 }
 
-fn ready(query: &Query, mut answer: Answer) -> LazyAnswer {
-    filtering::drop_expired(query, &mut answer, clock::wall());
-    LazyAnswer::Ready(answer)
-}
-
-fn refused(reason: String) -> AttemptError {
-    AttemptError::Permanent(Error::Refused(reason))
+pub(super) fn refused(reason: impl Display) -> AttemptError {
+    AttemptError::Permanent(Error::Refused(reason.to_string()))
 }
 
 fn too_large(error: TooLarge) -> AttemptError {
     metrics::counter!("quorate.backend.too_large").increment(1);
-    refused(error.to_string())
+    refused(error)
 }
 
 fn role(state: &RaftState) -> LocalRole {
@@ -541,12 +507,6 @@ fn role(state: &RaftState) -> LocalRole {
         (Role::Leader, _) => LocalRole::Leader { confirmed: state.confirmed },
         (_, leader) => LocalRole::Follower { leader: leader.clone() },
     }
-}
-
-/// Consul: the answer for a node that does not exist has index 1. A query that waits from there on waits until the
-/// node exists.
-fn is_still_absent(view: &Store, query: &Query, min_index: u64) -> bool {
-    min_index == 1 && matches!(query, Query::Node { .. }) && matches!(view.query(query).1, Answer::Node(None))
 }
 
 fn has_joined_cluster(state: &RaftState) -> bool {

@@ -36,7 +36,7 @@ pub(super) enum Origin {
 
 /// An attempt that ended without an answer.
 #[derive(Clone, Debug)]
-pub(super) enum AttemptError {
+pub enum AttemptError {
     /// The request was not applied. Safe to retry.
     NotApplied(Error),
     /// The request was sent and its outcome is unknown. A read can be retried, a write cannot.

@@ -25,6 +25,7 @@ use tokio::time::timeout;
 
 use super::consul::{self, ArchiveStream, Caller};
 use super::credentials::Credentials;
+use super::exchange::Exchange;
 use super::failure::{classify_remote_error, classify_rpc_error};
 use super::rate_limit::{RateLimit, TokenBucket};
 use super::route::AttemptError;
@@ -110,10 +111,10 @@ impl ServerPool {
         servers
     }
 
-    /// A pool that stays empty.
+    /// A pool of the datacenter `dc1` that stays empty.
     pub fn empty(tasks: &Tasks) -> Self {
         let (_, members) = watch::channel(Arc::default());
-        Self::start(agent_rpc::Pool::new(None, tasks), members, String::new(), String::new(), tasks)
+        Self::start(agent_rpc::Pool::new(None, tasks), members, "dc1".to_owned(), String::new(), tasks)
     }
 
     /// Limits the requests that [`Self::send_to_any`] sends from now on.
@@ -134,6 +135,10 @@ impl ServerPool {
         }
         let mut published = self.0.published.subscribe();
         let _ = timeout(left, published.wait_for(|servers| !servers.is_empty())).await;
+    }
+
+    pub(super) fn datacenter(&self) -> &str {
+        &self.0.datacenter
     }
 
     pub(super) fn count(&self) -> usize {
@@ -161,14 +166,16 @@ impl ServerPool {
 
     /// Sends the request to the first server of the rotation that understands it, and moves that to the end if it does
     /// not answer.
-    pub(super) async fn send_to_any(
+    pub(super) async fn send_to_any<E: Exchange>(
         &self,
-        request: &Request,
+        exchange: &E,
         credentials: Option<Credentials>,
         options: &Options,
-    ) -> Result<Response, AttemptError> {
-        let server = self.lock().first_for(request.format()).cloned();
+    ) -> Result<E::Output, AttemptError> {
+        let format_min = exchange.request(1).format();
+        let server = self.lock().first_for(format_min).cloned();
         let server = server.ok_or(AttemptError::NotApplied(Error::NoServers))?;
+        let request = &*exchange.request(server.format);
         metrics::counter!("consul.client.rpc").increment(1);
         if !self.0.rate.lock().take(clock::now()) {
             metrics::counter!("consul.client.rpc.exceeded").increment(1);
@@ -176,8 +183,16 @@ impl ServerPool {
         }
         let sending = async {
             match server.is_quorate {
-                true => self.send(server.address, false, request, credentials, options).await,
-                false => self.send_to_consul(server.address, request, credentials, options).boxed().await,
+                true => {
+                    let response = self.send(server.address, false, request, credentials, options).await?;
+                    E::output(response).map_err(AttemptError::Permanent)
+                }
+                false => {
+                    let _permit = self.permit(request)?;
+                    let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
+                    let server = self.consul_server(server.address, token, response_time_max(request, options));
+                    exchange.execute_on_consul(&server, options).boxed().await
+                }
             }
         };
         let responds = || {
@@ -216,7 +231,7 @@ impl ServerPool {
         }
         let sent = request.clone();
         let sent = match credentials.filter(|_| format >= TOKEN_FORMAT) {
-            Some(credentials) => sent.with_token(&credentials.secret, credentials.executes),
+            Some(Credentials { secret, execution, .. }) => sent.with_token(&secret, execution, format),
             None => sent,
         };
         let payload = payload::encode(&Envelope { from_server, request: sent });
@@ -234,19 +249,6 @@ impl ServerPool {
                 Err(AttemptError::MaybeApplied(Error::Unreachable(format!("answer of {address}: {garbage}"))))
             }
         }
-    }
-
-    /// Sends the request to one of HashiCorp's servers.
-    async fn send_to_consul(
-        &self,
-        address: SocketAddr,
-        request: &Request,
-        credentials: Option<Credentials>,
-        options: &Options,
-    ) -> Result<Response, AttemptError> {
-        let _permit = self.permit(request)?;
-        let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
-        self.consul_server(address, token, response_time_max(request, options)).execute(request, options).await
     }
 
     fn consul_server<'a>(&'a self, address: SocketAddr, token: &'a str, within: Duration) -> consul::Server<'a> {
@@ -298,7 +300,7 @@ impl ServerPool {
 
     /// The permit that a blocking query needs. None for other requests.
     fn permit(&self, request: &Request) -> Result<Option<SemaphorePermit<'_>>, AttemptError> {
-        if !matches!(request, Request::Read { min_index: 1.., .. }) {
+        if request.blocking_wait().is_none() {
             return Ok(None);
         }
         self.0.blocking_queries.try_acquire().map(Some).map_err(|_| {
@@ -373,12 +375,12 @@ impl ServerPool {
 /// The response, unless the server is `lost` before. Then a read may be retried elsewhere at once. The outcome of
 /// a write is unknown, but a server that `responds` may still report it: a deposed leader learns from its successor
 /// which of its last writes were committed. `responds` is a closure so that a waiting request holds no memory for it.
-pub(super) async fn response_unless_lost<R: Future<Output = bool>>(
-    response: impl Future<Output = Result<Response, AttemptError>>,
+pub(super) async fn response_unless_lost<T, R: Future<Output = bool>>(
+    response: impl Future<Output = Result<T, AttemptError>>,
     lost: impl Future<Output = ()>,
     responds: impl FnOnce() -> R,
     request: &Request,
-) -> Result<Response, AttemptError> {
+) -> Result<T, AttemptError> {
     let mut response = std::pin::pin!(response);
     tokio::select! {
         biased;
@@ -386,7 +388,7 @@ pub(super) async fn response_unless_lost<R: Future<Output = bool>>(
         () = lost => {}
     }
     let server_lost = || Error::Unreachable("the server was lost while it was asked".to_owned());
-    if !matches!(request, Request::Write(_) | Request::Operate(_) | Request::RemovePeer(_)) {
+    if !request.is_write() {
         return Err(AttemptError::NotApplied(server_lost()));
     }
     let given_up = async {
@@ -409,26 +411,18 @@ fn rebalance_after() -> Duration {
 /// The deadline of a request to another server, from now.
 fn response_time_max(request: &Request, options: &Options) -> Duration {
     let hold = options.rpc_hold_timeout + NETWORK_TIME_MAX;
-    match request {
-        Request::Write(_) | Request::Operate(_) | Request::RemovePeer(_) => hold + WRITE_TIME_MAX,
+    match request.blocking_wait().map(|wait| options.wait(wait)) {
+        Some(wait) => hold + wait + wait / super::JITTER_FRACTION,
+        None if request.is_write() => hold + WRITE_TIME_MAX,
         // The server encodes its whole state before the first chunk.
-        Request::OpenSnapshot { .. } | Request::ReadSnapshot { .. } => hold + WRITE_TIME_MAX,
-        Request::Read { min_index: 1.., wait_ms, .. } => {
-            let wait = options.wait(Duration::from_millis(*wait_ms));
-            hold + wait + wait / super::JITTER_FRACTION
-        }
-        Request::Read { .. }
-        | Request::RaftPeers { .. }
-        | Request::Health
-        | Request::RenewSession(_)
-        | Request::ExecuteQuery { .. }
-        | Request::WithToken { .. } => hold,
+        None if matches!(request, Request::OpenSnapshot { .. } | Request::ReadSnapshot { .. }) => hold + WRITE_TIME_MAX,
+        None => hold,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use agent_store::query::Query;
+    use crate::released::Query;
     use shared_events::MemberStatus;
 
     use super::super::server_rotation::tests::member;

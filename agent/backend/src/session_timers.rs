@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use agent_runtime::clock;
-use agent_store::query::{Answer, Query, Session};
+use agent_store::query::Session;
 use agent_store::{Changes, Store};
 use parking_lot::Mutex;
 use shared_time::Moment;
@@ -33,7 +33,7 @@ impl SessionTimers {
         let mut is_earlier = deadlines.apply(clock::now(), &changes.notices);
         if changes.everything && deadlines.is_active() {
             deadlines.begin();
-            deadlines.add_existing(clock::now(), sessions(store).iter().map(|session| &**session));
+            deadlines.add_existing(clock::now(), store.sessions().iter().map(|session| &**session));
             is_earlier = true;
         }
         drop(deadlines);
@@ -56,13 +56,6 @@ impl SessionTimers {
     pub fn begin(&self) -> ActiveTimers {
         self.0.deadlines.lock().begin();
         ActiveTimers(self.clone())
-    }
-}
-
-fn sessions(store: &Store) -> Vec<Arc<Session>> {
-    match store.query(&Query::Sessions).1 {
-        Answer::Sessions(sessions) => sessions,
-        _ => Vec::new(),
     }
 }
 

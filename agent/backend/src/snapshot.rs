@@ -17,10 +17,12 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
+use super::call::RETRY_PAUSE;
 use super::consul::ArchiveStream;
+use super::expected::Expected;
 use super::route::AttemptError;
 use super::wire::{Request, Response};
-use super::{Backend, Consistency, Error, RETRY_PAUSE, Reply, mismatch};
+use super::{Backend, Consistency, Error, Reply};
 
 /// Protects the memory of the servers: a small archive can unpack to a huge state.
 const STATE_BYTES_MAX: u64 = 4 << 30;
@@ -55,6 +57,12 @@ impl SnapshotReader {
     }
 }
 
+/// An archive that the server with this ID has begun to write.
+pub(super) struct OpenedSnapshot {
+    pub(super) server: Uuid,
+    pub(super) id: Uuid,
+}
+
 /// Reads the archive of one of our servers, be it this one, in chunks that can be read again.
 pub struct ChunkReader {
     backend: Backend,
@@ -70,11 +78,10 @@ impl ChunkReader {
         let mut last = Error::NoServers;
         for _ in 0..ATTEMPTS_MAX {
             match self.backend.send_to_server(self.server, &request).await {
-                Ok(Response::SnapshotChunk(chunk)) => {
+                Ok(response) => {
                     self.number += 1;
-                    return Ok(chunk);
+                    return Expected::take(response);
                 }
-                Ok(_) => return Err(mismatch()),
                 Err(AttemptError::Permanent(error)) => return Err(error),
                 Err(AttemptError::NotApplied(error) | AttemptError::MaybeApplied(error)) => last = error,
             }
@@ -96,24 +103,21 @@ impl Drop for ChunkReader {
 impl Backend {
     /// Starts to read the archive of the state.
     pub async fn save_snapshot(&self, consistency: Consistency) -> Result<Reply<SnapshotReader>, Error> {
+        self.check_path()?;
         if self.asks_consul().await {
             let reply = self.servers.save_consul_snapshot(&self.secret(), consistency, &self.options).await;
             return reply.map(|reply| reply.map(SnapshotReader::Consul)).map_err(|failure| failure.error().clone());
         }
         let request = Request::OpenSnapshot { stale: consistency == Consistency::Stale };
-        match self.send(request).await? {
-            Response::SnapshotOpened { server, id, index, known_leader, last_contact_ms } => {
-                let answer = SnapshotReader::Quorate(ChunkReader { backend: self.clone(), server, id, number: 0 });
-                Ok(Reply { index, answer, known_leader, last_contact_ms })
-            }
-            _ => Err(mismatch()),
-        }
+        let opened: Reply<OpenedSnapshot> = self.send(request).await?;
+        Ok(opened.map(|OpenedSnapshot { server, id }| {
+            SnapshotReader::Quorate(ChunkReader { backend: self.clone(), server, id, number: 0 })
+        }))
     }
 
     async fn send_to_server(&self, id: Uuid, request: &Request) -> Result<Response, AttemptError> {
         if let Some(server) = self.local.as_ref().filter(|server| server.id() == id) {
-            let completion = server.execute(request, clock::now(), None, self.rights()).await?;
-            return Ok(completion.into_response());
+            return server.execute(request, clock::now(), self.rights()).await;
         }
         let address = self.servers.address_of(&id.to_string()).ok_or(AttemptError::NotApplied(Error::NoServers))?;
         self.servers.send(address, false, request, Some(self.credentials()), &self.options).await
@@ -121,6 +125,7 @@ impl Backend {
 
     /// Replaces the whole state by that of an archive. Returns the records that are kept and not used.
     pub async fn restore_snapshot(&self, archive: File) -> Result<Unused, RestoreError> {
+        self.check_path()?;
         if self.asks_consul().await {
             let restored = self.servers.restore_consul_snapshot(&self.secret(), archive, &self.options).await;
             return restored.map(|()| Unused::default()).map_err(|failure| failure.error().clone().into());
@@ -199,6 +204,7 @@ impl Backend {
                     !is_first
                 }
                 Error::Refused(_)
+                | Error::NoPath
                 | Error::TooManyWaiting(_)
                 | Error::PermissionDenied
                 | Error::AclNotFound

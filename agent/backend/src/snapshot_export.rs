@@ -30,7 +30,20 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 const EXPORTS_MAX: usize = 8;
 
 /// A chunk of an archive; none at its end.
-type Chunk = Result<Option<Bytes>, String>;
+type Chunk = Result<Option<Bytes>, ExportError>;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ExportError {
+    #[error("{EXPORTS_MAX} snapshots are being saved already, try again later")]
+    TooMany,
+    #[error("the snapshot was read too slowly: save it again")]
+    TooSlow,
+    #[error("chunk {requested} of the snapshot was requested instead of {next}")]
+    OutOfOrder { requested: u32, next: u32 },
+    /// Writing the archive failed. Only the text is kept, since a chunk may be read twice.
+    #[error("{0}")]
+    Write(String),
+}
 
 /// The snapshots that are being read from this server.
 #[derive(Clone, Default)]
@@ -53,7 +66,7 @@ struct Position {
 
 impl Exports {
     /// Starts to write the archive of a view. Returns the ID for [`Self::read`] and the index of the last change.
-    pub(super) async fn open(&self, view: Arc<Store>, raft: &RaftState) -> Result<(Uuid, u64), String> {
+    pub(super) async fn open(&self, view: Arc<Store>, raft: &RaftState) -> Result<(Uuid, u64), ExportError> {
         let id = Uuid::new_v4();
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
         let position = Position { chunks, next: 0, last: Ok(None) };
@@ -63,15 +76,16 @@ impl Exports {
             open.retain(|_, reading| now.since(*reading.last_read.lock()) < IDLE_TIME_MAX);
             if open.values().filter(|reading| !reading.is_finished.load(Ordering::Relaxed)).count() >= EXPORTS_MAX {
                 metrics::counter!("quorate.snapshot.refused").increment(1);
-                return Err(format!("{EXPORTS_MAX} snapshots are being saved already, try again later"));
+                return Err(ExportError::TooMany);
             }
             let is_finished = AtomicBool::new(false);
             let reading = Reading { last_read: Mutex::new(now), is_finished, position: AsyncMutex::new(position) };
             open.insert(id, Arc::new(reading));
         }
         let applied = view.index_of_entry(raft.applied);
-        let export =
-            tokio::task::spawn_blocking(move || Export::new(&view)).await.map_err(|error| error.to_string())?;
+        let export = tokio::task::spawn_blocking(move || Export::new(&view))
+            .await
+            .map_err(|error| ExportError::Write(error.to_string()))?;
         let index = export.last_index().max(applied);
         let (at, handle) = (clock::wall(), Handle::current());
         let metadata = Metadata::new(raft.term, index, at, servers(raft));
@@ -79,25 +93,24 @@ impl Exports {
             let mut out = ChunkWriter { sender, handle, buffer: BytesMut::new() };
             let written = agent_archive::write(&mut out, metadata, at, |out| export.write(out));
             // The reader may be gone, to whom the error would be of no use.
-            let _ = out.send(written.map(|()| None).map_err(|error| error.to_string()));
+            let _ = out.send(written.map(|()| None).map_err(|error| ExportError::Write(error.to_string())));
         });
         Ok((id, index))
     }
 
     /// Returns the chunk with this number, which is the next or the last one again.
     pub(super) async fn read(&self, id: Uuid, number: u32) -> Chunk {
-        let reading = self.0.lock().get(&id).cloned().ok_or("the snapshot was read too slowly: save it again")?;
+        let reading = self.0.lock().get(&id).cloned().ok_or(ExportError::TooSlow)?;
         let mut position = reading.position.lock().await;
         *reading.last_read.lock() = clock::now();
         if number.checked_add(1) == Some(position.next) {
             return position.last.clone();
         }
         if number != position.next {
-            return Err(format!("chunk {number} of the snapshot was requested instead of {}", position.next));
+            return Err(ExportError::OutOfOrder { requested: number, next: position.next });
         }
         // Without a last chunk the writer has panicked, or waited too long for the reader.
-        let incomplete = || Err("the snapshot was read too slowly: save it again".to_owned());
-        let chunk = position.chunks.recv().await.unwrap_or_else(incomplete);
+        let chunk = position.chunks.recv().await.unwrap_or(Err(ExportError::TooSlow));
         (position.next, position.last) = (number + 1, chunk.clone());
         reading.is_finished.store(!matches!(chunk, Ok(Some(_))), Ordering::Relaxed);
         chunk

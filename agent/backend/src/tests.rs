@@ -1,23 +1,24 @@
 //! The backend on a Raft cluster of one server.
 
-use agent_store::command::{CheckFields, Deregistration, NodeFields, Registration};
+use agent_store::command::{CheckFields, Command, Deregistration, NodeFields, Outcome, Registration};
+use agent_store::query::KvEntry;
 
+use super::calls::Call;
+use super::calls::catalog::CatalogNode;
+use super::calls::kv::{KvGet, KvList};
 use super::testing::{Server, set, soon};
 use super::*;
 
-fn get(key: &str) -> Query {
-    Query::KvGet { key: key.to_owned() }
+fn get(key: &str) -> KvGet {
+    KvGet { key: key.to_owned() }
 }
 
-fn list(prefix: &str) -> Query {
-    Query::KvList { prefix: prefix.to_owned() }
+fn list(prefix: &str) -> KvList {
+    KvList { prefix: prefix.to_owned() }
 }
 
-fn value(reply: &Reply) -> Option<&[u8]> {
-    match &reply.answer {
-        Answer::KvPair(pair) => pair.as_ref().map(|pair| &pair.value[..]),
-        other => panic!("not a key: {other:?}"),
-    }
+fn value(reply: &Reply<Option<Arc<KvEntry>>>) -> Option<&[u8]> {
+    reply.answer.as_ref().map(|entry| &entry.value[..])
 }
 
 #[tokio::test]
@@ -27,7 +28,7 @@ async fn a_write_is_visible_at_every_consistency() {
     assert_eq!(outcome, Outcome::Done);
     for consistency in [Consistency::Default, Consistency::Consistent, Consistency::Stale] {
         let options = ReadOptions { consistency, ..ReadOptions::default() };
-        let reply = server.backend.read(get("a"), options).await.expect("read");
+        let reply = server.backend.call(get("a"), options).await.expect("read");
         assert_eq!((reply.index, value(&reply)), (index, Some(&b"1"[..])));
         assert_eq!((reply.known_leader, reply.last_contact_ms), (true, 0));
     }
@@ -41,7 +42,7 @@ async fn a_hold_timeout_of_zero_still_allows_one_attempt() {
     let server = Server::open(true, Options { rpc_hold_timeout: Duration::ZERO, ..Options::default() }).await;
     soon(server.raft.state().wait_for(|state| state.confirmed)).await.expect("a leader");
     server.backend.write(set("a", "1")).await.expect("written");
-    let reply = server.backend.read(get("a"), ReadOptions::default()).await.expect("read");
+    let reply = server.backend.call(get("a"), ReadOptions::default()).await.expect("read");
     assert_eq!(value(&reply), Some(&b"1"[..]));
     server.end().await;
 }
@@ -56,13 +57,13 @@ fn the_maximum_wait_does_not_limit_the_default() {
 #[tokio::test]
 async fn the_first_read_and_write_wait_for_the_election() {
     let server = Server::alone().await;
-    let reply = server.backend.read(get("a"), ReadOptions::default()).await.expect("read");
+    let reply = server.backend.call(get("a"), ReadOptions::default()).await.expect("read");
     assert_eq!((reply.index, value(&reply)), (1, None));
     server.end().await;
 }
 
 /// Runs a blocking query beside `commands`, which must wake `woken` watches.
-async fn check_blocking(query: Query, commands: &[Command], woken: u64) {
+async fn check_blocking(query: impl Call, commands: &[Command], woken: u64) {
     let server = Server::alone().await;
     let (index, _) = server.backend.write(set("x/y", "1")).await.expect("written");
     let options = ReadOptions { min_index: index, ..ReadOptions::default() };
@@ -74,7 +75,7 @@ async fn check_blocking(query: Query, commands: &[Command], woken: u64) {
         assert_eq!(server.watches.counts().woken_total, woken, "after {commands:?}");
         server.backend.write(set("x/y", "last")).await.expect("written").0
     };
-    let (reply, last) = soon(async { tokio::join!(server.backend.read(query, options), written) }).await;
+    let (reply, last) = soon(async { tokio::join!(server.backend.call(query, options), written) }).await;
     let reply = reply.expect("read");
     assert!(reply.index > index && reply.index <= last, "{} of {index}..={last}", reply.index);
     server.waiting(0).await;
@@ -102,10 +103,10 @@ async fn a_blocking_query_for_a_node_returns_when_the_node_is_deregistered() {
         let gone = Command::Deregister(Deregistration::Node { node: "n".to_owned() });
         server.backend.write(gone).await.expect("written")
     };
-    let query = Query::Node { node: "n".to_owned() };
-    let (reply, _) = soon(async { tokio::join!(server.backend.read(query, options), gone) }).await;
+    let query = CatalogNode { node: "n".to_owned() };
+    let (reply, _) = soon(async { tokio::join!(server.backend.call(query, options), gone) }).await;
     let reply = reply.expect("read");
-    assert_eq!((reply.index > index, reply.answer), (true, Answer::Node(None)));
+    assert_eq!((reply.index > index, reply.answer), (true, None));
     server.end().await;
 }
 
@@ -122,10 +123,10 @@ async fn a_blocking_query_for_an_absent_node_returns_when_it_is_registered() {
         server.waiting(1).await;
         server.backend.write(there()).await.expect("written").0
     };
-    let query = Query::Node { node: "n".to_owned() };
-    let (reply, index) = soon(async { tokio::join!(server.backend.read(query, options), comes) }).await;
+    let query = CatalogNode { node: "n".to_owned() };
+    let (reply, index) = soon(async { tokio::join!(server.backend.call(query, options), comes) }).await;
     let reply = reply.expect("read");
-    assert!(reply.index == index && matches!(reply.answer, Answer::Node(Some(_))), "{reply:?}");
+    assert!(reply.index == index && reply.answer.is_some(), "{reply:?}");
     server.end().await;
 }
 
@@ -178,12 +179,12 @@ async fn a_blocking_query_ends_with_its_wait() {
     let wait = Duration::from_millis(20);
     for min_index in [index, index + 100] {
         let options = ReadOptions { min_index, wait, ..ReadOptions::default() };
-        let reply = soon(server.backend.read(get("a"), options)).await.expect("read");
+        let reply = soon(server.backend.call(get("a"), options)).await.expect("read");
         assert_eq!((reply.index, value(&reply)), (index, Some(&b"1"[..])));
     }
     // A query for an older index returns at once, whatever the wait.
     let options = ReadOptions { min_index: index - 1, ..ReadOptions::default() };
-    assert_eq!(soon(server.backend.read(get("a"), options)).await.expect("read").index, index);
+    assert_eq!(soon(server.backend.call(get("a"), options)).await.expect("read").index, index);
     assert_eq!(server.watches.counts().waiting, 0);
     server.end().await;
 }
@@ -194,7 +195,7 @@ async fn a_cancelled_blocking_query_leaves_the_registry() {
     let (index, _) = server.backend.write(set("a", "1")).await.expect("written");
     let options = ReadOptions { min_index: index, ..ReadOptions::default() };
     tokio::select! {
-        reply = server.backend.read(get("a"), options) => panic!("answered {reply:?}"),
+        reply = server.backend.call(get("a"), options) => panic!("answered {reply:?}"),
         () = server.waiting(1) => {}
     }
     server.waiting(0).await;
@@ -206,7 +207,7 @@ async fn a_server_that_never_joined_a_cluster_has_no_leader_for_any_request() {
     let server = Server::leaderless().await;
     for consistency in [Consistency::Default, Consistency::Consistent, Consistency::Stale] {
         let options = ReadOptions { consistency, ..ReadOptions::default() };
-        let error = soon(server.backend.read(get("a"), options)).await.expect_err("no leader");
+        let error = soon(server.backend.call(get("a"), options)).await.expect_err("no leader");
         assert_eq!(error.to_string(), "No cluster leader");
     }
     let error = soon(server.backend.write(set("a", "1"))).await.expect_err("no leader");
@@ -236,7 +237,7 @@ async fn a_refused_write_is_an_error_with_the_reason() {
 async fn a_client_without_servers_fails_at_once() {
     let tasks = agent_runtime::tasks::Tasks::new();
     let client = Backend::client(ServerPool::empty(&tasks), Options::default(), AccessControl::off(&tasks));
-    let error = client.read(get("a"), ReadOptions::default()).await.expect_err("no servers");
+    let error = client.call(get("a"), ReadOptions::default()).await.expect_err("no servers");
     assert_eq!(error.to_string(), "No known Consul servers");
     assert!(matches!(client.write(set("a", "1")).await, Err(Error::NoServers)));
     assert!(client.status().raft.is_none());
@@ -256,4 +257,27 @@ fn deeply_nested_requests_are_refused() {
         payload::decode_untrusted::<Envelope>(&bytes.concat()).is_ok()
     };
     assert_eq!([decodes(100_000, 0), decodes(0, 100_000), decodes(1, 1)], [false, false, true]);
+}
+
+#[tokio::test]
+async fn there_is_no_path_to_another_datacenter() {
+    let server = Server::alone().await;
+    let client =
+        Backend::client(ServerPool::empty(&server.tasks), Options::default(), AccessControl::off(&server.tasks));
+    for (backend, prefix) in [(server.backend.clone(), ""), (client, "rpc error making call: ")] {
+        let elsewhere = backend.in_datacenter("dc2");
+        let errors = [
+            elsewhere.call(get("a"), ReadOptions::STALE).await.err(),
+            elsewhere.write(set("a", "1")).await.err(),
+            elsewhere.raft_peers(Consistency::Stale).await.err(),
+            elsewhere.save_snapshot(Consistency::Stale).await.err(),
+            elsewhere.authorizer().await.err(),
+        ];
+        for error in errors {
+            assert_eq!(error.expect("an error").to_string(), format!("{prefix}No path to datacenter"));
+        }
+    }
+    let here = server.backend.clone().in_datacenter("dc1").call(get("a"), ReadOptions::default()).await;
+    assert_eq!(value(&here.expect("read")), None);
+    server.end().await;
 }

@@ -1,15 +1,19 @@
-//! The first token of a cluster, and what else only the server with the state knows for access control.
+//! The first token of a cluster, clones of tokens, and what else only the server with the state knows for access control.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use agent_store::command::{AclCommand, AclOutcome, AdoptedAcl, Outcome, Secret};
+use agent_store::command::{
+    AclCommand, AclDraft, AclOutcome, AclReference, AclTokenDraft, AdoptedAcl, Outcome, Secret,
+};
+use agent_store::query::AclLink;
 use uuid::Uuid;
 
-use super::local_server::LocalServer;
+use super::calls::acl::TokenRead;
+use super::local_server::{LocalServer, refused};
 use super::route::AttemptError;
 use super::wire::Response;
-use super::{Backend, Error};
+use super::{Backend, Error, ReadOptions};
 
 /// The file in which the operator of the leader permits another first token.
 const RESET_FILE: &str = "acl-bootstrap-reset";
@@ -22,6 +26,31 @@ impl Backend {
             server.reset_file.get_or_init(|| path.join(RESET_FILE));
         }
         self
+    }
+
+    /// The draft of a new token with everything that another one has, except the IDs. An empty `description` keeps its
+    /// description too.
+    pub async fn draft_of_clone(&self, accessor: Uuid, description: String) -> Result<AclTokenDraft, Error> {
+        let original = self.call(TokenRead::Accessor(accessor), ReadOptions::default()).await?.answer;
+        let original = original.ok_or(Error::AclNotFound)?;
+        let of = &original.token.fields;
+        let ids = |links: &[AclLink]| links.iter().map(|link| AclReference::Id(link.id)).collect();
+        let grants = AclDraft {
+            description: if description.is_empty() { of.description.clone() } else { description },
+            policies: ids(&original.policies),
+            service_identities: of.grants.service_identities.clone(),
+            node_identities: of.grants.node_identities.clone(),
+        };
+        Ok(AclTokenDraft {
+            accessor: Uuid::new_v4(),
+            spelling: String::new(),
+            secret: Uuid::new_v4().to_string().into(),
+            grants,
+            roles: ids(&original.roles),
+            is_local: of.is_local,
+            ttl: 0,
+            expires_at: of.expires_at,
+        })
     }
 
     /// The last restore of an archive. None on a client.
@@ -61,22 +90,27 @@ impl LocalServer {
     }
 }
 
-/// The index in the file. 0: there is no file. The errors go to callers without a token, so they show no content.
-async fn read_index(path: &Path) -> Result<u64, String> {
+/// These go to callers without a token, so they show no content of the file.
+#[derive(Debug, thiserror::Error)]
+enum ResetFileError {
+    #[error("read {}: {cause}", path.display())]
+    Read { path: PathBuf, cause: std::io::Error },
+    #[error("{RESET_FILE} in the data directory of the leader has no index")]
+    NoIndex,
+}
+
+/// The index in the file. 0: there is no file.
+async fn read_index(path: &Path) -> Result<u64, ResetFileError> {
     let text = match tokio::fs::read_to_string(path).await {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
-        Err(error) => return Err(format!("read {}: {error}", path.display())),
+        Err(cause) => return Err(ResetFileError::Read { path: path.to_owned(), cause }),
     };
-    text.trim().parse().map_err(|_| format!("{RESET_FILE} in the data directory of the leader has no index"))
+    text.trim().parse().map_err(|_| ResetFileError::NoIndex)
 }
 
 async fn remove(path: &Path) {
     if let Err(error) = tokio::fs::remove_file(path).await {
         tracing::warn!(target: "agent.server.acl", path = %path.display(), %error, "failed to remove bootstrap file");
     }
-}
-
-fn refused(reason: String) -> AttemptError {
-    AttemptError::Permanent(Error::Refused(reason))
 }

@@ -6,17 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_store::command::{Command, Outcome, Secret};
-use agent_store::query::{Answer, Query, Session};
+use agent_store::query::Session;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
 
+use super::credentials::Execution;
 use super::query_execution::{ExecutedQuery, QueryExecution};
+use super::released::{Answer, Query};
+use super::route::RequestKind;
 use super::{Consistency, Error, Operation, Peer, PeerSelector, RaftPeers, ReadOptions, Reply};
 
 /// Servers that read this format of the state also read [`Request::WithToken`].
 pub(super) const TOKEN_FORMAT: u32 = 3;
+
+/// Servers that read this format of the state also read [`Request::Call`].
+pub(super) const CALL_FORMAT: u32 = 4;
 
 /// Levels of [`Error::Remote`] that are sent. A request passes two agents at most.
 const HOPS_MAX: u8 = 3;
@@ -64,11 +70,23 @@ pub(super) enum Request {
         /// The prepared query that this is a part of.
         executes: Option<Uuid>,
         request: Box<Self>,
+        /// The name under which that query is executed. Servers before [`CALL_FORMAT`] read it in `token` instead.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        query_name: Option<String>,
     },
     /// To HashiCorp's servers only.
     ExecuteQuery {
         query: Box<QueryExecution>,
         consistency: WireConsistency,
+    },
+    /// Any read of the table of calls, answered with `Reply`. Servers of earlier formats get `Read` instead.
+    Call {
+        method: String,
+        /// The call, encoded like a message.
+        arguments: Bytes,
+        consistency: WireConsistency,
+        min_index: u64,
+        wait_ms: u64,
     },
 }
 
@@ -115,6 +133,13 @@ pub(super) enum Response {
     SnapshotChunk(Option<Bytes>),
     /// None when the prepared query does not exist.
     Executed(Option<Box<ExecutedQuery>>),
+    Reply {
+        index: u64,
+        /// The reply of the call, encoded like a message.
+        answer: Bytes,
+        known_leader: bool,
+        last_contact_ms: u64,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,11 +192,43 @@ impl Request {
             Self::Read { query, .. } => query.format(),
             Self::RenewSession(_) | Self::OpenSnapshot { .. } | Self::ReadSnapshot { .. } => 2,
             Self::WithToken { .. } => TOKEN_FORMAT,
+            Self::Call { .. } => CALL_FORMAT,
             Self::RaftPeers { .. }
             | Self::Operate(_)
             | Self::RemovePeer(_)
             | Self::Health
             | Self::ExecuteQuery { .. } => 1,
+        }
+    }
+
+    pub(super) fn kind(&self) -> RequestKind {
+        match self {
+            Self::Read { consistency, .. }
+            | Self::Call { consistency, .. }
+            | Self::ExecuteQuery { consistency, .. } => RequestKind::Read((*consistency).into()),
+            // The last one is never executed: its token is taken off first.
+            Self::Write(_) | Self::Operate(_) | Self::RemovePeer(_) | Self::WithToken { .. } => RequestKind::Write,
+            Self::RaftPeers { stale: true } | Self::OpenSnapshot { stale: true } | Self::ReadSnapshot { .. } => {
+                RequestKind::Read(Consistency::Stale)
+            }
+            Self::RaftPeers { stale: false }
+            | Self::OpenSnapshot { stale: false }
+            | Self::Health
+            | Self::RenewSession(_) => RequestKind::Read(Consistency::Default),
+        }
+    }
+
+    pub(super) fn is_write(&self) -> bool {
+        self.kind() == RequestKind::Write
+    }
+
+    /// The wait that a blocking query asks for. None for other requests.
+    pub(super) fn blocking_wait(&self) -> Option<Duration> {
+        match self {
+            Self::Read { min_index: 1.., wait_ms, .. } | Self::Call { min_index: 1.., wait_ms, .. } => {
+                Some(Duration::from_millis(*wait_ms))
+            }
+            _ => None,
         }
     }
 
@@ -181,34 +238,50 @@ impl Request {
         self.format() > 1 || matches!(self, Self::Read { query: Query::KvGet { .. } | Query::KvList { .. }, .. })
     }
 
-    pub(super) fn with_token(self, token: &str, executes: Option<Uuid>) -> Self {
-        Self::WithToken { token: token.into(), executes, request: Box::new(self) }
+    /// The request with a token, for a server that reads this format of the state.
+    pub(super) fn with_token(self, token: &str, execution: Option<Execution>, format: u32) -> Self {
+        let (token, executes, query_name) = match execution {
+            None => (token.into(), None, None),
+            Some(Execution { query, name }) if format < CALL_FORMAT => ((*name).into(), Some(query), None),
+            Some(Execution { query, name }) => (token.into(), Some(query), Some(name.to_string())),
+        };
+        Self::WithToken { token, executes, query_name, request: Box::new(self) }
     }
 
-    /// The request without its token, and that with the prepared query. Earlier versions send none.
-    pub(super) fn split_token(self) -> (Self, Option<(Secret, Option<Uuid>)>) {
-        match self {
-            Self::WithToken { token, executes, request } => (*request, Some((token, executes))),
-            request => (request, None),
-        }
+    /// The request without its token, that token, and the execution that the request is a part of. Earlier versions
+    /// send no token.
+    pub(super) fn split_token(self) -> (Self, Secret, Option<Execution>) {
+        let Self::WithToken { token, executes, query_name, request } = self else {
+            return (self, Secret::default(), None);
+        };
+        let name = query_name.as_deref().unwrap_or(token.as_str());
+        let execution = executes.map(|query| Execution { query, name: name.into() });
+        (*request, token, execution)
     }
 
     pub(super) fn read(query: Query, options: ReadOptions) -> Self {
-        Self::Read {
-            query,
-            consistency: options.consistency.into(),
-            min_index: options.min_index,
-            wait_ms: u64::try_from(options.wait.as_millis()).unwrap_or(u64::MAX),
-        }
+        let ReadOptions { consistency, min_index, wait } = options;
+        Self::Read { query, consistency: consistency.into(), min_index, wait_ms: to_millis(wait) }
     }
+
+    pub(super) fn call(method: &str, arguments: Bytes, options: ReadOptions) -> Self {
+        let (consistency, min_index, wait_ms) =
+            (options.consistency.into(), options.min_index, to_millis(options.wait));
+        Self::Call { method: method.to_owned(), arguments, consistency, min_index, wait_ms }
+    }
+}
+
+/// Rounds up, since 0 would mean the default.
+fn to_millis(wait: Duration) -> u64 {
+    u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
 pub(super) fn options(consistency: WireConsistency, min_index: u64, wait_ms: u64) -> ReadOptions {
     ReadOptions { consistency: consistency.into(), min_index, wait: Duration::from_millis(wait_ms) }
 }
 
-impl From<Reply> for Response {
-    fn from(reply: Reply) -> Self {
+impl From<Reply<Answer>> for Response {
+    fn from(reply: Reply<Answer>) -> Self {
         let Reply { index, answer, known_leader, last_contact_ms } = reply;
         Self::Read { index, answer, known_leader, last_contact_ms }
     }
@@ -241,6 +314,7 @@ impl From<Error> for Response {
             Error::NotLeader => WireError::NotLeader,
             Error::OutcomeUnknown(text) => WireError::OutcomeUnknown(text),
             Error::Refused(text) => WireError::Refused(text),
+            Error::NoPath => WireError::Refused(error.to_string()),
             Error::TooManyWaiting(limit) => WireError::TooManyWaiting(u64::try_from(limit).unwrap_or(u64::MAX)),
             Error::PermissionDenied => WireError::PermissionDenied,
             Error::AclNotFound => WireError::AclNotFound,
@@ -306,12 +380,15 @@ mod tests {
 
     #[track_caller]
     fn check_response(response: &Response, golden: &str) {
-        assert_eq!(exchange(Request::Health.with_token("", None), response), (golden.to_owned(), response.clone()));
+        assert_eq!(
+            exchange(Request::Health.with_token("", None, TOKEN_FORMAT), response),
+            (golden.to_owned(), response.clone())
+        );
     }
 
     #[test]
     fn messages_have_these_tagged_bytes() {
-        let request = read(Query::KvGet { key: "k".to_owned() }).with_token("s", None);
+        let request = read(Query::KvGet { key: "k".to_owned() }).with_token("s", None, TOKEN_FORMAT);
         assert_eq!(
             encode(&Envelope { from_server: false, request })[..],
             b"\x82\xabfrom_server\xc2\xa7request\x81\xa9WithToken\x83\xa5token\xa1s\xa8executes\xc0\xa7request\
@@ -469,7 +546,7 @@ mod tests {
         let id = Uuid::from_u128(0x1234);
         let golden_id = "1000000000000000000000000000001234";
         check_request(Request::RenewSession(id), &format!("010106{golden_id}"));
-        let get = || read(Query::KvGet { key: "k".to_owned() }).with_token("", None);
+        let get = || read(Query::KvGet { key: "k".to_owned() }).with_token("", None, TOKEN_FORMAT);
         check_request(get(), "01010a00000709016b02ac0205");
         check_request(read(Query::Sessions), "0101000f02ac0205");
         check_request(read(Query::Session { id }), &format!("01010010{golden_id}02ac0205"));
@@ -495,15 +572,25 @@ mod tests {
 
     #[test]
     fn messages_with_tokens_decode() {
-        let request = Request::Health.with_token("s3", None);
+        let request = Request::Health.with_token("s3", None, TOKEN_FORMAT);
         assert!(!format!("{request:?}").contains("s3"), "{request:?}");
         check_request(request.clone(), "01010a0273330005");
-        assert_eq!(request.split_token(), (Request::Health, Some(("s3".into(), None))));
+        assert_eq!(request.split_token(), (Request::Health, "s3".into(), None));
         let failed = |error| Response::Failed { hops: 0, error };
         check_response(&failed(WireError::PermissionDenied), "01030007");
         check_response(&failed(WireError::AclNotFound), "01030008");
         let (_, earlier) = exchange(Request::Health, &failed(WireError::AclNotFound));
         assert_eq!(earlier, failed(WireError::Refused("ACL not found".to_owned())));
+    }
+
+    #[test]
+    fn only_earlier_servers_get_the_name_of_a_query_in_the_place_of_the_token() {
+        let execution = Some(Execution { query: Uuid::from_u128(5), name: "open-web".into() });
+        for (format, token) in [(TOKEN_FORMAT, "open-web"), (CALL_FORMAT, "s3")] {
+            let sent = encode(&Request::Health.with_token("s3", execution.clone(), format));
+            let received = decode::<Request>(&sent).expect("decodes").split_token();
+            assert_eq!(received, (Request::Health, token.into(), execution.clone()));
+        }
     }
 
     #[test]

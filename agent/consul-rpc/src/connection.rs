@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_yamux::{Config, Session};
 
-use super::{Context, methods};
+use super::{Context, table};
 
 /// The stream is closed when a call that has begun does not go on for this long.
 const IDLE_MAX: Duration = Duration::from_secs(10);
@@ -108,12 +108,13 @@ pub(super) async fn serve_stream(
         drop(header);
         metrics::counter!("consul.rpc.request").increment(1);
         // Boxed, so that an idle stream takes no memory for a call.
-        let answer = methods::call(context, &method, arguments).boxed().await;
+        let answer = table::call(context, &method, arguments).boxed().await;
         drop(permits);
         let (error, body) = match answer {
             Ok(body) => (String::new(), body),
             Err(error) => {
                 metrics::counter!("consul.rpc.request_error").increment(1);
+                let error = error.to_string();
                 // An error about a token may quote a secret that was given as its accessor.
                 let logged = if method.starts_with("ACL.Token") { "<hidden>" } else { &error };
                 tracing::debug!(target: "agent.server.rpc", %method, error = %logged, "RPC failed");

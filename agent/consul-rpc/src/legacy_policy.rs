@@ -2,13 +2,13 @@
 //! it has noticed that the servers have today's tokens. If this fails, it goes by its default policy alone.
 
 use agent_acl::{Authorizer, Resource, Scope};
-use agent_backend::Backend;
-use agent_rpc::document::{StructWriter, decode};
+use agent_backend::incoming::{Answered, Incoming};
+use agent_rpc::document::StructWriter;
 use agent_store::command::Secret;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::request::text;
+use super::Context;
 
 /// How long the client remembers the answer, in nanoseconds.
 const TTL_NS: u64 = 1_000_000_000;
@@ -30,10 +30,10 @@ struct Request {
     secret: Secret,
 }
 
-pub(super) async fn get_policy(backend: &Backend, arguments: &[u8]) -> Result<Vec<u8>, String> {
-    let Request { secret } = decode(arguments)?;
-    let token = backend.with_sent_token(secret.as_str()).authorizer().await.map_err(text)?;
-    let parent = if backend.denies_by_default() { "deny" } else { "allow" };
+pub(super) async fn get_policy(context: &Context, mut incoming: Incoming) -> Answered {
+    let Request { secret } = incoming.take_arguments()?;
+    let token = context.backend.with_sent_token(secret.as_str()).authorizer().await?;
+    let parent = if context.backend.denies_by_default() { "deny" } else { "allow" };
     Ok(StructWriter::default().field("Parent", parent).field("Policy", &policy(&token)).field("TTL", &TTL_NS).finish())
 }
 

@@ -1,19 +1,17 @@
 //! Serves HashiCorp's client agents, which send their requests to port 8300 by Consul's own RPC.
 //!
-//! `rpc` accepts the connections and recognises them by their first byte. `connection` has the streams of one, `methods`
-//! answers a call from the backend, like the HTTP API answers a request. `question` and `answer` have the reads,
-//! `access_control` tokens, policies and roles, and `snapshot` the archives. What servers here do not have is refused with
-//! the text that a client expects: it waits for an answer without a time limit. `rpc::document` is the encoding.
+//! `agent-rpc` accepts the connections and recognises them by their first byte. `connection` has the streams of one, and
+//! `table` finds the function for a method. Plain reads answer themselves, in the backend's table of calls. What servers
+//! here do not have is refused with the text that a client expects: it waits for an answer without a time limit.
 
 mod access_control;
-mod answer;
 mod connection;
 mod legacy_policy;
 mod methods;
 mod operator;
-mod question;
 mod request;
 mod snapshot;
+mod table;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -26,7 +24,7 @@ use agent_rpc::{ConsulHandler, ConsulProtocol};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
 
-pub use self::methods::call;
+pub use self::table::call;
 
 /// Streams from one address, over all its connections. A client has one for each blocking query of its users, and never
 /// ends them early.

@@ -1,19 +1,18 @@
-//! The methods behind `consul operator`: the Raft configuration and autopilot.
+//! The methods of `Status` and `Operator`: the Raft configuration and autopilot.
 
 use agent_acl::{Access, Scope};
-use agent_archive::{from_autopilot, from_micros, record, to_autopilot};
-use agent_backend::{Backend, Consistency, Error, PeerSelector, ReadOptions};
-use agent_http::server_methods;
-use agent_rpc::document::{EMPTY, StructWriter, decode, encode};
-use agent_store::command::{AutopilotCommand, Outcome};
-use agent_store::query::{Answer, Query};
+use agent_archive::{from_micros, record, to_autopilot};
+use agent_backend::incoming::{Answered, Incoming};
+use agent_backend::{Consistency, Error, PeerSelector};
+use agent_rpc::document::{EMPTY, StructWriter, encode};
+use agent_store::command::AutopilotCommand;
 use bytes::Bytes;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use shared_api::operator::{OperatorHealth, ServerHealth};
+use shared_api::operator::{OperatorHealth, RaftConfiguration, ServerHealth};
 
-use super::question::Question;
-use super::request::{text, write, wrong_answer};
+use super::Context;
+use super::request::apply;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -29,51 +28,43 @@ struct Arguments {
     cas: bool,
 }
 
-pub(super) async fn call(
-    backend: &Backend,
-    method: &str,
-    question: &Question,
-    arguments: &[u8],
-) -> Result<Vec<u8>, String> {
-    match method {
-        "RaftGetConfiguration" => {
-            // The backend names the peers to anybody, for `Status.Peers`.
-            if !backend.authorizer().await.map_err(text)?.allows_scope(Scope::Operator, Access::Read) {
-                return Err(Error::PermissionDenied.to_string());
-            }
-            let consistency = match question.consistency() {
-                Consistency::Stale => Consistency::Stale,
-                Consistency::Default | Consistency::Consistent => Consistency::Default,
-            };
-            let raft = backend.raft_peers(consistency).await.map_err(text)?;
-            Ok(encode(&server_methods::raft_configuration(raft)))
-        }
-        "RaftRemovePeerByAddress" | "RaftRemovePeerByID" => {
-            let Arguments { address, id, .. } = decode(arguments)?;
-            let is_by_id = method == "RaftRemovePeerByID";
-            let peer = if is_by_id { PeerSelector::Id(id) } else { PeerSelector::Address(address) };
-            backend.remove_peer(peer).await.map_err(text)?;
-            Ok(EMPTY.to_vec())
-        }
-        "ServerHealth" => Ok(health(backend.health().await.map_err(text)?)),
-        "AutopilotGetConfiguration" => {
-            let options = ReadOptions { min_index: 0, ..question.options() };
-            match backend.read(Query::Autopilot, options).await.map_err(text)?.answer {
-                Answer::Autopilot(Some(entry)) => Ok(encode(&from_autopilot(&entry))),
-                Answer::Autopilot(None) => Err("autopilot config not initialized yet".to_owned()),
-                _ => Err(wrong_answer()),
-            }
-        }
-        "AutopilotSetConfiguration" => {
-            let Arguments { config, cas, .. } = decode(arguments)?;
-            let index = config.modify_index;
-            let fields = to_autopilot(config).fields;
-            let command = if cas { AutopilotCommand::Cas { fields, index } } else { AutopilotCommand::Set { fields } };
-            // Consul: only the outcome of a condition counts.
-            Ok(encode(&matches!(write(backend, command.into()).await?, Outcome::Cas(true))))
-        }
-        _ => Err(format!("rpc: can't find method Operator.{method}")),
+pub(super) async fn leader(_: &Context, incoming: Incoming) -> Answered {
+    Ok(encode(&incoming.backend.raft_peers(Consistency::Stale).await?.leader))
+}
+
+pub(super) async fn peers(_: &Context, incoming: Incoming) -> Answered {
+    let raft = incoming.backend.raft_peers(Consistency::Stale).await?;
+    Ok(encode(&raft.peers.into_iter().map(|peer| peer.address).collect::<Vec<_>>()))
+}
+
+pub(super) async fn raft_configuration(_: &Context, incoming: Incoming) -> Answered {
+    // The backend names the peers to anybody, for `Status.Peers`.
+    if !incoming.backend.authorizer().await?.allows_scope(Scope::Operator, Access::Read) {
+        return Err(Error::PermissionDenied.into());
     }
+    let raft = incoming.backend.raft_peers(incoming.args.options().consistency).await?;
+    Ok(encode(&RaftConfiguration::from(raft)))
+}
+
+pub(super) async fn remove_peer_by_address(_: &Context, mut incoming: Incoming) -> Answered {
+    let Arguments { address, .. } = incoming.take_arguments()?;
+    incoming.backend.remove_peer(PeerSelector::Address(address)).await?;
+    Ok(EMPTY.to_vec())
+}
+
+pub(super) async fn remove_peer_by_id(_: &Context, mut incoming: Incoming) -> Answered {
+    let Arguments { id, .. } = incoming.take_arguments()?;
+    incoming.backend.remove_peer(PeerSelector::Id(id)).await?;
+    Ok(EMPTY.to_vec())
+}
+
+pub(super) async fn set_autopilot(_: &Context, mut incoming: Incoming) -> Answered {
+    let Arguments { config, cas, .. } = incoming.take_arguments()?;
+    let index = config.modify_index;
+    let fields = to_autopilot(config).fields;
+    let command = if cas { AutopilotCommand::Cas { fields, index } } else { AutopilotCommand::Set { fields } };
+    // Consul: only the outcome of a condition counts.
+    Ok(encode(&apply(&incoming.backend, command).await?.unwrap_or(false)))
 }
 
 #[derive(Serialize)]
@@ -124,9 +115,9 @@ impl From<ServerHealth> for Server {
     }
 }
 
-fn health(health: OperatorHealth) -> Vec<u8> {
-    let OperatorHealth { healthy, failure_tolerance, servers } = health;
+pub(super) async fn server_health(_: &Context, incoming: Incoming) -> Answered {
+    let OperatorHealth { healthy, failure_tolerance, servers } = incoming.backend.health().await?;
     let servers: Vec<_> = servers.into_iter().map(Server::from).collect();
     let out = StructWriter::default().field("Healthy", &healthy).field("FailureTolerance", &failure_tolerance);
-    out.field("Servers", &servers).finish()
+    Ok(out.field("Servers", &servers).finish())
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_acl::{Access, Scope};
+use agent_backend::incoming::{Meta, MethodError};
 use agent_backend::{Backend, Consistency, Error};
 use agent_rpc::document::decode;
 use agent_rpc::{ByteStream, ConsulConnection};
@@ -16,9 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::Context;
-use super::answer::Meta;
 use super::connection::{ReadError, read_document};
-use super::request::text;
 
 const SAVE: u8 = 0;
 const RESTORE: u8 = 1;
@@ -48,16 +47,15 @@ pub(super) async fn serve(connection: ConsulConnection, context: &Context) {
     };
     let Ok(request) = decode::<Request>(&request) else { return ReadError::Garbage.count() };
     metrics::counter!("consul.rpc.request").increment(1);
-    let backend = context.backend.with_sent_token(request.token.as_str());
+    let backend = context.backend.with_sent_token(request.token.as_str()).in_datacenter(&request.datacenter);
     let outcome = match request.op {
-        _ if request.datacenter != context.datacenter => Err("No path to datacenter".to_owned()),
         SAVE => save(&mut stream, &backend, request.allow_stale).await,
         RESTORE => restore(&mut stream, received, &backend).await,
-        op => Err(format!("unrecognized snapshot op type: {op}")),
+        op => Err(MethodError::Rejected(format!("unrecognized snapshot op type: {op}"))),
     };
     if let Err(error) = outcome {
         metrics::counter!("consul.rpc.request_error").increment(1);
-        answer(&mut stream, Meta { index: 1, known_leader: false, last_contact_ms: 0 }, &error).await;
+        answer(&mut stream, Meta { index: 1, known_leader: false, last_contact_ms: 0 }, &error.to_string()).await;
     }
     let _ = timeout(IDLE_MAX, stream.shutdown()).await;
 }
@@ -69,9 +67,9 @@ async fn answer(stream: &mut Box<dyn ByteStream>, meta: Meta, error: &str) -> bo
 
 /// Sends the archive after the answer. An error ends the connection, so that the client does not take a part for the
 /// whole.
-async fn save(stream: &mut Box<dyn ByteStream>, backend: &Backend, allow_stale: bool) -> Result<(), String> {
+async fn save(stream: &mut Box<dyn ByteStream>, backend: &Backend, allow_stale: bool) -> Result<(), MethodError> {
     let consistency = if allow_stale { Consistency::Stale } else { Consistency::Default };
-    let reply = backend.save_snapshot(consistency).await.map_err(text)?;
+    let reply = backend.save_snapshot(consistency).await?;
     let mut is_open = answer(stream, Meta::new(&reply), "").await;
     let mut archive = reply.answer;
     while is_open {
@@ -87,13 +85,13 @@ async fn save(stream: &mut Box<dyn ByteStream>, backend: &Backend, allow_stale: 
     Ok(())
 }
 
-async fn restore(stream: &mut Box<dyn ByteStream>, received: BytesMut, backend: &Backend) -> Result<(), String> {
-    let token = backend.authorizer().await.map_err(text)?;
+async fn restore(stream: &mut Box<dyn ByteStream>, received: BytesMut, backend: &Backend) -> Result<(), MethodError> {
+    let token = backend.authorizer().await?;
     if !token.allows_scope(Scope::Acl, Access::Write) {
-        return Err(Error::PermissionDenied.to_string());
+        return Err(Error::PermissionDenied.into());
     }
     let archive = receive(stream, received).await?;
-    let unused = backend.restore_snapshot(archive).await.map_err(|error| error.to_string())?;
+    let unused = backend.restore_snapshot(archive).await.map_err(MethodError::rejected)?;
     tracing::info!(target: "agent.server.snapshot", "restored snapshot");
     if let Some(warning) = unused.warning() {
         tracing::warn!(target: "agent.server.snapshot", "{warning}");
@@ -103,14 +101,14 @@ async fn restore(stream: &mut Box<dyn ByteStream>, received: BytesMut, backend: 
 }
 
 /// Writes the archive to a temporary file without a name, until the client ends its half of the connection.
-async fn receive(stream: &mut Box<dyn ByteStream>, mut received: BytesMut) -> Result<File, String> {
-    let failed = |error: std::io::Error| format!("receive the snapshot: {error}");
+async fn receive(stream: &mut Box<dyn ByteStream>, mut received: BytesMut) -> Result<File, MethodError> {
+    let failed = |error: std::io::Error| MethodError::Rejected(format!("receive the snapshot: {error}"));
     let mut file = tokio::fs::File::from_std(tempfile::tempfile().map_err(failed)?);
     let mut length = 0;
     loop {
         length += received.len() as u64;
         if length > ARCHIVE_BYTES_MAX {
-            return Err(format!("the snapshot is larger than {} GiB", ARCHIVE_BYTES_MAX >> 30));
+            return Err(MethodError::Rejected(format!("the snapshot is larger than {} GiB", ARCHIVE_BYTES_MAX >> 30)));
         }
         while received.has_remaining() {
             file.write_buf(&mut received).await.map_err(failed)?;
@@ -119,7 +117,7 @@ async fn receive(stream: &mut Box<dyn ByteStream>, mut received: BytesMut) -> Re
         match timeout(IDLE_MAX, stream.read_buf(&mut received)).await {
             Ok(Ok(0)) => break,
             Ok(read) => read.map(drop).map_err(failed)?,
-            Err(_) => return Err("receive the snapshot: timed out".to_owned()),
+            Err(_) => return Err(MethodError::rejected("receive the snapshot: timed out")),
         }
     }
     file.flush().await.map_err(failed)?;

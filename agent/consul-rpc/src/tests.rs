@@ -81,7 +81,7 @@ impl Fixture {
     async fn call(&self, method: &str, arguments: Value) -> Result<Value, String> {
         let mut all = json!({"Datacenter": "dc1"});
         all.as_object_mut().expect("an object").extend(arguments.as_object().expect("an object").clone());
-        let answer = soon(methods::call(&self.context, method, encode(&all).into())).await?;
+        let answer = soon(call(&self.context, method, encode(&all).into())).await.map_err(|error| error.to_string())?;
         Ok(decode::<Json>(&answer).expect("a document").0)
     }
 
@@ -200,10 +200,12 @@ async fn recorded_requests_are_understood() {
     for line in RECORDED.lines() {
         let (method, arguments) = line.split_once(' ').expect("a method and its arguments");
         // A blocking query waits in vain.
-        let answer =
-            timeout(Duration::from_millis(300), methods::call(&fixture.context, method, bytes(arguments).into()));
+        let answer = timeout(Duration::from_millis(300), call(&fixture.context, method, bytes(arguments).into()));
         if let Ok(Err(error)) = answer.await {
-            assert!(!error.contains("decode") && !error.contains("can't find"), "{method}: {error}");
+            assert!(
+                !error.to_string().contains("decode") && !error.to_string().contains("can't find"),
+                "{method}: {error}"
+            );
         }
     }
     fixture.server.end().await;
@@ -220,8 +222,8 @@ const REGISTRATION: &str = "8da741646472657373ac3137322e32302e32302e3131a5436865
 #[tokio::test]
 async fn what_a_client_registered_comes_back_exactly() {
     let fixture = Fixture::new().await;
-    let registered = methods::call(&fixture.context, "Catalog.Register", bytes(REGISTRATION).into()).await;
-    assert_eq!(registered, Ok(vec![0x80]));
+    let registered = call(&fixture.context, "Catalog.Register", bytes(REGISTRATION).into()).await;
+    assert_eq!(registered.expect("registered"), vec![0x80]);
     let of_node = || fixture.call("Catalog.NodeServiceList", json!({"Node": "cli1"}));
     let node = of_node().await.expect("an answer");
     let address = "172.20.20.11";

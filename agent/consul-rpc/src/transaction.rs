@@ -2,20 +2,19 @@
 
 use agent_archive::catalog_rows::Node;
 use agent_archive::{from_check, from_key, from_service, record};
-use agent_backend::{Backend, ReadOptions};
+use agent_backend::calls::txn::ReadOnlyTxn;
+use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
+use agent_backend::writes::Txn;
 use agent_http::server_methods;
-use agent_rpc::document::{Json, StructWriter, decode};
-use agent_store::command::{Command, Outcome, TxnOp, TxnOutcome, TxnRead, TxnResult};
-use agent_store::query::{Answer, Query};
+use agent_rpc::document::{Json, StructWriter};
+use agent_store::command::{TxnOp, TxnOutcome, TxnRead, TxnResult};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shared_api::txn::TxnError;
 
 use super::Context;
-use super::answer::Meta;
-use super::question::Question;
-use super::request::{text, write, wrong_answer};
+use super::request::apply;
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -63,17 +62,18 @@ impl OperationResult {
 }
 
 /// The fields of a key as HTTP requests name them, and its value.
-pub(super) fn key_fields(verb: &str, entry: record::KeyEntry) -> Result<(Value, Bytes), String> {
-    let key = std::str::from_utf8(&entry.key.0).map_err(|_| "the name of a key must be UTF-8".to_owned())?;
+pub(super) fn key_fields(verb: &str, entry: record::KeyEntry) -> Result<(Value, Bytes), MethodError> {
+    let key =
+        std::str::from_utf8(&entry.key.0).map_err(|_| MethodError::rejected("the name of a key must be UTF-8"))?;
     let (flags, index, session) = (entry.flags, entry.modify_index, &entry.session);
     let fields = json!({"Verb": verb, "Key": key, "Flags": flags, "Index": index, "Session": session});
     Ok((fields, entry.value.unwrap_or_default()))
 }
 
 /// The operations, or the errors that prevent all of them.
-fn parse(context: &Context, arguments: &[u8]) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, String> {
-    let Transaction { ops } = decode(arguments)?;
-    let fields = |operation: Operation| -> Result<(Value, Bytes), String> {
+fn parse(context: &Context, incoming: &mut Incoming) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, MethodError> {
+    let Transaction { ops } = incoming.take_arguments()?;
+    let fields = |operation: Operation| -> Result<(Value, Bytes), MethodError> {
         let Operation { kv, node, service, check } = operation;
         Ok(match kv {
             Some(KeyOperation { verb, dir_ent }) => {
@@ -104,24 +104,16 @@ fn convert(outcome: TxnOutcome) -> Result<Vec<OperationResult>, Vec<TxnError>> {
     }
 }
 
-pub(super) async fn apply(context: &Context, backend: &Backend, arguments: &[u8]) -> Result<Vec<u8>, String> {
-    let outcome = match parse(context, arguments)? {
-        Ok(operations) => match write(backend, Command::Txn(operations)).await? {
-            Outcome::Txn(outcome) => convert(*outcome),
-            _ => return Err(wrong_answer()),
-        },
+pub(super) async fn write(context: &Context, mut incoming: Incoming) -> Answered {
+    let outcome = match parse(context, &mut incoming)? {
+        Ok(operations) => convert(apply(&incoming.backend, Txn(operations)).await?),
         Err(errors) => Err(errors),
     };
     Ok(finish(StructWriter::default(), outcome))
 }
 
-pub(super) async fn read(
-    context: &Context,
-    backend: &Backend,
-    question: &Question,
-    arguments: &[u8],
-) -> Result<Vec<u8>, String> {
-    let operations = parse(context, arguments)?;
+pub(super) async fn read(context: &Context, mut incoming: Incoming) -> Answered {
+    let operations = parse(context, &mut incoming)?;
     let read = |operation| match operation {
         TxnOp::Read(read) => read,
         _ => TxnRead::Invalid("this operation is not a read".to_owned()),
@@ -131,9 +123,7 @@ pub(super) async fn read(
         Err(errors) => (Vec::new(), Some(errors)),
     };
     // Consul: a transaction cannot be waited on.
-    let options = ReadOptions { min_index: 0, ..question.options() };
-    let reply = backend.read(Query::Txn(reads), options).await.map_err(text)?;
+    let reply = incoming.backend.call(ReadOnlyTxn { reads }, incoming.args.without_blocking()).await?;
     let out = Meta { index: 0, ..Meta::new(&reply) }.write();
-    let Answer::Txn(outcome) = reply.answer else { return Err(wrong_answer()) };
-    Ok(finish(out, errors.map_or_else(|| convert(outcome), Err)))
+    Ok(finish(out, errors.map_or_else(|| convert(reply.answer), Err)))
 }

@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use agent_backend::calls::health::ServiceHealth;
 use agent_runtime::weighted_cache::WeightedCache;
-use agent_store::query::{InstanceHealth, Query};
+use agent_store::query::InstanceHealth;
 use parking_lot::Mutex;
 
 use super::answer::instance_alias;
@@ -34,7 +35,7 @@ impl ServiceInstances {
 }
 
 #[derive(Debug)]
-pub(super) struct ServiceCache(Mutex<WeightedCache<Query, (u64, Arc<ServiceInstances>)>>);
+pub(super) struct ServiceCache(Mutex<WeightedCache<ServiceHealth, (u64, Arc<ServiceInstances>)>>);
 
 impl Default for ServiceCache {
     fn default() -> Self {
@@ -44,13 +45,13 @@ impl Default for ServiceCache {
 
 impl ServiceCache {
     /// Returns the cached answer to `query` and its index.
-    pub(super) fn get(&self, query: &Query) -> Option<(u64, Arc<ServiceInstances>)> {
+    pub(super) fn get(&self, query: &ServiceHealth) -> Option<(u64, Arc<ServiceInstances>)> {
         self.0.lock().get(query).cloned()
     }
 
     /// Replaces the cached answer to `query`. Services without instances are not cached, since clients can ask for
     /// any name, nor are services that would evict all others.
-    pub(super) fn put(&self, query: Query, index: u64, found: &Arc<ServiceInstances>) {
+    pub(super) fn put(&self, query: ServiceHealth, index: u64, found: &Arc<ServiceInstances>) {
         let count = found.instances.len();
         let mut entries = self.0.lock();
         match count {
@@ -67,8 +68,8 @@ mod tests {
     use super::super::tests::{instance, many};
     use super::*;
 
-    fn query(service: usize) -> Query {
-        Query::ServiceHealth { service: service.to_string(), tag: None, passing_only: false }
+    fn query(service: usize) -> ServiceHealth {
+        ServiceHealth::of(service.to_string())
     }
 
     fn indexes(cache: &ServiceCache, services: &[usize]) -> Vec<Option<u64>> {

@@ -9,10 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use agent_backend::{Backend, Consistency, ReadOptions, Reply};
+use agent_backend::Consistency;
+use agent_backend::calls::Call;
+use agent_backend::calls::catalog::{AtAddress, CatalogNode};
+use agent_backend::calls::health::ServiceHealth;
+use agent_backend::{Backend, ReadOptions, Reply};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
-use agent_store::query::{Answer, NodeServices, Query};
 use arc_swap::ArcSwap;
 use futures_util::future::{BoxFuture, join_all};
 use hickory_proto::rr::RecordType;
@@ -308,7 +311,7 @@ impl Responder {
                 authoritative(ResponseCode::NoError)
             }
             Lookup::Node { node, .. } => {
-                let found = self.node(live, Query::Node { node }).await?;
+                let found = self.read(live, CatalogNode { node }).await?.answer;
                 // A TXT query returns metadata alone, so the address is not resolved.
                 let nodes = found.iter().filter(|_| request.record_type != RecordType::TXT);
                 let names = nodes.filter_map(|found| node_alias(&found.node));
@@ -321,7 +324,7 @@ impl Responder {
             Lookup::NameServers => builder.name_servers(&self.name_servers(live).await.instances, &mut self.rng()),
             Lookup::Unsupported { .. } => {
                 // Consul reads the catalog here, and fails where it cannot.
-                self.read(live, Query::Node { node: String::new() }).await?;
+                self.read(live, CatalogNode::default()).await?;
                 builder.no_such_name()
             }
             Lookup::Address(ip) => builder.address(&self.zone.subdomain(&request.name), ip),
@@ -360,7 +363,7 @@ impl Responder {
 
     async fn reverse(&self, live: &LiveSettings, builder: &AnswerBuilder<'_>, ip: Option<IpAddr>) -> Option<Response> {
         // Consul: a failed read counts as an unknown address.
-        let found = self.node(live, Query::AtAddress { address: ip? }).await.ok()?;
+        let found = self.read(live, AtAddress { address: ip? }).await.ok()?.answer;
         builder.pointer(found.as_ref())
     }
 
@@ -411,7 +414,7 @@ impl Responder {
         service: &str,
         tag: Option<String>,
     ) -> Result<Arc<ServiceInstances>, Error> {
-        let query = Query::ServiceHealth { service: service.to_owned(), tag, passing_only: false };
+        let query = ServiceHealth { tag, ..ServiceHealth::of(service) };
         if live.allow_stale
             && let Some((index, cached)) = self.cache.get(&query)
             && self.backend.revalidate(&query, index).is_some_and(|last_contact_ms| live.allows_age(last_contact_ms))
@@ -420,9 +423,7 @@ impl Responder {
         }
         // Asked before and after the read, in case the permissions change meanwhile.
         let is_whole = self.backend.reads_whole(&query);
-        let Reply { index, answer: Answer::Health(instances), .. } = self.read(live, query.clone()).await? else {
-            return Err(Error::Mismatch);
-        };
+        let Reply { index, answer: instances, .. } = self.read(live, query.clone()).await?;
         let instances = Arc::new(ServiceInstances::new(instances));
         if is_whole && self.backend.revalidate(&query, index).is_some() {
             self.cache.put(query, index, &instances);
@@ -447,23 +448,15 @@ impl Responder {
         }
     }
 
-    async fn node(&self, live: &LiveSettings, query: Query) -> Result<Option<NodeServices>, Error> {
-        match self.read(live, query).await?.answer {
-            Answer::Node(node) => Ok(node),
-            _ => Err(Error::Mismatch),
-        }
-    }
-
-    async fn read(&self, live: &LiveSettings, query: Query) -> Result<Reply, Error> {
+    async fn read<C: Call>(&self, live: &LiveSettings, call: C) -> Result<Reply<C::Reply>, Error> {
         if live.allow_stale {
-            let stale = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
-            let reply = self.backend.read(query.clone(), stale).await?;
+            let reply = self.backend.call(call.clone(), ReadOptions::STALE).await?;
             if live.allows_age(reply.last_contact_ms) {
                 return Ok(reply);
             }
             // Consul: an answer older than `max_stale` is read again from the leader.
         }
-        Ok(self.backend.read(query, ReadOptions::default()).await?)
+        Ok(self.backend.call(call, ReadOptions::default()).await?)
     }
 }
 
@@ -496,8 +489,6 @@ enum Error {
     PreparedQuery(#[from] agent_prepared_query::Error),
     #[error("Must provide service name")]
     NoServiceName,
-    #[error("the backend answered another query")]
-    Mismatch,
 }
 
 fn answer_config(settings: &agent_config::Dns) -> AnswerConfig {

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use agent_store::command::{AutopilotCommand, AutopilotFields, Outcome};
-use agent_store::query::{Answer, AutopilotEntry, Query};
+use agent_backend::calls::operator::AutopilotGet;
+use agent_store::command::{AutopilotCommand, AutopilotFields};
+use agent_store::query::AutopilotEntry;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use serde_json::Value;
@@ -46,10 +47,7 @@ pub(super) async fn configuration(request: ApiRequest) -> Result<Response, Error
 
 async fn get(request: &ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    request.check_datacenter()?;
-    let reply = request.read(Query::Autopilot, params).await?;
-    let Answer::Autopilot(entry) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    let entry = entry.ok_or(Error::AutopilotNotInitialized)?;
+    let entry = request.read(AutopilotGet, params).await?.answer.ok_or(Error::AutopilotNotInitialized)?;
     response::json(request, &to_api(&entry))
 }
 
@@ -61,24 +59,16 @@ async fn set(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
         other => other,
     })?;
     let cas = request.number("cas").map_err(|reason| invalid("cas value", &reason))?;
-    request.check_datacenter()?;
     let command = match cas {
         Some(index) => AutopilotCommand::Cas { fields, index },
         None => AutopilotCommand::Set { fields },
     };
-    let (_, outcome) = request.backend.write(command.into()).await?;
-    match outcome {
-        Outcome::Done => response::json(&request, &true),
-        Outcome::Cas(succeeded) => response::json(&request, &succeeded),
-        Outcome::Refused(reason) => Err(agent_backend::Error::Refused(reason).into()),
-        _ => Err(Error::WrongAnswerType.into()),
-    }
+    response::json(&request, &request.backend.apply(command).await?.unwrap_or(true))
 }
 
 /// Consul: status 429 if a server is unhealthy, with the same body.
 pub(super) async fn health(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.check_consistency()?;
-    request.check_datacenter()?;
     let health = request.backend.health().await?;
     if health.healthy {
         return response::json(&request, &health);

@@ -1,29 +1,27 @@
 //! `/v1/catalog/…`: the read endpoints. `catalog_register` has the writes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use agent_acl::{Access, Resource};
+use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, ServiceNodes, has_tags};
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_gossip::Gossip;
 use agent_store::query as stored;
-use agent_store::query::{Answer, Query};
 use axum::response::Response;
 use shared_api::catalog::{NodeService, NodeServiceList, NodeServices};
 
 use super::catalog_read::{CatalogRead, RowRenderer};
+use super::convert;
 use super::error::ErrorResponse;
 use super::request::ApiRequest;
-use super::{convert, response};
+use super::response::{self, QueryMeta};
 
 impl ApiRequest {
     /// The values of all `?tag=`, in lower case.
     pub(super) fn tags(&self) -> Vec<String> {
         self.params.all("tag").map(str::to_lowercase).collect()
     }
-}
-
-/// Whether an instance has all of the tags, ignoring case.
-pub(super) fn has_tags(wanted: &[String], has: &[String]) -> bool {
-    wanted.iter().all(|wanted| has.iter().any(|tag| tag.to_lowercase() == *wanted))
 }
 
 /// Sets `X-Cache` on the three endpoints that Consul can serve from its agent cache. There is no such cache here.
@@ -51,24 +49,19 @@ pub(super) fn datacenters_known(own: &str, wan: Option<&Gossip>) -> BTreeSet<Str
 
 pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let render = |answer, renderer: &RowRenderer| {
-        let Answer::Nodes(mut nodes) = answer else { return None };
+    let render = |mut nodes: Vec<Arc<stored::Node>>, renderer: &RowRenderer| {
         renderer.sort(&mut nodes, |node| &node.fields.name);
         renderer.rows(nodes.iter().map(|node| convert::node(node)))
     };
-    let read =
-        CatalogRead { view: "nodes", query: Query::Nodes, schema: Some(&NODE), has_node_meta: true, render: &render };
-    request.read_rows(params, read).await
+    let call = ListNodes { node_meta: request.node_meta() };
+    request.read_rows(params, CatalogRead { view: "nodes", call, schema: Some(&NODE), render: &render }).await
 }
 
 pub(super) async fn services(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let render = |answer, renderer: &RowRenderer| {
-        let Answer::Services(services) = answer else { return None };
-        renderer.json(&services)
-    };
-    let read =
-        CatalogRead { view: "names", query: Query::Services, schema: None, has_node_meta: true, render: &render };
+    let render = |services, renderer: &RowRenderer| renderer.json(&services);
+    let call = ListServices { node_meta: request.node_meta() };
+    let read = CatalogRead { view: "names", call, schema: None, render: &render };
     let mut response = request.read_rows(params, read).await?;
     insert_cache_header(&request, &mut response);
     Ok(response)
@@ -76,16 +69,14 @@ pub(super) async fn services(request: ApiRequest) -> Result<Response, ErrorRespo
 
 pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let tags = request.tags();
-    let query = Query::ServiceNodes { service: request.require_tail("service name")?, tag: tags.first().cloned() };
-    let render = |answer, renderer: &RowRenderer| {
-        let Answer::ServiceNodes(mut instances) = answer else { return None };
+    let (service, tags) = (request.require_tail("service name")?, request.tags());
+    let call = ServiceNodes { service, tag: tags.first().cloned(), node_meta: request.node_meta() };
+    let render = |mut instances: Vec<(Arc<stored::Node>, Arc<stored::Service>)>, renderer: &RowRenderer| {
         renderer.sort(&mut instances, |(node, _)| &node.fields.name);
         let tagged = instances.iter().filter(|(_, service)| has_tags(&tags, &service.fields.tags));
         renderer.rows(tagged.map(|(node, service)| convert::service_node(node, service)))
     };
-    let read =
-        CatalogRead { view: "service", query, schema: Some(&SERVICE_NODE), has_node_meta: true, render: &render };
+    let read = CatalogRead { view: "service", call, schema: Some(&SERVICE_NODE), render: &render };
     let mut response = request.read_rows(params, read).await?;
     insert_cache_header(&request, &mut response);
     Ok(response)
@@ -94,26 +85,32 @@ pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
 /// Connect is not supported, so a service has no Connect-capable instances.
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let query = Query::ServiceNodes { service: request.require_tail("service name")?, tag: None };
+    let call =
+        ServiceNodes { service: request.require_tail("service name")?, tag: None, node_meta: request.node_meta() };
     let render = |_, renderer: &RowRenderer| renderer.rows(std::iter::empty::<()>());
-    let read =
-        CatalogRead { view: "connect", query, schema: Some(&SERVICE_NODE), has_node_meta: true, render: &render };
-    request.read_rows(params, read).await
+    request.read_rows(params, CatalogRead { view: "connect", call, schema: Some(&SERVICE_NODE), render: &render }).await
+}
+
+/// Reads the node that the path names. Not cached: a missing node has an index of its own.
+async fn read_node(
+    request: &ApiRequest,
+) -> Result<(QueryMeta, Option<stored::NodeServices>, RowRenderer), ErrorResponse> {
+    let params = request.read_params()?;
+    let call = CatalogNode { node: request.require_tail("node name")? };
+    let renderer = request.renderer(&call, params, Some(&SERVICE)).await?;
+    // A node that the token may not read keeps its index, so that a blocking query waits.
+    let is_visible = request.require(Resource::Node, &call.node, Access::Read).await.is_ok();
+    let (meta, found) = request.read_catalog(call, params).await?;
+    Ok((if is_visible && found.is_none() { meta.for_missing_node() } else { meta }, found, renderer))
 }
 
 pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
-    let query = Query::Node { node: request.require_tail("node name")? };
-    let render = |answer, renderer: &RowRenderer| {
-        let Answer::Node(found) = answer else { return None };
-        let found = found.map(|found| NodeServices {
-            node: convert::node(&found.node),
-            services: services_of(&found, renderer).map(|service| (service.id.clone(), service)).collect(),
-        });
-        renderer.json(&found)
-    };
-    let read = CatalogRead { view: "node", query, schema: Some(&SERVICE), has_node_meta: false, render: &render };
-    request.read_rows(params, read).await
+    let (meta, found, renderer) = read_node(&request).await?;
+    let found = found.map(|found| NodeServices {
+        node: convert::node(&found.node),
+        services: services_of(&found, &renderer).map(|service| (service.id.clone(), service)).collect(),
+    });
+    Ok(response::json_bytes(meta, renderer.json(&found)?, false))
 }
 
 fn services_of<'a>(
@@ -124,20 +121,15 @@ fn services_of<'a>(
 }
 
 pub(super) async fn node_services(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
-    let query = Query::Node { node: request.require_tail("node name")? };
-    let render = |answer, renderer: &RowRenderer| {
-        let Answer::Node(found) = answer else { return None };
-        renderer.json(&match found {
-            // Consul: an empty list is null, unless a filter was applied.
-            Some(found) => NodeServiceList {
-                node: Some(convert::node(&found.node)),
-                services: (renderer.has_filter() || !found.services.is_empty())
-                    .then(|| services_of(&found, renderer).collect()),
-            },
-            None => NodeServiceList { node: None, services: None },
-        })
+    let (meta, found, renderer) = read_node(&request).await?;
+    let list = match found {
+        // Consul: an empty list is null, unless a filter was applied.
+        Some(found) => NodeServiceList {
+            node: Some(convert::node(&found.node)),
+            services: (renderer.has_filter() || !found.services.is_empty())
+                .then(|| services_of(&found, &renderer).collect()),
+        },
+        None => NodeServiceList { node: None, services: None },
     };
-    let read = CatalogRead { view: "list", query, schema: Some(&SERVICE), has_node_meta: false, render: &render };
-    request.read_rows(params, read).await
+    Ok(response::json_bytes(meta, renderer.json(&list)?, false))
 }

@@ -10,7 +10,7 @@ use agent_acl::{Access, Authorizer, Resource};
 use agent_config::metadata_error;
 use agent_config::service_definition::validate_weights;
 use agent_store::command::{
-    CheckFields, CheckStatus, Command, Deregistration, NodeFields, Outcome, Registration, ServiceFields,
+    CheckFields, CheckStatus, Command, Deregistration, NodeFields, Registration, ServiceFields,
 };
 use axum::response::Response;
 use shared_api::service_options::ServiceOptions;
@@ -83,7 +83,6 @@ static DEREGISTRATION: Struct = Struct {
 
 pub(super) async fn register(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let fields = read_body(&mut request, &REGISTRATION).await?;
-    check_datacenter(&request, &fields)?;
     let command = match registration(&fields, &request.context.datacenter) {
         Ok(registration) => registration.into(),
         Err(error @ (Error::NotImplemented(_) | Error::DecodeBody(_))) => return Err(error.into()),
@@ -102,35 +101,28 @@ pub(super) async fn register(mut request: ApiRequest) -> Result<Response, ErrorR
 
 pub(super) async fn deregister(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let fields = read_body(&mut request, &DEREGISTRATION).await?;
-    check_datacenter(&request, &fields)?;
     let what = deregistration(&fields).map_err(|error| request.as_leader_error(error))?;
     write(&request, Command::Deregister(what)).await
 }
 
-/// Consul: the error for the unknown field `Namespace` has an explanation.
+/// Reads the body, which names the datacenter. Consul: the error for the unknown field `Namespace` has an explanation.
 async fn read_body(request: &mut ApiRequest, target: &'static Struct) -> Result<Fields, Error> {
-    decode::read_body(request, BODY_BYTES_MAX, target).await.map_err(|error| match error {
+    let fields = decode::read_body(request, BODY_BYTES_MAX, target).await.map_err(|error| match error {
         Error::DecodeBody(reason) if reason.ends_with("unknown field \"Namespace\"") => {
             Error::DecodeBody(format!("{reason} - Namespaces are a Consul Enterprise feature"))
         }
         other => other,
-    })
-}
-
-fn check_datacenter(request: &ApiRequest, fields: &Fields) -> Result<(), Error> {
-    match fields.str("Datacenter") {
-        "" => Ok(()),
-        datacenter if datacenter == request.context.datacenter => Ok(()),
-        _ => Err(request.as_leader_error(Error::UnknownDatacenter)),
+    })?;
+    if !fields.str("Datacenter").is_empty() {
+        request.backend = request.backend.clone().in_datacenter(fields.str("Datacenter"));
     }
+    Ok(fields)
 }
 
 /// Sends the command to the leader.
 async fn write(request: &ApiRequest, command: Command) -> Result<Response, ErrorResponse> {
-    match request.backend.write(command).await? {
-        (_, Outcome::Refused(reason)) => Err(agent_backend::Error::Refused(reason).into()),
-        _ => response::json(request, &true),
-    }
+    request.backend.write(command).await?;
+    response::json(request, &true)
 }
 
 fn reject<T>(reason: impl Into<String>) -> Result<T, Error> {

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use agent_acl::{Access, Resource};
+use agent_backend::calls::catalog::ListNodes;
 use agent_backend::{Backend, Consistency, ReadOptions};
 use agent_gossip::{Distances, Gossip};
-use agent_store::query::{Answer, Query};
 use axum::http::StatusCode;
 use axum::response::Response;
 use shared_api::coordinate::{Coordinate, CoordinateEntry, DIMENSIONS, DatacenterCoordinates};
@@ -60,11 +60,10 @@ pub(super) async fn of_nodes(lan: &Gossip, backend: &Backend) -> (u64, Vec<Coord
 
 /// Names of registered nodes in lower case. Only these have a coordinate without being members.
 async fn catalog_nodes(backend: &Backend) -> HashSet<String> {
-    let options = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
-    match backend.read(Query::Nodes, options).await.map(|reply| reply.answer) {
-        Ok(Answer::Nodes(nodes)) => nodes.iter().map(|node| node.fields.name.to_lowercase()).collect(),
+    match backend.call(ListNodes::default(), ReadOptions::STALE).await {
+        Ok(nodes) => nodes.answer.iter().map(|node| node.fields.name.to_lowercase()).collect(),
         // Without a catalog, nodes outside the pool are omitted.
-        _ => HashSet::new(),
+        Err(_) => HashSet::new(),
     }
 }
 
@@ -81,7 +80,6 @@ async fn require_node(request: &ApiRequest, name: &str, access: Access) -> Resul
 pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse> {
     check_coordinates_enabled(&request)?;
     let params = request.read_params()?;
-    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
     request.check_servers().map_err(ErrorResponse::with_query_meta)?;
     let (meta, mut entries) = entries(&request, params).await;
     let token = request.authorizer().await.map_err(|error| request.server_error(error))?;
@@ -92,7 +90,6 @@ pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse
 pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
     check_coordinates_enabled(&request)?;
     let params = request.read_params()?;
-    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
     request.check_servers().map_err(ErrorResponse::with_query_meta)?;
     require_node(&request, &request.tail, Access::Read).await?;
     let (meta, mut entries) = entries(&request, params).await;
@@ -171,7 +168,6 @@ fn to_coordinate(fields: &Fields) -> Result<Coordinate, Error> {
 pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     check_coordinates_enabled(&request)?;
     let update = decode::read_body(&mut request, UPDATE_BYTES_MAX, &UPDATE).await?;
-    request.check_datacenter()?;
     let coordinate = update.object("Coord").ok_or(Error::InvalidCoordinate("invalid coordinate"));
     let coordinate = coordinate.and_then(|fields| to_coordinate(&fields));
     let coordinate = coordinate.map_err(|error| request.as_leader_error(error))?;

@@ -33,6 +33,8 @@ pub(super) enum Flag {
     AccessControl,
     /// The handler gets requests with any method, and rejects those that it does not know.
     AnyMethod,
+    /// Consul: `?dc=` has no effect.
+    IgnoresDc,
 }
 
 impl Endpoint {
@@ -48,6 +50,13 @@ impl Endpoint {
 
     pub(super) fn matches(&self, path: &str) -> bool {
         path.strip_prefix(self.path).is_some_and(|tail| tail.is_empty() || self.is_prefix())
+    }
+
+    /// Whether `?dc=` names the datacenter of a request. Consul: the endpoints of the agent itself, and changes of access
+    /// control, ignore it too.
+    pub(super) fn takes_datacenter(&self, method: &Method) -> bool {
+        let is_acl_change = self.has(Flag::AccessControl) && method != Method::GET;
+        !(self.has(Flag::IgnoresDc) || self.path.starts_with("/v1/agent/") || is_acl_change)
     }
 
     pub(super) fn has(&self, flag: Flag) -> bool {
@@ -157,30 +166,30 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/agent/services"                       GET                 : ByRequest     => agent_services::services [RejectsNs],
     "/v1/agent/token/"                         PUT                 : AgentWrite    => agent_token::set,
     "/v1/catalog/connect/"                     GET                 : ByRequest     => catalog::connect [FastPath RejectsNs],
-    "/v1/catalog/datacenters"                  GET                 : Nothing       => catalog::datacenters [FastPath],
-    "/v1/catalog/deregister"                   PUT                 : ByRequest     => catalog_register::deregister [RejectsNs],
+    "/v1/catalog/datacenters"                  GET                 : Nothing       => catalog::datacenters [FastPath IgnoresDc],
+    "/v1/catalog/deregister"                   PUT                 : ByRequest     => catalog_register::deregister [RejectsNs IgnoresDc],
     "/v1/catalog/gateway-services/"            GET                 : ByRequest     => unsupported::gateway_services [FastPath],
     "/v1/catalog/node-services/"               GET                 : ByRequest     => catalog::node_services [FastPath RejectsNs],
     "/v1/catalog/node/"                        GET                 : ByRequest     => catalog::node [FastPath RejectsNs],
     "/v1/catalog/nodes"                        GET                 : ByRequest     => catalog::nodes [FastPath],
-    "/v1/catalog/register"                     PUT                 : ByRequest     => catalog_register::register [RejectsNs],
+    "/v1/catalog/register"                     PUT                 : ByRequest     => catalog_register::register [RejectsNs IgnoresDc],
     "/v1/catalog/service/"                     GET                 : ByRequest     => catalog::service [FastPath RejectsNs],
     "/v1/catalog/services"                     GET                 : ByRequest     => catalog::services [FastPath RejectsNs],
     "/v1/config"                               PUT                 : Nothing       => unsupported::config_put,
     "/v1/config/"                              GET DELETE          : ByRequest     => unsupported::config [RejectsNs],
-    "/v1/connect/ca/configuration"             GET PUT             : Nothing       => unsupported::connect,
+    "/v1/connect/ca/configuration"             GET PUT             : Nothing       => unsupported::connect [IgnoresDc],
     "/v1/connect/ca/roots"                     GET                 : Nothing       => unsupported::connect_roots,
     "/v1/connect/intentions"                   GET POST            : ByRequest     => unsupported::intentions,
-    "/v1/connect/intentions/check"             GET                 : ByRequest     => unsupported::intentions_check,
-    "/v1/connect/intentions/match"             GET                 : ByRequest     => unsupported::intentions_match,
+    "/v1/connect/intentions/check"             GET                 : ByRequest     => unsupported::intentions_check [IgnoresDc],
+    "/v1/connect/intentions/match"             GET                 : ByRequest     => unsupported::intentions_match [IgnoresDc],
     "/v1/connect/intentions/"                  GET PUT DELETE      : ByRequest     => unsupported::intention,
-    "/v1/coordinate/datacenters"               GET                 : Nothing       => coordinate::datacenters,
+    "/v1/coordinate/datacenters"               GET                 : Nothing       => coordinate::datacenters [IgnoresDc],
     "/v1/coordinate/node/"                     GET                 : ByRequest     => coordinate::node,
     "/v1/coordinate/nodes"                     GET                 : ByRequest     => coordinate::nodes,
     "/v1/coordinate/update"                    PUT                 : ByRequest     => coordinate::update,
-    "/v1/discovery-chain/"                     GET POST            : Nothing       => unsupported::discovery_chain,
+    "/v1/discovery-chain/"                     GET POST            : Nothing       => unsupported::discovery_chain [IgnoresDc],
     "/v1/event/fire/"                          PUT                 : ByRequest     => user_event::fire,
-    "/v1/event/list"                           GET                 : ByRequest     => user_event::list,
+    "/v1/event/list"                           GET                 : ByRequest     => user_event::list [IgnoresDc],
     "/v1/health/checks/"                       GET                 : ByRequest     => health::checks [FastPath RejectsNs],
     "/v1/health/connect/"                      GET                 : ByRequest     => health::connect [FastPath RejectsNs],
     "/v1/health/ingress/"                      GET                 : ByRequest     => unsupported::ingress [FastPath RejectsNs],
@@ -191,7 +200,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/kv/"                                  GET PUT DELETE      : ByRequest     => kv::kv [FastPath RejectsNs],
     "/v1/operator/autopilot/configuration"     GET PUT             : ByRequest     => autopilot::configuration,
     "/v1/operator/autopilot/health"            GET                 : ByRequest     => autopilot::health,
-    "/v1/operator/keyring"                     GET POST PUT DELETE : ByRequest     => keyring::keyring,
+    "/v1/operator/keyring"                     GET POST PUT DELETE : ByRequest     => keyring::keyring [IgnoresDc],
     "/v1/operator/raft/configuration"          GET                 : ByRequest     => operator::raft_configuration,
     "/v1/operator/raft/peer"                   DELETE              : ByRequest     => operator::raft_peer,
     "/v1/operator/raft/transfer-leader"        POST                : OperatorWrite => operator::transfer_leader,

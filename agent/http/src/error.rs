@@ -148,18 +148,13 @@ pub(super) enum Error {
     /// Errors of members that did not execute a keyring operation.
     #[error("{0}")]
     Keyring(String),
-    #[error("No path to datacenter")]
-    UnknownDatacenter,
-    /// The same error, as a client agent gets it from a server.
-    #[error("rpc error making call: No path to datacenter")]
-    UnknownDatacenterAtServer,
     #[error("autopilot config not initialized yet")]
     AutopilotNotInitialized,
     /// Why no address could be joined, in Consul's words.
     #[error("{0}")]
     Join(String),
-    #[error("the store returned an answer of the wrong type")]
-    WrongAnswerType,
+    #[error("compress the response")]
+    Compress,
     #[error("the agent is shutting down")]
     ShuttingDown,
     #[error("{0}")]
@@ -233,8 +228,6 @@ impl Error {
             | Self::Registration(_)
             | Self::SegmentsUnsupported
             | Self::NotInWanPool
-            | Self::UnknownDatacenter
-            | Self::UnknownDatacenterAtServer
             | Self::AutopilotNotInitialized
             | Self::InvalidCoordinate(_)
             | Self::Join(_)
@@ -244,8 +237,8 @@ impl Error {
             | Self::RejectedByServer(_)
             | Self::Keyring(_)
             | Self::Control(_)
-            | Self::WrongAnswerType
             | Self::Encode(_)
+            | Self::Compress
             | Self::ForceLeave(_)
             | Self::TemporaryFile(..)
             | Self::Restore(_) => StatusCode::INTERNAL_SERVER_ERROR,

@@ -1,12 +1,17 @@
 //! `/v1/health/…`: checks of nodes and services, and service instances with their health.
 
+use std::sync::Arc;
+
+use agent_backend::calls::Call;
+use agent_backend::calls::catalog::has_tags;
+use agent_backend::calls::health::{ChecksInState, NodeChecks, ServiceChecks, ServiceHealth};
 use agent_filter::{CHECK, INSTANCE};
 use agent_store::command::CheckStatus;
-use agent_store::query::{Answer, Query};
+use agent_store::query::{Check, InstanceHealth};
 use axum::response::Response;
 use bytes::Bytes;
 
-use super::catalog::{has_tags, insert_cache_header};
+use super::catalog::insert_cache_header;
 use super::catalog_read::{CatalogRead, RowRenderer};
 use super::convert;
 use super::error::{Error, ErrorResponse};
@@ -14,29 +19,25 @@ use super::request::{ApiRequest, ReadParams, parse_bool};
 
 async fn checks_of(
     request: &ApiRequest,
-    query: Query,
+    call: impl Call<Reply = Vec<Arc<Check>>>,
     params: ReadParams,
-    has_node_meta: bool,
 ) -> Result<Response, ErrorResponse> {
-    let render = |answer, renderer: &RowRenderer| {
-        let Answer::Checks(mut checks) = answer else { return None };
+    let render = |mut checks: Vec<Arc<Check>>, renderer: &RowRenderer| {
         renderer.sort(&mut checks, |check| &check.node);
         renderer.rows(checks.iter().map(|check| convert::check(check)))
     };
-    let read = CatalogRead { view: "checks", query, schema: Some(&CHECK), has_node_meta, render: &render };
-    request.read_rows(params, read).await
+    request.read_rows(params, CatalogRead { view: "checks", call, schema: Some(&CHECK), render: &render }).await
 }
 
 pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let query = Query::NodeChecks { node: request.require_tail("node name")? };
-    checks_of(&request, query, params, false).await
+    checks_of(&request, NodeChecks { node: request.require_tail("node name")? }, params).await
 }
 
 pub(super) async fn checks(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let query = Query::ServiceChecks { service: request.require_tail("service name")? };
-    checks_of(&request, query, params, true).await
+    let call = ServiceChecks { service: request.require_tail("service name")?, node_meta: request.node_meta() };
+    checks_of(&request, call, params).await
 }
 
 pub(super) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -49,27 +50,27 @@ pub(super) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse
         "critical" => Some(CheckStatus::Critical),
         // Consul: an unknown state matches no checks. The index is that of all checks.
         _ => {
-            let query = Query::StateChecks { state: None };
+            let call = ChecksInState::default();
             let render = |_, renderer: &RowRenderer| renderer.rows(std::iter::empty::<()>());
-            let read =
-                CatalogRead { view: "no checks", query, schema: Some(&CHECK), has_node_meta: false, render: &render };
+            let read = CatalogRead { view: "no checks", call, schema: Some(&CHECK), render: &render };
             return request.read_rows(params, read).await;
         }
     };
-    checks_of(&request, Query::StateChecks { state }, params, true).await
+    checks_of(&request, ChecksInState { state, node_meta: request.node_meta() }, params).await
 }
 
 pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
     let tags = request.tags();
     let passing_only = passing_only(&request);
-    let query = Query::ServiceHealth {
+    let call = ServiceHealth {
+        node_meta: request.node_meta(),
         service: request.require_tail("service name")?,
         tag: tags.first().cloned(),
         passing_only: *passing_only.as_ref().unwrap_or(&false),
     };
     let render = |answer, renderer: &RowRenderer| render_tagged(answer, &tags, renderer);
-    let read = CatalogRead { view: "health", query, schema: Some(&INSTANCE), has_node_meta: true, render: &render };
+    let read = CatalogRead { view: "health", call, schema: Some(&INSTANCE), render: &render };
     let mut response = request.read_rows(params, read).await?;
     // Consul validates this parameter last.
     passing_only?;
@@ -77,24 +78,24 @@ pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
     Ok(response)
 }
 
-fn render_tagged(answer: Answer, tags: &[String], renderer: &RowRenderer) -> Option<Bytes> {
-    let Answer::Health(mut instances) = answer else { return None };
+fn render_tagged(mut instances: Vec<InstanceHealth>, tags: &[String], renderer: &RowRenderer) -> Result<Bytes, Error> {
     renderer.sort(&mut instances, |instance| &instance.node.fields.name);
     let tagged = instances.iter().filter(|instance| has_tags(tags, &instance.service.fields.tags));
     renderer.rows(tagged.map(convert::entry))
 }
 
 /// Renders the response body of `/v1/health/service/` without parameters. For benchmarks.
-pub fn render_instances(answer: Answer) -> Option<Bytes> {
-    render_tagged(answer, &[], &RowRenderer::default())
+pub fn render_instances(instances: Vec<InstanceHealth>) -> Option<Bytes> {
+    render_tagged(instances, &[], &RowRenderer::default()).ok()
 }
 
 /// Connect is not supported, so the list is empty.
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let query = Query::ServiceHealth { service: request.require_tail("service name")?, tag: None, passing_only: false };
+    let call =
+        ServiceHealth { node_meta: request.node_meta(), ..ServiceHealth::of(request.require_tail("service name")?) };
     let render = |_, renderer: &RowRenderer| renderer.rows(std::iter::empty::<()>());
-    let read = CatalogRead { view: "mesh", query, schema: Some(&INSTANCE), has_node_meta: true, render: &render };
+    let read = CatalogRead { view: "mesh", call, schema: Some(&INSTANCE), render: &render };
     let response = request.read_rows(params, read).await?;
     passing_only(&request)?;
     Ok(response)

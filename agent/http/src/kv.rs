@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use agent_acl::{Access, Resource};
-use agent_store::command::{Command, KvCommand, LockFields, Outcome};
-use agent_store::query::{Answer, KvEntry, Query};
+use agent_backend::calls::kv::{KvGet, KvKeys, KvList};
+use agent_store::command::{KvCommand, LockFields};
+use agent_store::query::KvEntry;
 use axum::body::Body;
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, Method};
@@ -29,11 +30,10 @@ pub(super) async fn kv(request: ApiRequest) -> Result<Response, ErrorResponse> {
 }
 
 async fn keys(request: &ApiRequest, params: ReadParams) -> Result<Response, ErrorResponse> {
-    request.check_datacenter()?;
     let separator = request.params.get("separator").unwrap_or_default().to_owned();
-    let reply = request.read(Query::KvKeys { prefix: request.tail.clone(), separator }, params).await?;
+    let reply = request.read(KvKeys { prefix: request.tail.clone(), separator }, params).await?;
     let meta = QueryMeta::new(&reply);
-    let Answer::KvKeys(keys) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
+    let keys = reply.answer;
     // Consul: listing all keys of an empty store is not a 404.
     if keys.is_empty() && !request.tail.is_empty() {
         return Ok(response::not_found(meta));
@@ -42,10 +42,9 @@ async fn keys(request: &ApiRequest, params: ReadParams) -> Result<Response, Erro
 }
 
 async fn list(request: &ApiRequest, params: ReadParams) -> Result<Response, ErrorResponse> {
-    request.check_datacenter()?;
-    let reply = request.read(Query::KvList { prefix: request.tail.clone() }, params).await?;
+    let reply = request.read(KvList { prefix: request.tail.clone() }, params).await?;
     let meta = QueryMeta::new(&reply);
-    let Answer::KvPairs(entries) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
+    let entries = reply.answer;
     if entries.is_empty() {
         return Ok(response::not_found(meta));
     }
@@ -57,11 +56,9 @@ async fn list(request: &ApiRequest, params: ReadParams) -> Result<Response, Erro
 
 async fn get(request: &ApiRequest, params: ReadParams) -> Result<Response, ErrorResponse> {
     let key = request.require_tail("key name")?;
-    request.check_datacenter()?;
-    let reply = request.read(Query::KvGet { key }, params).await?;
+    let reply = request.read(KvGet { key }, params).await?;
     let meta = QueryMeta::new(&reply);
-    let Answer::KvPair(found) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    let Some(entry) = found else { return Ok(response::not_found(meta)) };
+    let Some(entry) = reply.answer else { return Ok(response::not_found(meta)) };
     if request.params.has("raw") {
         return Ok(raw_response(&entry, meta));
     }
@@ -95,7 +92,6 @@ async fn put(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let limit = request.context.kv_max_value_size;
     // Copied, since the body may be a slice of a larger buffer, which the store would keep alive.
     let value = Bytes::copy_from_slice(&request.take_body(limit).await?);
-    request.check_datacenter()?;
     let acquire = request.params.get("acquire");
     let command = match (cas, acquire.or(request.params.get("release"))) {
         (Some(index), _) => KvCommand::Cas { key, value, flags, index },
@@ -132,17 +128,10 @@ async fn delete(request: &ApiRequest) -> Result<Response, ErrorResponse> {
             None => KvCommand::Delete { key },
         }
     };
-    request.check_datacenter()?;
     write(request, command).await
 }
 
 /// Responds with `true`, or for a CAS operation whether it succeeded.
 async fn write(request: &ApiRequest, command: KvCommand) -> Result<Response, ErrorResponse> {
-    let (_, outcome) = request.backend.write(Command::Kv(command)).await?;
-    match outcome {
-        Outcome::Done => response::json(request, &true),
-        Outcome::Cas(succeeded) => response::json(request, &succeeded),
-        Outcome::Refused(reason) => Err(agent_backend::Error::Refused(reason).into()),
-        _ => Err(Error::WrongAnswerType.into()),
-    }
+    response::json(request, &request.backend.apply(command).await?.unwrap_or(true))
 }

@@ -1,37 +1,21 @@
 //! `/v1/operator/raft/…`: the Raft configuration, removal of servers and leadership transfer.
 
 use agent_acl::{Access, Scope};
-use agent_backend::{Consistency, Peer, PeerSelector, RaftPeers};
+use agent_backend::{Consistency, Peer, PeerSelector};
 use agent_raft::Operation;
 use axum::response::Response;
-use shared_api::operator::{RaftConfiguration, RaftServer};
+use shared_api::operator::RaftConfiguration;
 
 use super::error::{Error, ErrorResponse};
-use super::request::{ApiRequest, ConsistencyMode};
+use super::request::ApiRequest;
 use super::response;
 
 pub(super) async fn raft_configuration(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    request.check_datacenter()?;
     let is_allowed = request.require_scope(Scope::Operator, Access::Read).await;
     is_allowed.map_err(|error| request.as_leader_error(error))?;
-    let consistency = match params.consistency {
-        ConsistencyMode::Stale => Consistency::Stale,
-        ConsistencyMode::Leader | ConsistencyMode::Consistent => Consistency::Default,
-    };
-    response::json(&request, &to_configuration(request.backend.raft_peers(consistency).await?))
-}
-
-pub(super) fn to_configuration(raft: RaftPeers) -> RaftConfiguration {
-    let server = |peer: Peer| RaftServer {
-        leader: peer.is_leader,
-        node: if peer.name.is_empty() { "(unknown)".to_owned() } else { peer.name },
-        id: peer.id,
-        address: peer.address,
-        protocol_version: "3".to_owned(),
-        voter: peer.is_voter,
-    };
-    RaftConfiguration { servers: raft.peers.into_iter().map(server).collect(), index: 0 }
+    let raft = request.backend.raft_peers(params.to_options().consistency).await?;
+    response::json(&request, &RaftConfiguration::from(raft))
 }
 
 /// Removes the server that `?id` or `?address` names.
@@ -42,14 +26,12 @@ pub(super) async fn raft_peer(request: ApiRequest) -> Result<Response, ErrorResp
         (Some(id), None) => PeerSelector::Id(id.to_owned()),
         (None, Some(address)) => PeerSelector::Address(address.to_owned()),
     };
-    request.check_datacenter()?;
     request.backend.remove_peer(name).await?;
     Ok(response::empty())
 }
 
 /// Transfers leadership to the server `?id`, or to any.
 pub(super) async fn transfer_leader(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    request.check_datacenter()?;
     let to = match request.params.non_empty("id") {
         Some(id) => {
             let is_peer = peers(&request).await?.iter().any(|peer| peer.id == id);

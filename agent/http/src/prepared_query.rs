@@ -1,11 +1,12 @@
 //! `/v1/query…`: creates, changes, lists, explains and executes prepared queries.
 
 use agent_acl::{Access, Authorizer, Resource};
+use agent_backend::calls::prepared_query::{QueryGet, QueryList};
+use agent_backend::id::{self, InvalidId};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_store::command::{
     Command, Outcome, PreparedQueryCommand, PreparedQueryFields, QueriedService, QueryTemplate,
 };
-use agent_store::query::{Answer, Query};
 use axum::http::Method;
 use axum::response::Response;
 use shared_api::prepared_query::{QueryDns, QueryExplanation, QueryResult};
@@ -80,10 +81,9 @@ static DNS: Struct = Struct {
 /// `/v1/query`
 pub(super) async fn queries(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     if request.method == Method::GET {
-        return list(&request, Query::PreparedQueries).await;
+        return list(&request).await;
     }
     let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &QUERY).await?;
-    request.check_datacenter()?;
     if !fields.text("ID").is_empty() {
         let reason = "ID must be empty when creating a new prepared query";
         return Err(request.as_leader_error(Error::RejectedByServer(reason.to_owned())).into());
@@ -123,21 +123,17 @@ fn not_allowed(request: &ApiRequest, allowed: &'static str) -> ErrorResponse {
     Error::MethodNotAllowedHere { method: request.method.to_string(), allowed }.into()
 }
 
-async fn list(request: &ApiRequest, query: Query) -> Result<Response, ErrorResponse> {
-    let is_single = matches!(query, Query::PreparedQuery { .. });
-    let (meta, answer) = request.read_catalog(query, request.read_params()?).await?;
-    let Answer::PreparedQueries(queries) = answer else { return Err(Error::WrongAnswerType.into()) };
-    if is_single && queries.is_empty() {
-        return Err(not_found(request).into());
-    }
+async fn list(request: &ApiRequest) -> Result<Response, ErrorResponse> {
+    let (meta, queries) = request.read_catalog(QueryList, request.read_params()?).await?;
     let queries: Vec<_> = queries.iter().map(|query| convert::prepared_query(query)).collect();
     response::json_with_meta(request, meta, &queries)
 }
 
 async fn info(request: &ApiRequest) -> Result<Response, ErrorResponse> {
-    request.read_params()?;
+    let params = request.read_params()?;
     let id = uuid_param::parse(&request.tail, "prepared query").map_err(|error| request.server_error(error))?;
-    list(request, Query::PreparedQuery { id }).await
+    let (meta, query) = request.read_catalog(QueryGet { id }, params).await?;
+    response::json_with_meta(request, meta, &[convert::prepared_query(&*query.ok_or_else(|| not_found(request))?)])
 }
 
 fn not_found(request: &ApiRequest) -> Error {
@@ -157,9 +153,8 @@ fn may_write(token: &Authorizer, name: &str) -> bool {
 /// As [`invalid`], for the change of an existing query. Consul: the token must also have the right to write that one,
 /// and a missing one is reported first.
 async fn invalid_update(request: &ApiRequest, id: Uuid, fields: &Fields, error: Error) -> Result<Error, ErrorResponse> {
-    let reply = request.read(Query::PreparedQuery { id }, request.read_params()?).await?;
-    let Answer::PreparedQueries(stored) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    let error = if stored.is_empty() { Error::RejectedByServer(PreparedQueryCommand::missing(&id)) } else { error };
+    let stored = request.read(QueryGet { id }, request.read_params()?).await?.answer;
+    let error = if stored.is_none() { Error::RejectedByServer(PreparedQueryCommand::missing(&id)) } else { error };
     let names = stored.iter().map(|query| query.fields.name.as_str()).chain([fields.str("Name")]);
     let may = |token: &Authorizer| names.into_iter().all(|name| may_write(token, name));
     Ok(request.invalid_contents(error, may).await)
@@ -178,7 +173,6 @@ async fn id_to_change(request: &ApiRequest, fields: &Fields) -> Result<Uuid, Err
 
 async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &QUERY).await?;
-    request.check_datacenter()?;
     let id = id_to_change(&request, &fields).await?;
     let query = match validate(authorized(&request, &fields, id).await?, &fields) {
         Ok(query) => query,
@@ -189,7 +183,6 @@ async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
 }
 
 async fn delete(request: &ApiRequest) -> Result<Response, ErrorResponse> {
-    request.check_datacenter()?;
     write(request, PreparedQueryCommand::Delete { id: id_to_change(request, &Fields::default()).await? }).await?;
     Ok(response::empty())
 }
@@ -242,8 +235,8 @@ fn validate(mut query: PreparedQueryFields, fields: &Fields) -> Result<PreparedQ
     agent_prepared_query::validate(&query).map_err(Error::RejectedByServer)?;
     if !session.is_empty() {
         let invalid =
-            |_| Error::RejectedByServer(format!("invalid session: index error: {}", uuid_param::fault(&session)));
-        query.session = Some(uuid_param::parse(&session, "session").map_err(invalid)?);
+            |error: InvalidId| Error::RejectedByServer(format!("invalid session: index error: {}", error.fault));
+        query.session = Some(id::parse(&session, "session").map_err(invalid)?);
     }
     Ok(query)
 }
@@ -253,7 +246,6 @@ impl From<agent_prepared_query::Error> for Error {
         match error {
             agent_prepared_query::Error::NotFound => Self::QueryNotFound(error.to_string()),
             agent_prepared_query::Error::Backend(error) => Self::Backend(error),
-            agent_prepared_query::Error::WrongAnswerType => Self::WrongAnswerType,
             error @ (agent_prepared_query::Error::TemplateById | agent_prepared_query::Error::InvalidTemplate(_)) => {
                 Self::RejectedByServer(error.to_string())
             }
@@ -280,7 +272,6 @@ fn prepared_queries(request: &ApiRequest) -> PreparedQueries {
 }
 
 async fn explain(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> Result<Response, ErrorResponse> {
-    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
     let resolved = prepared_queries(request).resolve(id_or_name, params.to_options()).await;
     let resolved = resolved.map_err(|error| failure(request, error))?;
     let is_allowed = request.require(Resource::Query, &resolved.query.fields.name, Access::Read).await;
@@ -294,7 +285,6 @@ async fn explain(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
 async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> Result<Response, ErrorResponse> {
     // There is no service mesh, so no instance is part of it.
     let limit = limit(request).map(|limit| if wants_mesh(request) { 0 } else { limit })?;
-    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
     let execution = Execution {
         id_or_name,
         near: request.params.get("near").unwrap_or_default(),

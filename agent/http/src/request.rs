@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_backend::calls::Call;
 use agent_backend::{Backend, Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
-use agent_store::query::Query;
 use axum::body::{Body, Bytes};
 use axum::http::Method;
 use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, HeaderMap};
@@ -30,7 +30,7 @@ const SHUTDOWN_READ_TIMEOUT: Duration = Duration::from_millis(250);
 /// A request whose endpoint accepts its method.
 pub(super) struct ApiRequest {
     pub(super) context: Arc<Context>,
-    /// The state, with the rights of the request's token.
+    /// The state, with the token and in the datacenter of the request.
     pub(super) backend: Backend,
     pub(super) method: Method,
     /// The decoded rest of the path after the endpoint's prefix. Empty unless the endpoint's path ends in `/`.
@@ -237,31 +237,22 @@ impl ApiRequest {
         Ok((wait, index))
     }
 
-    /// Rejects requests for other datacenters. Forwarding to them is not supported.
-    pub(super) fn check_datacenter(&self) -> Result<(), Error> {
-        match self.params.non_empty("dc") {
-            Some(dc) if dc != self.context.datacenter => {
-                Err(if self.context.server { Error::UnknownDatacenter } else { Error::UnknownDatacenterAtServer })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Fails on a client agent that knows no server.
+    /// Fails where a request to a server would: for another datacenter, and on a client agent that knows no server.
     pub(super) fn check_servers(&self) -> Result<(), Error> {
+        self.backend.check_path()?;
         if self.backend.knows_servers() { Ok(()) } else { Err(agent_backend::Error::NoServers.into()) }
     }
 
     /// Reads the state. At shutdown, a blocking query returns the current answer.
-    pub(super) async fn read(&self, query: Query, params: ReadParams) -> Result<Reply, Error> {
-        Ok(self.read_lazy(query, params).await?.map(LazyAnswer::evaluate))
+    pub(super) async fn read<C: Call>(&self, call: C, params: ReadParams) -> Result<Reply<C::Reply>, Error> {
+        Ok(self.read_lazy(&call, params).await?.map(LazyAnswer::evaluate))
     }
 
-    /// Like [`Self::read`], without running the query yet.
-    pub(super) async fn read_lazy(&self, query: Query, params: ReadParams) -> Result<Reply<LazyAnswer>, Error> {
+    /// Like [`Self::read`], without running the call yet.
+    pub(super) async fn read_lazy<C: Call>(&self, call: &C, params: ReadParams) -> Result<Reply<LazyAnswer<C>>, Error> {
         let options = params.to_options();
         // Boxed, so that a blocking query takes no more memory than it needs while it waits.
-        let mut reply = self.backend.read_lazy(query.clone(), options, self.shared_watch.as_ref()).boxed();
+        let mut reply = self.backend.call_lazy(call, options, self.shared_watch.as_ref()).boxed();
         if options.min_index == 0 {
             return Ok(reply.await?);
         }
@@ -269,7 +260,7 @@ impl ApiRequest {
             reply = &mut reply => return Ok(reply?),
             () = self.stop.cancelled() => {}
         }
-        let now = self.backend.read_lazy(query, ReadOptions { min_index: 0, ..options }, None).boxed();
+        let now = self.backend.call_lazy(call, ReadOptions { min_index: 0, ..options }, None).boxed();
         match timeout(SHUTDOWN_READ_TIMEOUT, now).await {
             Ok(reply) => Ok(reply?),
             Err(_) => Err(Error::ShuttingDown),

@@ -6,9 +6,9 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use agent_backend::calls::Read;
 use agent_backend::{LazyAnswer, Reply};
 use agent_runtime::weighted_cache::WeightedCache;
-use agent_store::query::Answer;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -32,24 +32,23 @@ type Slot = Arc<Mutex<Option<(u64, Bytes)>>>;
 
 impl ResponseCache {
     /// The rendered answer. `key` must name the query and everything that `render` depends on.
-    /// None when `render` returns none.
-    pub(super) fn body(
+    pub(super) fn body<R: Read, E>(
         &self,
         key: &str,
-        reply: Reply<LazyAnswer>,
-        render: impl FnOnce(Answer) -> Option<Bytes>,
-    ) -> Option<Bytes> {
+        reply: Reply<LazyAnswer<R>>,
+        render: impl FnOnce(R::Reply) -> Result<Bytes, E>,
+    ) -> Result<Bytes, E> {
         match reply.answer {
             LazyAnswer::Ready(answer) => render(answer),
             pending @ LazyAnswer::Pending { .. } => self.cached_or(key, reply.index, || render(pending.evaluate())),
         }
     }
 
-    fn cached_or(&self, key: &str, index: u64, render: impl FnOnce() -> Option<Bytes>) -> Option<Bytes> {
+    fn cached_or<E>(&self, key: &str, index: u64, render: impl FnOnce() -> Result<Bytes, E>) -> Result<Bytes, E> {
         let slot = self.slot(key);
         let mut cached = slot.lock();
         if let Some((_, body)) = cached.as_ref().filter(|(at, _)| *at == index) {
-            return Some(body.clone());
+            return Ok(body.clone());
         }
         let body = render()?;
         // A slow request may hold an older view, whose body must not replace a newer one.
@@ -58,7 +57,7 @@ impl ResponseCache {
             drop(cached);
             self.0.lock().set_weight(key, key.len() + body.len());
         }
-        Some(body)
+        Ok(body)
     }
 
     fn slot(&self, key: &str) -> Slot {
@@ -76,8 +75,8 @@ impl ResponseCache {
 mod tests {
     use super::*;
 
-    fn body(text: &str) -> Option<Bytes> {
-        Some(Bytes::copy_from_slice(text.as_bytes()))
+    fn body(text: &str) -> Result<Bytes, ()> {
+        Ok(Bytes::copy_from_slice(text.as_bytes()))
     }
 
     #[test]
@@ -89,7 +88,7 @@ mod tests {
         assert_eq!(cache.cached_or("k", 5, || body("again")), body("again"), "an older view is rendered for itself");
         assert_eq!(cache.cached_or("k", 6, || panic!("it is cached")), body("six"));
         assert_eq!(cache.cached_or("other", 6, || body("other")), body("other"));
-        assert_eq!(cache.cached_or("none", 6, || None), None);
+        assert_eq!(cache.cached_or("none", 6, || Err(())), Err(()));
         assert_eq!(cache.cached_or("none", 6, || body("now")), body("now"));
     }
 
@@ -97,22 +96,22 @@ mod tests {
     fn the_least_recently_used_entry_is_evicted() {
         let cache = ResponseCache::default();
         for at in 0..ENTRIES_MAX.get() {
-            cache.cached_or(&at.to_string(), 1, || body("x"));
+            cache.cached_or(&at.to_string(), 1, || body("x")).expect("rendered");
         }
-        cache.cached_or("0", 1, || panic!("it is cached"));
-        cache.cached_or("one more", 1, || body("x"));
-        cache.cached_or("0", 1, || panic!("it is cached"));
+        cache.cached_or::<()>("0", 1, || panic!("it is cached")).expect("cached");
+        cache.cached_or("one more", 1, || body("x")).expect("rendered");
+        cache.cached_or::<()>("0", 1, || panic!("it is cached")).expect("cached");
         assert_eq!(cache.cached_or("1", 1, || body("anew")), body("anew"));
     }
 
     #[test]
     fn cached_bytes_are_limited() {
         let cache = ResponseCache::default();
-        let large = || Some(Bytes::from(vec![0; BYTES_MAX / 2]));
+        let large = || Ok::<_, ()>(Bytes::from(vec![0; BYTES_MAX / 2]));
         for key in ["a", "b", "c"] {
-            assert!(cache.cached_or(key, 1, large).is_some());
+            assert!(cache.cached_or(key, 1, large).is_ok());
         }
-        assert!(cache.cached_or("c", 1, || panic!("it is cached")).is_some());
+        assert!(cache.cached_or::<()>("c", 1, || panic!("it is cached")).is_ok());
         assert_eq!(cache.cached_or("a", 1, || body("again")), body("again"), "it was evicted");
     }
 }

@@ -236,6 +236,10 @@ async fn serve_endpoint(
     // Distances change without a change of the store.
     let shared_watch = shared_watch.filter(|_| !params.has("near"));
     let backend = context.backend.with_token(access::token(&params, &parts.headers));
+    let backend = match params.non_empty("dc") {
+        Some(datacenter) if ENDPOINTS[at].takes_datacenter(&parts.method) => backend.in_datacenter(datacenter),
+        _ => backend,
+    };
     let request = ApiRequest {
         context,
         backend,

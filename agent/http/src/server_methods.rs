@@ -5,34 +5,35 @@
 
 use std::collections::BTreeSet;
 
-use agent_backend::{Backend, RaftPeers};
+use agent_backend::Backend;
+use agent_backend::incoming::MethodError;
 use agent_gossip::Gossip;
 use agent_store::command::{Command, TxnOp};
 use bytes::Bytes;
 use serde_json::Value;
 use shared_api::coordinate::{CoordinateEntry, DatacenterCoordinates};
-use shared_api::operator::RaftConfiguration;
 use shared_api::txn::TxnError;
-use uuid::Uuid;
 
 use super::go_json::decode::Fields;
 use super::txn_definition::{self, Transaction, reason};
-use super::{catalog, catalog_register, coordinate, operator, uuid_param};
+use super::{catalog, catalog_register, coordinate};
 
 /// The command of `Catalog.Register`.
-pub fn registration(definition: Value, datacenter: &str) -> Result<Command, String> {
+pub fn registration(definition: Value, datacenter: &str) -> Result<Command, MethodError> {
     let registration = catalog_register::registration(&Fields::from(definition), datacenter);
-    registration.map(Command::from).map_err(reason)
+    registration.map(Command::from).map_err(|error| MethodError::Rejected(reason(error)))
 }
 
 /// The command of `Catalog.Deregister`.
-pub fn deregistration(definition: Value) -> Result<Command, String> {
-    catalog_register::deregistration(&Fields::from(definition)).map(Command::Deregister).map_err(reason)
+pub fn deregistration(definition: Value) -> Result<Command, MethodError> {
+    catalog_register::deregistration(&Fields::from(definition))
+        .map(Command::Deregister)
+        .map_err(|error| MethodError::Rejected(reason(error)))
 }
 
 /// A write of a key. [`TxnOp::Read`]: it is invalid, or none.
-pub fn key_operation(verb: &str, key: Value, value: Bytes) -> Result<TxnOp, String> {
-    txn_definition::parse_kv(&Fields::from(key), verb, value)
+pub fn key_operation(verb: &str, key: Value, value: Bytes) -> Result<TxnOp, MethodError> {
+    txn_definition::parse_kv(&Fields::from(key), verb, value).map_err(MethodError::Rejected)
 }
 
 /// The operations of a transaction, each with the value of its key, or the errors that prevent all of them.
@@ -42,21 +43,6 @@ pub fn transaction(operations: Vec<(Value, Bytes)>, datacenter: &str) -> Result<
         transaction.add(Fields::from(fields), value, datacenter);
     }
     if transaction.errors.is_empty() { Ok(transaction.operations) } else { Err(transaction.errors) }
-}
-
-/// Parses the ID of `what`, such as `session`.
-pub fn id(text: &str, what: &str) -> Result<Uuid, String> {
-    uuid_param::parse(text, what).map_err(|error| error.to_string())
-}
-
-/// The reason why a text is no ID.
-pub fn id_fault(text: &str) -> String {
-    uuid_param::fault(text)
-}
-
-/// Whether an instance has all of the tags, which are in lower case.
-pub fn has_tags(wanted: &[String], has: &[String]) -> bool {
-    catalog::has_tags(wanted, has)
 }
 
 pub fn datacenters(own: &str, wan: Option<&Gossip>) -> BTreeSet<String> {
@@ -71,8 +57,4 @@ pub async fn coordinates(lan: &Gossip, backend: &Backend) -> (u64, Vec<Coordinat
 /// The coordinates of the servers in a pool, by datacenter.
 pub async fn server_coordinates(pool: &Gossip) -> Vec<DatacenterCoordinates> {
     coordinate::of_servers(pool).await
-}
-
-pub fn raft_configuration(raft: RaftPeers) -> RaftConfiguration {
-    operator::to_configuration(raft)
 }

@@ -1,11 +1,14 @@
 //! `/v1/session/…`: creates, lists, renews and destroys sessions.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_acl::{Access, Authorizer, Resource};
+use agent_backend::calls::Call;
+use agent_backend::calls::session::{NodeSessions, SessionGet, SessionList};
 use agent_store::SERF_HEALTH;
 use agent_store::command::{Command, Outcome, ServiceCheck, SessionBehavior, SessionCommand, SessionFields};
-use agent_store::query::{Answer, Query};
+use agent_store::query::Session;
 use axum::response::Response;
 use shared_api::session::Created;
 use uuid::Uuid;
@@ -51,7 +54,6 @@ pub(super) async fn create(mut request: ApiRequest) -> Result<Response, ErrorRes
         b"" => Fields::default(),
         body => decode::parse(body, &SESSION).map_err(Error::from)?,
     };
-    request.check_datacenter()?;
     let node = node_of(&fields, &request.context.node_name).map_err(|error| request.as_leader_error(error))?;
     let session = match session(&fields, &node) {
         Ok(session) => session,
@@ -130,7 +132,6 @@ async fn id(request: &ApiRequest) -> Result<Uuid, Error> {
 
 pub(super) async fn destroy(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.require_tail("session")?;
-    request.check_datacenter()?;
     let id = match uuid_param::parse(&request.tail, "session") {
         Ok(id) => id,
         Err(error) => {
@@ -148,7 +149,6 @@ pub(super) async fn destroy(request: ApiRequest) -> Result<Response, ErrorRespon
 
 pub(super) async fn renew(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.require_tail("session")?;
-    request.check_datacenter()?;
     let id = id(&request).await?;
     match request.backend.renew_session(id).await? {
         Some(session) => response::json(&request, &[convert::session(&session)]),
@@ -160,26 +160,27 @@ pub(super) async fn info(request: ApiRequest) -> Result<Response, ErrorResponse>
     request.read_params()?;
     request.require_tail("session")?;
     let id = id(&request).await.map_err(ErrorResponse::with_query_meta)?;
-    list_of(&request, Query::Session { id }).await
+    list_of(&request, SessionGet { id }).await
 }
 
 pub(super) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    list_of(&request, Query::Sessions).await
+    list_of(&request, SessionList).await
 }
 
 pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.read_params()?;
     let node = request.require_tail("node name")?;
-    list_of(&request, Query::NodeSessions { node }).await
+    list_of(&request, NodeSessions { node }).await
 }
 
-async fn list_of(request: &ApiRequest, query: Query) -> Result<Response, ErrorResponse> {
+async fn list_of<C: Call<Reply: IntoIterator<Item = Arc<Session>>>>(
+    request: &ApiRequest,
+    call: C,
+) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
-    let reply = request.read(query, params).await.map_err(ErrorResponse::with_query_meta)?;
+    let reply = request.read(call, params).await.map_err(ErrorResponse::with_query_meta)?;
     let meta = QueryMeta::new(&reply);
-    let Answer::Sessions(sessions) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    let sessions: Vec<_> = sessions.iter().map(|session| convert::session(session)).collect();
+    let sessions: Vec<_> = reply.answer.into_iter().map(|session| convert::session(&session)).collect();
     response::json_with_meta(request, meta, &sessions)
 }
 

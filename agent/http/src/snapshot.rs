@@ -28,15 +28,14 @@ pub(super) async fn snapshot(request: ApiRequest) -> Result<Response, ErrorRespo
 }
 
 /// Consul: snapshots have a protocol of their own, whose errors name no agent that they passed.
-fn check_datacenter(request: &ApiRequest) -> Result<(), Error> {
-    request.check_datacenter().map_err(|_| Error::UnknownDatacenter)
+fn without_agents(error: agent_backend::Error) -> agent_backend::Error {
+    error.origin().clone()
 }
 
 async fn save(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    check_datacenter(&request)?;
     let reply = request.backend.save_snapshot(params.to_options().consistency).await;
-    let reply = reply.map_err(|error| error.origin().clone())?;
+    let reply = reply.map_err(without_agents)?;
     let meta = QueryMeta::new(&reply);
     // An error ends the connection, so that the client does not take a part for the whole.
     let chunks = stream::try_unfold(reply.answer, |mut reader: SnapshotReader| async move {
@@ -49,8 +48,8 @@ async fn save(request: ApiRequest) -> Result<Response, ErrorResponse> {
 }
 
 async fn restore(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    check_datacenter(&request)?;
     // Before the archive is received.
+    request.backend.check_path().map_err(without_agents)?;
     request.require_scope(Scope::Acl, Access::Write).await?;
     // Without a leader, the client learns of it before it sends the archive. HashiCorp's servers answer this question
     // only to operators.

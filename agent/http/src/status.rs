@@ -21,6 +21,5 @@ pub(super) async fn peers(request: ApiRequest) -> Result<Response, ErrorResponse
 /// The state that this server knows. A client agent asks one of the servers.
 async fn raft_peers(request: &ApiRequest) -> Result<RaftPeers, ErrorResponse> {
     request.read_params()?;
-    request.check_datacenter()?;
     Ok(request.backend.raft_peers(Consistency::Stale).await?)
 }

@@ -1,7 +1,8 @@
 //! `/v1/txn`: runs several operations on keys, nodes, services and checks together. `txn_definition` parses them.
 
-use agent_store::command::{Command, Outcome, TxnOp, TxnOutcome, TxnRead, TxnResult};
-use agent_store::query::{Answer, Query};
+use agent_backend::calls::txn::ReadOnlyTxn;
+use agent_backend::writes::Txn;
+use agent_store::command::{TxnOp, TxnOutcome, TxnRead, TxnResult};
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Serialize;
@@ -51,28 +52,26 @@ pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorRespon
 }
 
 async fn write(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
-    request.check_datacenter()?;
     if !transaction.errors.is_empty() {
+        // Consul: a server finds these errors.
+        request.backend.check_path()?;
         return respond(request, Err(transaction.errors), None);
     }
-    let (_, outcome) = request.backend.write(Command::Txn(transaction.operations)).await?;
-    let Outcome::Txn(outcome) = outcome else { return Err(Error::WrongAnswerType.into()) };
-    respond(request, to_api(*outcome), None)
+    let outcome = request.backend.apply(Txn(transaction.operations)).await?;
+    respond(request, to_api(outcome), None)
 }
 
 async fn query(request: &ApiRequest, transaction: Transaction) -> Result<Response, ErrorResponse> {
     // Consul: a transaction cannot be waited on.
     let params = request::ReadParams { index: 0, ..request.read_params()? };
-    request.check_datacenter()?;
     let read = |operation| match operation {
         TxnOp::Read(read) => read,
         _ => TxnRead::Invalid("this operation is not a read".to_owned()),
     };
-    let operations = transaction.operations.into_iter().map(read).collect();
-    let reply = request.read(Query::Txn(operations), params).await?;
+    let reads = transaction.operations.into_iter().map(read).collect();
+    let reply = request.read(ReadOnlyTxn { reads }, params).await?;
     let meta = QueryMeta::new(&reply).without_index();
-    let Answer::Txn(outcome) = reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    let outcome = if transaction.errors.is_empty() { to_api(outcome) } else { Err(transaction.errors) };
+    let outcome = if transaction.errors.is_empty() { to_api(reply.answer) } else { Err(transaction.errors) };
     respond(request, outcome, Some(meta))
 }
 

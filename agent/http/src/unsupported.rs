@@ -3,7 +3,7 @@
 //! feature.
 
 use agent_acl::{Access, Resource};
-use agent_store::query::Query;
+use agent_backend::calls::catalog::CatalogNode;
 use axum::http::Method;
 use axum::response::Response;
 use serde::Serialize;
@@ -20,7 +20,6 @@ pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorRespon
 /// The same error, with the query headers.
 pub(super) async fn connect_roots(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.read_params()?;
-    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
     Err(request.server_error(Error::ConnectDisabled))
 }
 
@@ -43,10 +42,7 @@ async fn empty_table(request: &ApiRequest, body: &(impl Serialize + Sync)) -> Re
 }
 
 async fn meta(request: &ApiRequest, params: ReadParams, of_catalog: bool) -> Result<QueryMeta, ErrorResponse> {
-    let read = async {
-        request.check_datacenter()?;
-        request.read(Query::Node { node: String::new() }, ReadParams { index: 0, ..params }).await
-    };
+    let read = request.read(CatalogNode::default(), ReadParams { index: 0, ..params });
     let mut reply = read.await.map_err(ErrorResponse::with_query_meta)?;
     if params.index > 0 {
         let wait = request.backend.options().wait(params.wait);

@@ -51,7 +51,6 @@ pub(super) async fn fire(mut request: ApiRequest) -> Result<Response, ErrorRespo
         ..ConsulEvent::default()
     };
     agent_user_events::check_filters(&event)?;
-    request.check_datacenter()?;
     request.check_servers()?;
     request.require(Resource::Event, &event.name, Access::Write).await.map_err(|error| match error {
         // Consul: status 500, and unlike a missing right it names the agents that it passed.

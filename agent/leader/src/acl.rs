@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use agent_backend::calls::acl::{ExpiringTokens, PolicyList, PolicyRead, TokenRead};
 use agent_backend::{Backend, Error, ReadOptions};
 use agent_runtime::clock;
 use agent_store::command::{ANONYMOUS_TOKEN, AclBuiltin, AclCommand, AclOutcome, MANAGEMENT_POLICY, Outcome, Secret};
-use agent_store::query::{AclQuery, AclTokenRow, Answer, Query};
+use agent_store::query::AclTokenRow;
 use tracing::{debug, error, info, warn};
 use uuid::Uuid;
 
@@ -50,7 +51,7 @@ impl AccessControl {
 
     async fn initialize(&self, backend: &Backend) -> Result<(), Error> {
         // Waits until this leader knows everything that an earlier one acknowledged.
-        backend.read(Query::Acl(AclQuery::Policies), ReadOptions::default()).await?;
+        backend.call(PolicyList, ReadOptions::default()).await?;
         if let Some(adopted) = backend.unused_access_control() {
             let (tokens, policies, roles) = (adopted.tokens.len(), adopted.policies.len(), adopted.roles.len());
             backend.write(AclCommand::Adopt(adopted).into()).await?;
@@ -80,15 +81,14 @@ impl AccessControl {
 
 /// Adds a built-in entry. Returns whether it was missing.
 async fn add(backend: &Backend, builtin: AclBuiltin) -> Result<bool, Error> {
-    let query = match &builtin {
-        AclBuiltin::ManagementPolicy => AclQuery::Policy { id: MANAGEMENT_POLICY },
-        AclBuiltin::AnonymousToken => AclQuery::Token { accessor: ANONYMOUS_TOKEN },
-        AclBuiltin::MasterToken { secret, .. } => AclQuery::TokenWithSecret { secret: secret.clone() },
-    };
-    let is_missing = match backend.read(Query::Acl(query), ReadOptions::default()).await?.answer {
-        Answer::AclPolicies(policies) => policies.is_empty(),
-        Answer::AclTokens(tokens) => tokens.is_empty(),
-        _ => false,
+    let options = ReadOptions::default();
+    let lacks_token = async |call: TokenRead| backend.call(call, options).await.map(|reply| reply.answer.is_none());
+    let is_missing = match &builtin {
+        AclBuiltin::ManagementPolicy => {
+            backend.call(PolicyRead::Id(MANAGEMENT_POLICY), options).await?.answer.is_none()
+        }
+        AclBuiltin::AnonymousToken => lacks_token(TokenRead::Accessor(ANONYMOUS_TOKEN)).await?,
+        AclBuiltin::MasterToken { secret, .. } => lacks_token(TokenRead::Secret(secret.clone())).await?,
     };
     if !is_missing {
         return Ok(false);
@@ -98,10 +98,8 @@ async fn add(backend: &Backend, builtin: AclBuiltin) -> Result<bool, Error> {
 }
 
 async fn expire_tokens(backend: &Backend) -> Result<(), Error> {
-    let query = Query::Acl(AclQuery::ExpiringTokens { until: clock::wall().micros() });
-    let Answer::AclTokens(mut expired) = backend.read(query, ReadOptions::default()).await?.answer else {
-        return Ok(());
-    };
+    let mut expired =
+        backend.call(ExpiringTokens { until: clock::wall().micros() }, ReadOptions::default()).await?.answer;
     expired.truncate(EXPIRED_MAX);
     for (is_local, locality) in [(true, "local"), (false, "global")] {
         let of_kind = |row: &&AclTokenRow| row.token.fields.is_local == is_local;

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use agent_backend::calls::operator::AutopilotGet;
 use agent_backend::{Backend, Error, ReadOptions};
 use agent_gossip::{Gossip, NEW_LEADER};
 use agent_raft::{ChangeError, Follower, Raft};
 use agent_runtime::clock;
 use agent_store::command::{AutopilotCommand, AutopilotFields};
-use agent_store::query::{Answer, Query};
 use shared_events::{MemberState, RaftState};
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -212,10 +212,9 @@ async fn next_config(backend: &Backend, index: u64) -> (u64, AutopilotConfig) {
 /// A blocking query: returns the same settings if they have not changed until its time is over.
 async fn read_config(backend: &Backend, index: u64) -> Result<Option<(u64, AutopilotConfig)>, Error> {
     let options = ReadOptions { min_index: index, ..ReadOptions::default() };
-    let reply = backend.read(Query::Autopilot, options).await?;
-    let Answer::Autopilot(entry) = reply.answer else { return Ok(None) };
+    let reply = backend.call(AutopilotGet, options).await?;
     // Not the entry's own index, which is lower after a restore: the next query would not wait.
-    Ok(entry.map(|entry| (reply.index, to_config(&entry.fields))))
+    Ok(reply.answer.map(|entry| (reply.index, to_config(&entry.fields))))
 }
 
 fn to_config(fields: &AutopilotFields) -> AutopilotConfig {

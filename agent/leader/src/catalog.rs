@@ -173,7 +173,6 @@ fn server_service(member: &MemberState) -> Option<ServiceFields> {
 #[cfg(test)]
 mod tests {
     use agent_store::Store;
-    use agent_store::query::{Answer, Query};
     use shared_events::Pool;
     use shared_time::WallTime;
 
@@ -215,10 +214,7 @@ mod tests {
 
     impl World {
         fn catalog(&self) -> Vec<NodeHealth> {
-            match self.store.query(&Query::NodeHealth { node: None }) {
-                (_, Answer::NodeHealth(nodes)) => nodes,
-                other => panic!("not nodes: {other:?}"),
-            }
+            self.store.node_dump()
         }
 
         /// Carries out the plan, asserts that the next one is empty, and returns the members and reasons.

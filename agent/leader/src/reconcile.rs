@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use agent_backend::calls::catalog::NodeDump;
 use agent_backend::{Backend, Error, ReadOptions};
 use agent_runtime::clock;
-use agent_store::query::{Answer, Query};
 use shared_events::MemberState;
 use shared_time::Moment;
 use tracing::{error, info};
@@ -42,8 +42,7 @@ pub(super) async fn reconcile(
     join_period: &mut JoinPeriod,
     members: &[MemberState],
 ) -> Result<(), Error> {
-    let reply = backend.read(Query::NodeHealth { node: None }, ReadOptions::default()).await?;
-    let Answer::NodeHealth(catalog) = reply.answer else { return Ok(()) };
+    let catalog = backend.call(NodeDump, ReadOptions::default()).await?.answer;
     // After the read, which may have seen a restore.
     context.knows_all_members = join_period.is_over(clock::now(), backend.restore_index());
     for Step { member, reason, command } in plan(context, members, &catalog) {

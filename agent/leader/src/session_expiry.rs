@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use agent_backend::calls::session::SessionList;
 use agent_backend::{Backend, ReadOptions};
 use agent_runtime::clock;
 use agent_store::command::{Command, SessionCommand};
-use agent_store::query::{Answer, Query};
 use tracing::{debug, warn};
 
 /// The pause after a failed attempt.
@@ -17,11 +17,9 @@ pub(super) async fn expire_sessions(backend: &Backend) {
     // Before the sessions are read, so that no session is created in between without a timer.
     let timers = timers.begin();
     loop {
-        match backend.read(Query::Sessions, ReadOptions::default()).await {
+        match backend.call(SessionList, ReadOptions::default()).await {
             Ok(reply) => {
-                if let Answer::Sessions(sessions) = reply.answer {
-                    timers.add_existing(&sessions);
-                }
+                timers.add_existing(&reply.answer);
                 break;
             }
             Err(error) => {

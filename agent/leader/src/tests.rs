@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use agent_backend::ReadOptions;
+use agent_backend::calls::acl::TokenList;
+use agent_backend::calls::catalog::NodeDump;
+use agent_backend::calls::session::SessionGet;
 use agent_backend::testing::{SERVER_ID, Server, soon};
 use agent_store::command::{
     CheckStatus, Command, NodeFields, Outcome, Registration, RestoreCommand, SessionCommand, SessionFields,
 };
-use agent_store::query::{AclQuery, Answer, NodeHealth, Query};
+use agent_store::query::NodeHealth;
 use shared_events::{MemberStatus, Pool};
 
 use super::*;
@@ -31,8 +34,8 @@ fn member(name: &str, role: &str, status: MemberStatus) -> MemberState {
 async fn catalog(backend: &Backend, expected: &[(&str, CheckStatus)]) -> Vec<NodeHealth> {
     let mut options = ReadOptions::default();
     loop {
-        let reply = soon(backend.read(Query::NodeHealth { node: None }, options)).await.expect("read");
-        let Answer::NodeHealth(nodes) = reply.answer else { panic!("not nodes") };
+        let reply = soon(backend.call(NodeDump, options)).await.expect("read");
+        let nodes = reply.answer;
         let seen: Vec<_> =
             nodes.iter().map(|n| (&*n.node.fields.name, n.checks.first().map(|c| c.fields.status))).collect();
         if seen.len() == expected.len() && seen.iter().zip(expected).all(|(s, e)| s.0 == e.0 && s.1 == Some(e.1)) {
@@ -124,8 +127,8 @@ async fn a_session_ends_after_twice_its_ttl() {
     for id in [earlier, later] {
         let mut options = ReadOptions::default();
         loop {
-            let reply = soon(backend.read(Query::Session { id }, options)).await.expect("read");
-            if reply.answer == Answer::Sessions(Vec::new()) {
+            let reply = soon(backend.call(SessionGet { id }, options)).await.expect("read");
+            if reply.answer.is_none() {
                 break;
             }
             options.min_index = reply.index;
@@ -160,14 +163,13 @@ async fn built_in_tokens_are_there_also_after_a_restored_snapshot_without_them()
     duties.start(&server.tasks);
     let backend = &server.backend;
     let tokens_since = async |index| {
-        let query = Query::Acl(AclQuery::Tokens { policy: None, role: None });
         let mut options = ReadOptions { min_index: index, ..ReadOptions::default() };
         loop {
-            let reply = soon(backend.read(query.clone(), options)).await.expect("read");
-            match reply.answer {
-                Answer::AclTokens(tokens) if tokens.len() == 2 => return reply.index,
-                _ => options.min_index = reply.index,
+            let reply = soon(backend.call(TokenList::default(), options)).await.expect("read");
+            if reply.answer.len() == 2 {
+                return reply.index;
             }
+            options.min_index = reply.index;
         }
     };
     let created = tokens_since(0).await;

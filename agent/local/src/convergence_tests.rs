@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use agent_store::Store;
 use agent_store::command::{Command, Deregistration, Outcome, Registration};
-use agent_store::query::{Answer, NodeHealth, Query};
+use agent_store::query::NodeHealth;
 use proptest::prelude::*;
 use shared_time::WallTime;
 
@@ -150,10 +150,7 @@ struct World {
 }
 
 fn node_in(store: &Store) -> Option<NodeHealth> {
-    match store.query(&Query::NodeHealth { node: Some("one".to_owned()) }) {
-        (_, Answer::NodeHealth(nodes)) => nodes.first().cloned(),
-        other => panic!("not nodes: {other:?}"),
-    }
+    store.node_for_agent("one")
 }
 
 fn node() -> NodeFields {

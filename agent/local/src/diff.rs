@@ -192,7 +192,7 @@ mod tests {
 
     use agent_store::Store;
     use agent_store::command::{CheckStatus, Outcome};
-    use agent_store::query::{Answer, Node, Query};
+    use agent_store::query::Node;
     use shared_time::{Moment, WallTime};
 
     use super::super::state::{CheckInfo, CheckResult};
@@ -271,10 +271,7 @@ mod tests {
 
     impl Catalog {
         fn node(&self) -> Option<NodeHealth> {
-            match self.store.query(&Query::NodeHealth { node: Some("one".to_owned()) }) {
-                (_, Answer::NodeHealth(nodes)) => nodes.first().cloned(),
-                other => panic!("not nodes: {other:?}"),
-            }
+            self.store.node_for_agent("one")
         }
 
         fn write(&mut self, command: Command) {

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_backend::calls::catalog::NodeInfo;
 use agent_backend::{Backend, Error, ReadOptions, Reply};
 use agent_runtime::clock;
 use agent_store::command::Secret;
-use agent_store::query::{Answer, Query};
+use agent_store::query::NodeHealth;
 use futures_util::future::join_all;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -113,31 +114,30 @@ impl Syncer {
     /// Compares with the catalog, then writes the differences.
     async fn sync_full(&mut self, is_awaited: bool) -> Result<(), Error> {
         self.blocked.clear();
-        let query = Query::NodeHealth { node: Some(self.shared.lock().node().name.clone()) };
-        let Some(reply) = self.read(query.clone(), ReadOptions::default()).await else { return Ok(()) };
+        let call = NodeInfo { node: self.shared.lock().node().name.clone() };
+        let Some(reply) = self.read(call.clone(), ReadOptions::default()).await else { return Ok(()) };
         let mut reply = match reply {
             // The token of the request that waits may work where the agent's does not.
             Err(error) if is_awaited && is_denied(&error) => return self.push().await.and(Err(error)),
             reply => reply?,
         };
-        if matches!(&reply.answer, Answer::NodeHealth(nodes) if nodes.is_empty()) {
+        if reply.answer.is_none() {
             let wait = LEADER_REGISTRATION_TIME_MAX;
             let options = ReadOptions { min_index: reply.index, wait, ..ReadOptions::default() };
-            let Some(later) = self.read(query, options).await else { return Ok(()) };
+            let Some(later) = self.read(call, options).await else { return Ok(()) };
             reply = later?;
         }
-        let Answer::NodeHealth(nodes) = reply.answer else { return Ok(()) };
         {
             let mut state = self.shared.lock();
-            compare(&mut state, nodes.first());
+            compare(&mut state, reply.answer.as_ref());
             log_in_sync(&state);
         }
         self.push().await
     }
 
     /// `None` if the sync is to stop.
-    async fn read(&self, query: Query, options: ReadOptions) -> Option<Result<Reply, Error>> {
-        self.stop.run_until_cancelled(self.own_backend().read(query, options)).await
+    async fn read(&self, call: NodeInfo, options: ReadOptions) -> Option<Result<Reply<Option<NodeHealth>>, Error>> {
+        self.stop.run_until_cancelled(self.own_backend().call(call, options)).await
     }
 
     /// Writes what is known to be out of sync.

@@ -1,9 +1,9 @@
 //! Local registrations on a server that is a cluster of its own.
 
 use agent_backend::ReadOptions;
+use agent_backend::calls::catalog::CatalogNode;
 use agent_backend::testing::{PATIENCE, Server, soon};
 use agent_store::command::{Command, Deregistration};
-use agent_store::query::{Answer, Query};
 use shared_events::ServiceEvent;
 
 use super::*;
@@ -39,10 +39,10 @@ fn node() -> NodeFields {
 async fn wait_for_sync(backend: &Backend) {
     let mut options = ReadOptions::default();
     loop {
-        let query = Query::Node { node: "one".to_owned() };
-        let reply = soon(backend.read(query, options)).await.expect("read");
+        let query = CatalogNode { node: "one".to_owned() };
+        let reply = soon(backend.call(query, options)).await.expect("read");
         match reply.answer {
-            Answer::Node(Some(there)) if there.node.fields == node() => return,
+            Some(there) if there.node.fields == node() => return,
             _ => options.min_index = reply.index,
         }
     }
@@ -76,9 +76,9 @@ async fn nothing_is_written_after_the_sync_has_stopped() {
     let fields = ServiceFields { id: "w".to_owned(), name: "w".to_owned(), ..ServiceFields::default() };
     local.register_service(ServiceDefinition { fields, ..Default::default() }, false).expect("registered");
     local.request_sync();
-    let query = Query::Node { node: "one".to_owned() };
-    let reply = soon(server.backend.read(query, ReadOptions::default())).await.expect("read");
-    assert!(matches!(reply.answer, Answer::Node(None)), "{:?}", reply.answer);
+    let query = CatalogNode { node: "one".to_owned() };
+    let reply = soon(server.backend.call(query, ReadOptions::default())).await.expect("read");
+    assert!(reply.answer.is_none(), "{:?}", reply.answer);
     server.end().await;
 }
 

@@ -5,11 +5,14 @@ mod validation;
 use std::net::IpAddr;
 
 use agent_acl::{Access, Resource};
-use agent_backend::query_rules::{move_to_front, render, select};
+use agent_backend::calls::catalog::AtAddress;
+use agent_backend::calls::health::ServiceHealth;
+use agent_backend::calls::prepared_query::QueryResolve;
+use agent_backend::query_rules::{TemplateError, move_to_front, render, select};
 use agent_backend::{Backend, QueryExecution, ReadOptions};
 use agent_gossip::Gossip;
 use agent_store::command::{PreparedQueryFields, QueriedService};
-use agent_store::query::{Answer, InstanceHealth, PreparedQuery, Query};
+use agent_store::query::{InstanceHealth, PreparedQuery};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
@@ -29,9 +32,7 @@ pub enum Error {
     TemplateById,
     /// Stored templates are valid, so this is one that Consul accepts and this version does not.
     #[error("{0}")]
-    InvalidTemplate(String),
-    #[error("the backend answered another query")]
-    WrongAnswerType,
+    InvalidTemplate(TemplateError),
     #[error(transparent)]
     Backend(#[from] agent_backend::Error),
 }
@@ -75,10 +76,8 @@ pub async fn authorize_template(backend: &Backend, query: &PreparedQueryFields) 
 impl PreparedQueries {
     /// The query that an ID or a name stands for. A template is applied to the name.
     pub async fn resolve(&self, id_or_name: &str, options: ReadOptions) -> Result<Executed, Error> {
-        let query = Query::ResolvePreparedQuery { id_or_name: id_or_name.to_owned() };
-        let reply = self.backend.read(query, options).await?;
-        let Answer::PreparedQueries(found) = reply.answer else { return Err(Error::WrongAnswerType) };
-        let mut query = PreparedQuery::clone(found.first().ok_or(Error::NotFound)?);
+        let reply = self.backend.call(QueryResolve { id_or_name: id_or_name.to_owned() }, options).await?;
+        let mut query = PreparedQuery::clone(reply.answer.as_ref().ok_or(Error::NotFound)?);
         if query.fields.is_template() {
             if Uuid::try_parse(id_or_name).is_ok_and(|id| id == query.fields.id) {
                 return Err(Error::TemplateById);
@@ -99,10 +98,8 @@ impl PreparedQueries {
         if service.connect {
             return Ok(resolved);
         }
-        let query = Query::ServiceHealth { service: service.service.clone(), tag: None, passing_only: false };
         let backend = self.backend.executing(&resolved.query.fields, execution.id_or_name);
-        let reply = backend.read(query, execution.options).await?;
-        let Answer::Health(mut instances) = reply.answer else { return Err(Error::WrongAnswerType) };
+        let mut instances = backend.call(ServiceHealth::of(&service.service), execution.options).await?.answer;
         select(service, &mut instances);
         instances.shuffle(&mut SmallRng::from_os_rng());
         let near = if execution.near.is_empty() { service.near.as_str() } else { execution.near };
@@ -143,10 +140,8 @@ impl PreparedQueries {
             "" => None,
             NEAR_AGENT => Some(self.node_name.clone()),
             NEAR_CLIENT => {
-                let query = Query::AtAddress { address: execution.client.to_canonical() };
-                let Answer::Node(found) = self.backend.read(query, execution.options).await?.answer else {
-                    return Err(Error::WrongAnswerType);
-                };
+                let call = AtAddress { address: execution.client.to_canonical() };
+                let found = self.backend.call(call, execution.options).await?.answer;
                 found.map(|found| found.node.fields.name.clone())
             }
             node => Some(node.to_owned()),

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{Command, KvCommand, Outcome};
-use agent_store::query::{Answer, Query};
 use openraft::async_runtime::WatchReceiver as _;
 use shared_events::Role;
 use tokio::sync::mpsc;
@@ -72,9 +71,7 @@ pub(super) fn set(key: &str, value: &str) -> Command {
 }
 
 pub(super) fn value(raft: &Raft, key: &str) -> Option<String> {
-    let (_, answer) = raft.store().query(&Query::KvGet { key: key.to_owned() });
-    let Answer::KvPair(pair) = answer else { panic!("{answer:?}") };
-    pair.map(|pair| String::from_utf8_lossy(&pair.value).into_owned())
+    raft.store().kv_entry(key).map(|pair| String::from_utf8_lossy(&pair.value).into_owned())
 }
 
 pub(super) async fn open_in(

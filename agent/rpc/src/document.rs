@@ -4,8 +4,9 @@
 //! arrive. Missing fields have Go's zero value, unknown ones are ignored.
 
 use std::fmt;
+use std::marker::PhantomData;
 
-use serde::de::{DeserializeOwned, Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeOwned, DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
@@ -101,8 +102,17 @@ fn measure(bytes: &[u8]) -> Result<Option<(u64, u64)>, Malformed> {
     }))
 }
 
-pub fn decode<T: DeserializeOwned>(document: &[u8]) -> Result<T, String> {
-    rmp_serde::from_slice(document).map_err(|error| format!("msgpack decode error: {error}"))
+/// A document that does not have the expected shape.
+#[derive(Debug, thiserror::Error)]
+#[error("msgpack decode error: {0}")]
+pub struct DecodeError(rmp_serde::decode::Error);
+
+pub fn decode<T: DeserializeOwned>(document: &[u8]) -> Result<T, DecodeError> {
+    decode_with(PhantomData, document)
+}
+
+pub fn decode_with<'de, S: DeserializeSeed<'de>>(seed: S, document: &'de [u8]) -> Result<S::Value, DecodeError> {
+    seed.deserialize(&mut rmp_serde::Deserializer::from_read_ref(document)).map_err(DecodeError)
 }
 
 pub fn encode(value: &(impl Serialize + ?Sized)) -> Vec<u8> {
@@ -227,7 +237,7 @@ mod tests {
             assert_eq!(scan.end(&document[..end]), Ok(None), "{end}");
         }
         assert_eq!(scan.end(&document), Ok(Some(document.len())));
-        assert_eq!(decode(&document), Ok(Json(value())));
+        assert_eq!(decode(&document).ok(), Some(Json(value())));
     }
 
     #[test]
@@ -241,6 +251,6 @@ mod tests {
     #[test]
     fn numbers_and_bytes_are_shown_as_by_go() {
         let document = [&[0x93, 0xcb][..], &5.0_f64.to_be_bytes(), &[0xcb], &0.5_f64.to_be_bytes(), b"\xa2\xffx"];
-        assert_eq!(decode(&document.concat()), Ok(Json(json!([5, 0.5, "\u{fffd}x"]))));
+        assert_eq!(decode(&document.concat()).ok(), Some(Json(json!([5, 0.5, "\u{fffd}x"]))));
     }
 }

@@ -6,101 +6,79 @@ use std::sync::Arc;
 
 use shared_api::registration::UNREGISTERED_META;
 
+use super::Store;
 use super::catalog::{Catalog, NodeRow, ServiceRow};
 use super::changes::Topic;
 use super::command::CheckStatus;
 use super::modify_index::TableIndexes;
 use super::name::{fold, is_same};
-use super::query::{Answer, Check, InstanceHealth, Node, NodeHealth, NodeServices, Query, Service};
+use super::query::{Check, InstanceHealth, Node, NodeHealth, NodeMeta, NodeServices, Service};
+
+impl Store {
+    pub fn nodes(&self, meta: &NodeMeta) -> Vec<Arc<Node>> {
+        let has = |row: &NodeRow, name: &String, value: &String| match name == UNREGISTERED_META {
+            true => !row.is_registered(),
+            false => row.node.fields.meta.get(name) == Some(value),
+        };
+        let rows = self.catalog.nodes.values().filter(|row| meta.iter().all(|(name, value)| has(row, name, value)));
+        rows.map(|row| Arc::clone(&row.node)).collect()
+    }
+
+    pub fn node_services(&self, node: &str) -> Option<NodeServices> {
+        let row = self.catalog.node(node)?;
+        Some(NodeServices { node: Arc::clone(&row.node), services: row.services.values().cloned().collect() })
+    }
+
+    pub fn node_checks(&self, node: &str) -> Vec<Arc<Check>> {
+        self.catalog.node(node).map(|row| row.checks.values().cloned().collect()).unwrap_or_default()
+    }
+
+    /// A node for anti-entropy: it lacks the metadata of its agent until that has registered it.
+    pub fn node_for_agent(&self, node: &str) -> Option<NodeHealth> {
+        self.catalog.node(node).map(|row| row.for_agent())
+    }
+
+    /// All nodes with their services and checks.
+    pub fn node_dump(&self) -> Vec<NodeHealth> {
+        self.catalog.nodes.values().map(|row| row.health()).collect()
+    }
+
+    /// The first node with this address, without services. Or else the first service with it, alone on its node.
+    pub fn at_address(&self, address: IpAddr) -> Option<NodeServices> {
+        self.catalog.at_address(address)
+    }
+
+    /// The names of the services with the union of their instances' tags, in the order of the instances.
+    pub fn service_names(&self, meta: &NodeMeta) -> BTreeMap<String, Vec<String>> {
+        self.catalog.service_names(meta)
+    }
+
+    pub fn service_nodes(&self, service: &str, tag: Option<&str>, meta: &NodeMeta) -> Vec<(Arc<Node>, Arc<Service>)> {
+        let instances = self.catalog.instances(service, tag).filter(|(row, _)| row.has_meta(meta));
+        instances.map(|(row, service)| (Arc::clone(&row.node), Arc::clone(service))).collect()
+    }
+
+    pub fn service_health(&self, service: &str, tag: Option<&str>, meta: &NodeMeta) -> Vec<InstanceHealth> {
+        let instances = self.catalog.instances(service, tag).filter(|(row, _)| row.has_meta(meta));
+        instances.map(|(row, service)| instance_health(row, service)).collect()
+    }
+
+    pub fn service_checks(&self, service: &str, meta: &NodeMeta) -> Vec<Arc<Check>> {
+        let instances = self.catalog.instances(service, None).filter(|(row, _)| row.has_meta(meta));
+        instances
+            .flat_map(|(row, service)| row.checks.values().filter(|check| check.is_of(&service.fields.id)))
+            .cloned()
+            .collect()
+    }
+
+    /// None: in any state.
+    pub fn checks_in_state(&self, state: Option<CheckStatus>, meta: &NodeMeta) -> Vec<Arc<Check>> {
+        let checks = self.catalog.nodes.values().filter(|row| row.has_meta(meta)).flat_map(|row| row.checks.values());
+        checks.filter(|check| state.is_none_or(|state| check.fields.status == state)).cloned().collect()
+    }
+}
 
 impl Catalog {
-    /// Answers a query of the catalog. Queries of other tables get an empty answer.
-    pub(super) fn query(&self, query: &Query) -> Answer {
-        match query {
-            Query::Nodes => Answer::Nodes(self.nodes.values().map(|row| Arc::clone(&row.node)).collect()),
-            Query::Node { node } => Answer::Node(self.node(node).map(|row| NodeServices {
-                node: Arc::clone(&row.node),
-                services: row.services.values().cloned().collect(),
-            })),
-            Query::Services => Answer::Services(self.service_names(|_| true)),
-            Query::ServiceNodes { service, tag } => Answer::ServiceNodes(
-                self.instances(service, tag.as_deref())
-                    .map(|(row, s)| (Arc::clone(&row.node), Arc::clone(s)))
-                    .collect(),
-            ),
-            Query::NodeChecks { node } => {
-                Answer::Checks(self.node(node).map(|row| row.checks.values().cloned().collect()).unwrap_or_default())
-            }
-            Query::ServiceChecks { service } => Answer::Checks(self.service_checks(service)),
-            Query::StateChecks { state } => Answer::Checks(self.state_checks(*state)),
-            Query::ServiceHealth { service, tag, passing_only } => Answer::Health(
-                self.instances(service, tag.as_deref())
-                    .map(|(row, service)| instance_health(row, service))
-                    .filter(|health| !passing_only || health.is_passing())
-                    .collect(),
-            ),
-            Query::NodeHealth { node: Some(node) } => {
-                Answer::NodeHealth(self.node(node).map(|row| row.for_agent()).into_iter().collect())
-            }
-            Query::NodeHealth { node: None } => {
-                Answer::NodeHealth(self.nodes.values().map(|row| row.health()).collect())
-            }
-            Query::OnNodes { meta, of } => self.on_nodes(meta, of),
-            Query::AtAddress { address } => Answer::Node(self.at_address(*address)),
-            Query::KvGet { .. } => Answer::KvPair(None),
-            Query::KvList { .. } => Answer::KvPairs(Vec::new()),
-            Query::KvKeys { .. } => Answer::KvKeys(Vec::new()),
-            Query::Autopilot => Answer::Autopilot(None),
-            Query::Sessions | Query::Session { .. } | Query::NodeSessions { .. } => Answer::Sessions(Vec::new()),
-            Query::Txn(_) => Answer::Txn(Ok(Vec::new())),
-            Query::PreparedQueries | Query::PreparedQuery { .. } | Query::ResolvePreparedQuery { .. } => {
-                Answer::PreparedQueries(Vec::new())
-            }
-            Query::List(_) => Answer::List(Box::default()),
-            Query::AclIdentity { .. } | Query::Acl(_) => Answer::AclIdentity(None),
-        }
-    }
-
-    /// Answers `query` for the nodes that have all of this metadata.
-    fn on_nodes(&self, meta: &BTreeMap<String, String>, query: &Query) -> Answer {
-        let has = |node: &Node, name: &String, value: &String| match query {
-            Query::Nodes if name == UNREGISTERED_META => {
-                self.node(&node.fields.name).is_some_and(|row| !row.is_registered())
-            }
-            _ => node.fields.meta.get(name) == Some(value),
-        };
-        let matches = |node: &Node| meta.iter().all(|(name, value)| has(node, name, value));
-        if *query == Query::Services {
-            return Answer::Services(self.service_names(matches));
-        }
-        let mut answer = self.query(query);
-        match &mut answer {
-            Answer::Nodes(nodes) => nodes.retain(|node| matches(node)),
-            Answer::ServiceNodes(rows) => rows.retain(|(node, _)| matches(node)),
-            Answer::Health(rows) => rows.retain(|row| matches(&row.node)),
-            Answer::NodeHealth(rows) => rows.retain(|row| matches(&row.node)),
-            Answer::Checks(checks) => {
-                checks.retain(|check| self.node(&check.node).is_some_and(|row| matches(&row.node)));
-            }
-            Answer::Node(found) if !found.as_ref().is_some_and(|found| matches(&found.node)) => *found = None,
-            Answer::Node(_)
-            | Answer::Services(_)
-            | Answer::KvPair(_)
-            | Answer::KvPairs(_)
-            | Answer::KvKeys(_)
-            | Answer::Autopilot(_)
-            | Answer::Sessions(_)
-            | Answer::Txn(_)
-            | Answer::PreparedQueries(_)
-            | Answer::List(_)
-            | Answer::AclIdentity(_)
-            | Answer::AclTokens(_)
-            | Answer::AclPolicies(_)
-            | Answer::AclRoles(_) => {}
-        }
-        answer
-    }
-
     /// The modify index of a topic of the catalog. 0 when the topic was never touched.
     pub(super) fn index_of(&self, topic: &Topic) -> u64 {
         let node =
@@ -150,10 +128,9 @@ impl Catalog {
         Some(NodeServices { node: Arc::clone(&row.node), services: vec![Arc::clone(row.services.get(&**id)?)] })
     }
 
-    /// The names of the services with the union of their instances' tags, in the order of the instances.
-    fn service_names(&self, matches: impl Fn(&Node) -> bool) -> BTreeMap<String, Vec<String>> {
+    fn service_names(&self, meta: &NodeMeta) -> BTreeMap<String, Vec<String>> {
         let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        let is_included = |node: &str| self.nodes.get(node).is_some_and(|row| matches(&row.node));
+        let is_included = |node: &str| self.nodes.get(node).is_some_and(|row| row.has_meta(meta));
         let instances = self.services.values().flat_map(|row| row.instances.iter());
         for (_, service) in instances.filter(|((node, _), _)| is_included(node)) {
             let tags = names.entry(service.fields.name.clone()).or_default();
@@ -184,22 +161,6 @@ impl Catalog {
             .filter(move |(_, service)| tag.is_none_or(|tag| service.has_tag(tag)))
             .filter_map(|((node, _), service)| Some((self.nodes.get(&**node)?, service)))
     }
-
-    fn service_checks(&self, service: &str) -> Vec<Arc<Check>> {
-        self.instances(service, None)
-            .flat_map(|(row, service)| row.checks.values().filter(|check| check.is_of(&service.fields.id)))
-            .cloned()
-            .collect()
-    }
-
-    fn state_checks(&self, state: Option<CheckStatus>) -> Vec<Arc<Check>> {
-        self.nodes
-            .values()
-            .flat_map(|row| row.checks.values())
-            .filter(|check| state.is_none_or(|state| check.fields.status == state))
-            .cloned()
-            .collect()
-    }
 }
 
 pub(super) fn instance_health(row: &NodeRow, service: &Arc<Service>) -> InstanceHealth {
@@ -217,12 +178,16 @@ pub(super) fn instance_health(row: &NodeRow, service: &Arc<Service>) -> Instance
 }
 
 impl InstanceHealth {
-    fn is_passing(&self) -> bool {
+    pub fn is_passing(&self) -> bool {
         self.checks.iter().all(|check| check.fields.status == CheckStatus::Passing)
     }
 }
 
 impl NodeRow {
+    fn has_meta(&self, meta: &NodeMeta) -> bool {
+        meta.iter().all(|(name, value)| self.node.fields.meta.get(name) == Some(value))
+    }
+
     pub(super) fn health(&self) -> NodeHealth {
         NodeHealth {
             node: Arc::<Node>::clone(&self.node),

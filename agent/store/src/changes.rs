@@ -1,16 +1,13 @@
 //! The topics that a command changed, by which watches are notified.
 //!
-//! Each query has one [`Topic`]. A command touches every topic whose answer it may have changed.
+//! Each read has one [`Topic`]. A command touches every topic whose reads it may have changed.
 
 use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
 use super::command::CheckStatus;
-use super::list::ListOf;
-use super::name::fold;
 use super::notice::SessionNotice;
-use super::query::Query;
 
 /// The unit of notification. Names of the catalog are folded to lower case; keys are not.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,46 +71,5 @@ impl Changes {
 
     pub(super) fn touch(&mut self, topic: Topic) {
         self.topics.insert(topic);
-    }
-}
-
-impl From<&Query> for Topic {
-    fn from(query: &Query) -> Self {
-        match query {
-            Query::Nodes => Self::Nodes,
-            Query::Node { node } => Self::Node(fold(node)),
-            Query::Services => Self::Services,
-            Query::ServiceNodes { service, .. } => Self::ServiceNodes(fold(service)),
-            Query::NodeChecks { node } => Self::NodeChecks(fold(node)),
-            Query::ServiceChecks { service } => Self::ServiceChecks(fold(service)),
-            Query::StateChecks { state } => Self::Checks(*state),
-            Query::ServiceHealth { service, .. } => Self::ServiceHealth(fold(service)),
-            Query::NodeHealth { node: Some(node) } => Self::NodeHealth(fold(node)),
-            Query::NodeHealth { node: None } | Query::AtAddress { .. } => Self::Catalog,
-            Query::Autopilot => Self::Autopilot,
-            Query::KvGet { key } => Self::KvKey(key.clone()),
-            Query::KvList { prefix } | Query::KvKeys { prefix, .. } => Self::KvPrefix(prefix.clone()),
-            Query::Sessions | Query::NodeSessions { .. } => Self::Sessions,
-            Query::Session { id } => Self::Session(*id),
-            // Never watched: a transaction does not block.
-            Query::Txn(_) => Self::KvPrefix(String::new()),
-            Query::PreparedQueries | Query::PreparedQuery { .. } | Query::ResolvePreparedQuery { .. } => {
-                Self::PreparedQueries
-            }
-            Query::AclIdentity { .. } | Query::Acl(_) => Self::Acl,
-            Query::List(list) => match &list.of {
-                ListOf::Keys { prefix } => Self::KvPrefix(prefix.clone()),
-                ListOf::Instances { service } => Self::ServiceHealth(fold(service)),
-                ListOf::Node { node } => Self::NodeHealth(fold(node)),
-                ListOf::Sessions => Self::Sessions,
-                ListOf::Locks => Self::KvPrefix(String::new()),
-                ListOf::Services | ListOf::Nodes { .. } | ListOf::Problems => Self::Catalog,
-            },
-            // Metadata decides which nodes are included, so a change of a node counts for each of these queries.
-            Query::OnNodes { of, .. } => match &**of {
-                Query::Services | Query::ServiceChecks { .. } | Query::StateChecks { .. } => Self::Catalog,
-                other => other.into(),
-            },
-        }
     }
 }

@@ -254,25 +254,26 @@ impl Kv {
     }
 
     /// The entry and its index. An absent key has the index of the table.
-    pub(super) fn get(&self, key: &str) -> (u64, Option<Arc<KvEntry>>) {
-        match self.entries.get(key) {
-            Some(entry) => (entry.0.modify_index, Some(Arc::clone(&entry.0))),
-            None => (self.index, None),
-        }
+    pub(super) fn get(&self, key: &str) -> Option<Arc<KvEntry>> {
+        self.entries.get(key).map(|entry| Arc::clone(&entry.0))
     }
 
-    pub(super) fn list(&self, prefix: &str) -> (u64, Vec<Arc<KvEntry>>) {
-        let entries: Vec<_> = self.with_prefix(prefix).cloned().collect();
-        let index = self.prefix_index(prefix, entries.iter().map(|e| e.modify_index).max());
-        (index, entries)
+    /// Consul: a key that does not exist has the index of the table.
+    pub(super) fn index_of_key(&self, key: &str) -> u64 {
+        self.entries.get(key).map_or(self.index, |entry| entry.0.modify_index)
     }
 
-    /// The distinct keys under `prefix`, each cut after the first `separator` behind the prefix.
-    pub(super) fn keys(&self, prefix: &str, separator: &str) -> (u64, Vec<String>) {
+    pub(super) fn list(&self, prefix: &str) -> Vec<Arc<KvEntry>> {
+        self.with_prefix(prefix).cloned().collect()
+    }
+
+    pub(super) fn index_of_prefix(&self, prefix: &str) -> u64 {
+        self.prefix_index(prefix, self.with_prefix(prefix).map(|entry| entry.modify_index).max())
+    }
+
+    pub(super) fn keys(&self, prefix: &str, separator: &str, is_included: impl Fn(&str) -> bool) -> Vec<String> {
         let mut keys: Vec<String> = Vec::new();
-        let mut index = None;
-        for entry in self.with_prefix(prefix) {
-            index = index.max(Some(entry.modify_index));
+        for entry in self.with_prefix(prefix).filter(|entry| is_included(&entry.key)) {
             let cut = match separator {
                 "" => None,
                 _ => entry.key[prefix.len()..].find(separator).map(|at| prefix.len() + at + separator.len()),
@@ -282,7 +283,7 @@ impl Kv {
                 keys.push(key.to_owned());
             }
         }
-        (self.prefix_index(prefix, index), keys)
+        keys
     }
 
     /// The items directly under `prefix`, in order. Skips the keys inside of folders without reading them.

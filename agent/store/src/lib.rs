@@ -36,7 +36,6 @@ mod tests;
 mod txn;
 
 use std::io::{self, Read, Write};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::Vector;
@@ -48,8 +47,8 @@ use self::command::{Command, Outcome};
 pub use self::expansion::TooLarge;
 pub use self::format::FORMAT;
 use self::log_position::LogPosition;
-pub use self::name::is_same as is_same_name;
-use self::query::{Answer, NodeHealth, Query};
+pub use self::name::{fold as fold_name, is_same as is_same_name};
+use self::query::NodeHealth;
 
 /// The state after an entry of the log. A clone is a view that never changes.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -137,79 +136,7 @@ impl Store {
         (outcome, changes)
     }
 
-    /// The index of the answer to `query` (at least 1). Runs the query only for the key-value table.
-    pub fn index(&self, query: &Query) -> u64 {
-        self.catalog_index(query).unwrap_or_else(|| self.query(query).0)
-    }
-
-    /// Like [`Self::index`], for queries of the catalog alone, which stores indexes by topic. Never runs the query.
-    pub fn catalog_index(&self, query: &Query) -> Option<u64> {
-        match Topic::from(query) {
-            Topic::KvKey(_)
-            | Topic::KvPrefix(_)
-            | Topic::Autopilot
-            | Topic::Sessions
-            | Topic::Session(_)
-            | Topic::PreparedQueries
-            | Topic::Acl => None,
-            topic => Some(self.catalog.index_of(&topic).max(self.index_min())),
-        }
-    }
-
-    /// Runs a query. The index, at least 1, grows whenever the answer changes.
-    pub fn query(&self, query: &Query) -> (u64, Answer) {
-        let (index, answer) = match query {
-            Query::KvGet { key } => {
-                let (index, entry) = self.kv.get(key);
-                (index, Answer::KvPair(entry))
-            }
-            Query::KvList { prefix } => {
-                let (index, entries) = self.kv.list(prefix);
-                (index, Answer::KvPairs(entries))
-            }
-            Query::KvKeys { prefix, separator } => {
-                let (index, keys) = self.kv.keys(prefix, separator);
-                (index, Answer::KvKeys(keys))
-            }
-            Query::Autopilot => {
-                let (index, entry) = self.autopilot.get();
-                (index, Answer::Autopilot(entry))
-            }
-            Query::Sessions => (self.sessions.index(), Answer::Sessions(self.sessions.all().cloned().collect())),
-            Query::Session { id } => {
-                let found = self.sessions.get(id).cloned();
-                (self.sessions.index_of(id), Answer::Sessions(found.into_iter().collect()))
-            }
-            Query::NodeSessions { node } => (self.sessions.index(), Answer::Sessions(self.sessions.on_node(node))),
-            Query::Txn(reads) => (1, Answer::Txn(self.read_txn(reads))),
-            Query::PreparedQueries | Query::PreparedQuery { .. } | Query::ResolvePreparedQuery { .. } => {
-                let queries = match query {
-                    Query::PreparedQuery { id } => self.prepared_queries.get(id).cloned().into_iter().collect(),
-                    Query::ResolvePreparedQuery { id_or_name } => {
-                        self.prepared_queries.resolve(id_or_name).cloned().into_iter().collect()
-                    }
-                    _ => self.prepared_queries.all().cloned().collect(),
-                };
-                (self.prepared_queries.index(), Answer::PreparedQueries(queries))
-            }
-            Query::AclIdentity { secret, datacenter } => {
-                (self.acl.index(), Answer::AclIdentity(self.acl.identity(secret, datacenter).map(Arc::new)))
-            }
-            Query::Acl(query) => (self.acl.index(), self.acl.query(query)),
-            Query::List(list) => {
-                let index = match list.of {
-                    list::ListOf::Keys { .. } => self.kv.index(),
-                    list::ListOf::Sessions | list::ListOf::Locks => self.kv.index().max(self.sessions.index()),
-                    _ => self.catalog.index_of(&query.into()),
-                };
-                (index, Answer::List(Box::new(list_query::list(self, list))))
-            }
-            _ => (self.catalog.index_of(&query.into()), self.catalog.query(query)),
-        };
-        (index.max(self.index_min()), answer)
-    }
-
-    /// A node as it is stored. [`Query::NodeHealth`] shows it as its agent shall see it.
+    /// A node as it is stored. [`Self::node_for_agent`] shows it as its agent shall see it.
     pub fn node_health(&self, name: &str) -> Option<NodeHealth> {
         self.catalog.node_health(name)
     }

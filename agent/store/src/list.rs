@@ -1,4 +1,4 @@
-//! Questions for pages of lists, and their answers. `list_query` answers them.
+//! Queries for pages of lists, and their answers. `list_query` answers them.
 //!
 //! Filters have the language of [`shared_text::row_filter`]. An order is the name of a column, with a `-` in front to reverse
 //! it. Both are sent between agents, so the names of their variants and fields stay.
@@ -95,6 +95,13 @@ pub enum ListRows {
     Keys(Vec<ListedKey>),
     Sessions(Vec<ListedSession>),
     Locks(Vec<ListedLock>),
+}
+
+impl ListRows {
+    /// Empty in a list of something else.
+    pub fn nodes(&self) -> &[ListedNode] {
+        if let Self::Nodes(rows) = self { rows } else { &[] }
+    }
 }
 
 impl Default for ListRows {

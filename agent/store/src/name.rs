@@ -6,7 +6,7 @@ use std::sync::Arc;
 pub(super) type Name = Arc<str>;
 
 /// The lower-case form of a name, by which tables and topics know it.
-pub(super) fn fold(name: &str) -> String {
+pub fn fold(name: &str) -> String {
     name.to_lowercase()
 }
 

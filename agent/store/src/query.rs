@@ -1,198 +1,98 @@
-//! The queries of the state and their answers.
+//! Reads of the state. Those of the catalog are in `catalog_query`, those of access control in `acl/query`.
 //!
-//! Answers share the store's records; the edges convert them to JSON or DNS. Both are sent between agents, so the names of
-//! their variants and fields stay.
+//! Replies share the store's records. [`Store::index_of`] has the index of a read, by the [`Topic`] that it belongs to.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::command::{TxnOutcome, TxnRead};
 use super::list::{ListPage, ListQuery};
 pub use super::record::{
     AclGrants, AclIdentity, AclLink, AclPolicy, AclRole, AclRoleFields, AclRoleRow, AclToken, AclTokenFields,
     AclTokenRow, AutopilotEntry, Check, InstanceHealth, KvEntry, Node, NodeHealth, PreparedQuery, Service, Session,
 };
-use super::record::{CheckStatus, Secret};
+use super::{Store, Topic, list_query};
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Query {
-    Nodes,
-    /// A node with its services.
-    Node {
-        node: String,
-    },
-    /// All service names, each with the union of its instances' tags.
-    Services,
-    /// The instances of a service, with their nodes.
-    ServiceNodes {
-        service: String,
-        tag: Option<String>,
-    },
-    /// The checks of a node.
-    NodeChecks {
-        node: String,
-    },
-    /// The checks of a service's instances.
-    ServiceChecks {
-        service: String,
-    },
-    /// The checks in a state. None: in any.
-    StateChecks {
-        state: Option<CheckStatus>,
-    },
-    /// The instances of a service with their nodes and checks.
-    ServiceHealth {
-        service: String,
-        tag: Option<String>,
-        passing_only: bool,
-    },
-    /// One node or all, with their services and checks. Anti-entropy reads one, which lacks the metadata of its agent
-    /// until that has registered it.
-    NodeHealth {
-        node: Option<String>,
-    },
-    KvGet {
-        key: String,
-    },
-    KvList {
-        prefix: String,
-    },
-    KvKeys {
-        prefix: String,
-        separator: String,
-    },
-    /// The autopilot configuration.
-    Autopilot,
-    /// Restricts another query to the nodes that have all of this metadata.
-    OnNodes {
-        meta: BTreeMap<String, String>,
-        of: Box<Query>,
-    },
-    /// The first node with this address, or else the first service with it. The answer is a [`Answer::Node`] without
-    /// services, or with that service alone.
-    AtAddress {
-        address: IpAddr,
-    },
-    Sessions,
-    Session {
-        id: Uuid,
-    },
-    NodeSessions {
-        node: String,
-    },
-    /// A transaction that changes nothing.
-    Txn(Vec<TxnRead>),
-    PreparedQueries,
-    PreparedQuery {
-        id: Uuid,
-    },
-    /// The query to execute for this ID or name: the one that has it, otherwise the template with the longest prefix
-    /// of the name.
-    ResolvePreparedQuery {
-        id_or_name: String,
-    },
-    /// A page of a list.
-    List(ListQuery),
-    /// The token with this secret, and what it may do in the datacenter.
-    AclIdentity {
-        secret: Secret,
-        datacenter: String,
-    },
-    Acl(AclQuery),
-}
-
-/// The queries that administer access control.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum AclQuery {
-    /// The tokens with this policy and this role. None: with any.
-    Tokens {
-        policy: Option<Uuid>,
-        role: Option<Uuid>,
-    },
-    Token {
-        accessor: Uuid,
-    },
-    TokenWithSecret {
-        secret: Secret,
-    },
-    /// The tokens that expire until this time, in microseconds, first the earliest.
-    ExpiringTokens {
-        until: i64,
-    },
-    Policies,
-    Policy {
-        id: Uuid,
-    },
-    PolicyNamed {
-        name: String,
-    },
-    /// The roles with this policy. None: all.
-    Roles {
-        policy: Option<Uuid>,
-    },
-    Role {
-        id: Uuid,
-    },
-    RoleNamed {
-        name: String,
-    },
-}
-
-impl Query {
-    /// The format of the state that a server must read to answer this query.
-    pub fn format(&self) -> u32 {
-        match self {
-            Self::Sessions
-            | Self::Session { .. }
-            | Self::NodeSessions { .. }
-            | Self::Txn(_)
-            | Self::PreparedQueries
-            | Self::PreparedQuery { .. }
-            | Self::ResolvePreparedQuery { .. }
-            | Self::List(_) => 2,
-            Self::AclIdentity { .. } | Self::Acl(_) => 3,
-            _ => 1,
-        }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Answer {
-    Nodes(Vec<Arc<Node>>),
-    /// None when the node does not exist.
-    Node(Option<NodeServices>),
-    Services(BTreeMap<String, Vec<String>>),
-    ServiceNodes(Vec<(Arc<Node>, Arc<Service>)>),
-    Checks(Vec<Arc<Check>>),
-    Health(Vec<InstanceHealth>),
-    NodeHealth(Vec<NodeHealth>),
-    KvPair(Option<Arc<KvEntry>>),
-    KvPairs(Vec<Arc<KvEntry>>),
-    KvKeys(Vec<String>),
-    /// None until the first leader has written it.
-    Autopilot(Option<Arc<AutopilotEntry>>),
-    /// Ordered by ID.
-    Sessions(Vec<Arc<Session>>),
-    Txn(TxnOutcome),
-    /// Ordered by ID.
-    PreparedQueries(Vec<Arc<PreparedQuery>>),
-    List(Box<ListPage>),
-    /// None if no token has the secret.
-    AclIdentity(Option<Arc<AclIdentity>>),
-    /// Ordered by accessor.
-    AclTokens(Vec<AclTokenRow>),
-    /// Ordered by ID.
-    AclPolicies(Vec<Arc<AclPolicy>>),
-    /// Ordered by ID.
-    AclRoles(Vec<AclRoleRow>),
-}
+/// Restricts a read to the nodes that have all of this metadata.
+pub type NodeMeta = BTreeMap<String, String>;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeServices {
     pub node: Arc<Node>,
     pub services: Vec<Arc<Service>>,
+}
+
+impl Store {
+    /// At least 1. Grows whenever a read of this topic may return something else.
+    pub fn index_of(&self, topic: &Topic) -> u64 {
+        let index = match topic {
+            Topic::KvKey(key) => self.kv.index_of_key(key),
+            Topic::KvPrefix(prefix) => self.kv.index_of_prefix(prefix),
+            Topic::Autopilot => self.autopilot.get().0,
+            Topic::Sessions => self.sessions.index(),
+            Topic::Session(id) => self.sessions.index_of(id),
+            Topic::PreparedQueries => self.prepared_queries.index(),
+            Topic::Acl => self.acl.index(),
+            of_catalog => self.catalog.index_of(of_catalog),
+        };
+        index.max(self.index_min())
+    }
+
+    /// The index of the last change of any key.
+    pub fn kv_index(&self) -> u64 {
+        self.kv.index().max(self.index_min())
+    }
+
+    pub fn kv_entry(&self, key: &str) -> Option<Arc<KvEntry>> {
+        self.kv.get(key)
+    }
+
+    pub fn kv_entries(&self, prefix: &str) -> Vec<Arc<KvEntry>> {
+        self.kv.list(prefix)
+    }
+
+    /// The distinct included keys under `prefix`, each cut after the first `separator` behind the prefix.
+    pub fn kv_keys(&self, prefix: &str, separator: &str, is_included: impl Fn(&str) -> bool) -> Vec<String> {
+        self.kv.keys(prefix, separator, is_included)
+    }
+
+    /// None until the first leader has written it.
+    pub fn autopilot(&self) -> Option<Arc<AutopilotEntry>> {
+        self.autopilot.get().1
+    }
+
+    /// Ordered by ID.
+    pub fn sessions(&self) -> Vec<Arc<Session>> {
+        self.sessions.all().cloned().collect()
+    }
+
+    pub fn session(&self, id: Uuid) -> Option<Arc<Session>> {
+        self.sessions.get(&id).cloned()
+    }
+
+    /// Ordered by ID.
+    pub fn node_sessions(&self, node: &str) -> Vec<Arc<Session>> {
+        self.sessions.on_node(node)
+    }
+
+    /// Ordered by ID.
+    pub fn prepared_queries(&self) -> Vec<Arc<PreparedQuery>> {
+        self.prepared_queries.all().cloned().collect()
+    }
+
+    pub fn prepared_query(&self, id: Uuid) -> Option<Arc<PreparedQuery>> {
+        self.prepared_queries.get(&id).cloned()
+    }
+
+    /// The query that has this ID or name, otherwise the template with the longest prefix of the name.
+    pub fn resolve_prepared_query(&self, id_or_name: &str) -> Option<Arc<PreparedQuery>> {
+        self.prepared_queries.resolve(id_or_name).cloned()
+    }
+
+    /// A page of a list.
+    pub fn list(&self, query: &ListQuery) -> ListPage {
+        list_query::list(self, query)
+    }
 }

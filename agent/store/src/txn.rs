@@ -33,7 +33,7 @@ impl Store {
     }
 
     /// Executes a transaction that changes nothing.
-    pub(super) fn read_txn(&self, reads: &[TxnRead]) -> TxnOutcome {
+    pub fn read_txn(&self, reads: &[TxnRead]) -> TxnOutcome {
         collect(reads.iter().map(|read| self.read_op(read)))
     }
 

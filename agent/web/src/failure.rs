@@ -14,8 +14,6 @@ pub(super) enum Failure {
     /// This server has no state yet, or no server answers.
     #[error("no state yet")]
     NoState,
-    #[error("the state returned an answer of the wrong type")]
-    WrongAnswer,
     #[error(transparent)]
     Backend(#[from] agent_backend::Error),
 }
@@ -45,7 +43,6 @@ impl Failure {
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Backend(error) if is_refusal(error) => StatusCode::FORBIDDEN,
             Self::NoState | Self::Backend(_) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::WrongAnswer => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 
@@ -64,7 +61,6 @@ impl Failure {
                 let text = t!("This server has no data yet. It gets them when the cluster has a leader.");
                 (t!("No data yet"), text.to_owned())
             }
-            Self::WrongAnswer => (t!("No answer"), self.to_string()),
             Self::Backend(error) => {
                 let text =
                     t!("The servers did not answer: {error}. The page tries again when something changes.", error);

@@ -5,9 +5,10 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_backend::calls::Call;
 use agent_backend::{Consistency, LazyAnswer, ReadOptions, Reply};
+use agent_store::Store;
 use agent_store::list::{HealthCounts, ListOf, ListPage, ListQuery};
-use agent_store::query::{Answer, Query};
 use lru::LruCache;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -33,34 +34,27 @@ impl Default for Cache {
 }
 
 impl Cache {
-    fn page(&self, query: ListQuery, reply: Reply<LazyAnswer>) -> Result<Arc<ListPage>, Failure> {
+    fn page(&self, query: ListQuery, reply: Reply<LazyAnswer<ListQuery>>) -> Arc<ListPage> {
         let pending = match reply.answer {
-            LazyAnswer::Ready(answer) => return to_page(answer).map(Arc::new),
+            LazyAnswer::Ready(page) => return Arc::new(page),
             pending @ LazyAnswer::Pending { .. } => pending,
         };
         let slot = Arc::clone(self.0.lock().get_or_insert(query, Slot::default));
         let mut kept = slot.lock();
         if let Some((_, page)) = kept.as_ref().filter(|(index, _)| *index == reply.index) {
-            return Ok(Arc::clone(page));
+            return Arc::clone(page);
         }
-        let page = Arc::new(to_page(pending.evaluate())?);
+        let page = Arc::new(pending.evaluate());
         *kept = Some((reply.index, Arc::clone(&page)));
-        Ok(page)
+        page
     }
 }
 
-fn to_page(answer: Answer) -> Result<ListPage, Failure> {
-    match answer {
-        Answer::List(page) => Ok(*page),
-        _ => Err(Failure::WrongAnswer),
-    }
-}
-
-/// As [`Reader::list`] on a state without data: the list has what the question itself brings.
-pub(super) fn list_of_no_state(of: ListOf, address: &ListAddress) -> Result<Arc<ListPage>, Failure> {
+/// As [`Reader::list`] on a state without data: the list has what the query itself brings.
+pub(super) fn list_of_no_state(of: ListOf, address: &ListAddress) -> Arc<ListPage> {
     let ListAddress { filter, sort, .. } = address.clone();
     let query = ListQuery { of, filter, order: sort, skip: address.skip(), rows_max: ROWS };
-    to_page(agent_backend::answer_of_no_state(&Query::List(query))).map(Arc::new)
+    Arc::new(Store::default().list(&query))
 }
 
 impl Reader {
@@ -71,8 +65,8 @@ impl Reader {
     }
 
     pub(super) async fn rows(&self, query: ListQuery) -> Result<Arc<ListPage>, Failure> {
-        let reply = self.read_lazy(Query::List(query.clone())).await?;
-        self.web.lists.page(query, reply)
+        let reply = self.read_lazy(&query).await?;
+        Ok(self.web.lists.page(query, reply))
     }
 
     /// The number of all checks by status. None if the state does not answer.
@@ -83,31 +77,30 @@ impl Reader {
     }
 
     /// Reads what this agent or, for a client, a server has now, also without a leader.
-    pub(super) async fn read(&self, query: Query) -> Result<Answer, Failure> {
-        Ok(self.read_lazy(query).await?.answer.evaluate())
+    pub(super) async fn read<C: Call>(&self, call: C) -> Result<C::Reply, Failure> {
+        Ok(self.read_lazy(&call).await?.answer.evaluate())
     }
 
     /// Waits until this server has what the leader has for a query, but not for long. After a change, the next page
     /// then shows it.
-    pub(super) async fn settle(&self, query: Query) {
+    pub(super) async fn settle(&self, call: impl Call) {
         let backend = &self.backend;
         let settled = async {
-            let index = backend.read_lazy(query.clone(), ReadOptions::default(), None).await?.index;
+            let index = backend.call_lazy(&call, ReadOptions::default(), None).await?.index;
             let options =
                 ReadOptions { consistency: Consistency::Stale, min_index: index.saturating_sub(1), wait: READ_TIMEOUT };
-            backend.read_lazy(query, options, None).await
+            backend.call_lazy(&call, options, None).await
         };
         // Otherwise the live stream brings it.
         let _ = timeout(READ_TIMEOUT, settled).await;
     }
 
-    async fn read_lazy(&self, query: Query) -> Result<Reply<LazyAnswer>, Failure> {
+    async fn read_lazy<C: Call>(&self, call: &C) -> Result<Reply<LazyAnswer<C>>, Failure> {
         let is_new = self.backend.status().raft.is_some_and(|raft| raft.applied == 0 && raft.leader_id.is_none());
         if is_new || !self.backend.knows_servers() {
             return Err(Failure::NoState);
         }
-        let options = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
-        let reply = timeout(READ_TIMEOUT, self.backend.read_lazy(query, options, None)).await;
+        let reply = timeout(READ_TIMEOUT, self.backend.call_lazy(call, ReadOptions::STALE, None)).await;
         Ok(reply.map_err(|_| Failure::NoState)??)
     }
 }

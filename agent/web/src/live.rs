@@ -11,7 +11,6 @@ use agent_backend::{Backend, Consistency, ReadOptions};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_store::list::{ListOf, ListQuery};
-use agent_store::query::Query;
 use agent_stream::{Bus, Filter, Item, Reader};
 use axum::body::Body;
 use axum::http::HeaderValue;
@@ -202,12 +201,12 @@ fn topics(frame: &[u8]) -> &'static [&'static str] {
 fn reads(backend: Backend, of: ListOf, topic: &'static str) -> BoxStream<'static, &'static [&'static str]> {
     let topics = TOPICS.iter().position(|known| *known == topic).map_or(&TOPICS[..0], |at| &TOPICS[at..=at]);
     let query = ListQuery { of, filter: String::new(), order: String::new(), skip: 0, rows_max: 0 };
-    let next = move |(backend, query, known): (Backend, Query, Option<u64>)| async move {
+    let next = move |(backend, query, known): (Backend, ListQuery, Option<u64>)| async move {
         let mut known = known;
         loop {
             let min_index = known.unwrap_or(0);
             let options = ReadOptions { consistency: Consistency::Stale, min_index, ..ReadOptions::default() };
-            match backend.read_lazy(query.clone(), options, None).await {
+            match backend.call_lazy(&query, options, None).await {
                 Ok(reply) if known.replace(reply.index).is_some_and(|known| known != reply.index) => {
                     return Some((topics, (backend, query, known)));
                 }
@@ -216,7 +215,7 @@ fn reads(backend: Backend, of: ListOf, topic: &'static str) -> BoxStream<'static
             }
         }
     };
-    stream::unfold((backend, Query::List(query), None), next).boxed()
+    stream::unfold((backend, query, None), next).boxed()
 }
 
 #[cfg(test)]

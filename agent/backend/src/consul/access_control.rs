@@ -9,19 +9,11 @@ use agent_rpc::document::{StructWriter, decode};
 use agent_store::command::{
     AclCommand, AclDraft, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft, Outcome,
 };
-use agent_store::query::{AclIdentity, AclLink, AclQuery, AclRoleRow, AclTokenRow, Answer};
+use agent_store::query::{AclIdentity, AclLink, AclRoleRow, AclTokenRow};
 use uuid::Uuid;
 
-use super::reply::{Reply, list};
-use super::{Call, Caller, unsupported};
-use crate::wire::Response;
-use crate::{Consistency, Error, ReadOptions};
-
-/// Asks for the token with a secret. Every token may read itself.
-pub(super) fn token_call(caller: Caller<'_>, secret: &str, options: ReadOptions) -> Call {
-    let options = ReadOptions { consistency: Consistency::Stale, min_index: 0, ..options };
-    Call::new("ACL.TokenRead", caller.question(options).field("TokenID", secret).field("TokenIDType", "secret"))
-}
+use super::{Caller, MethodCall, ReplyError, reply, unsupported};
+use crate::{Error, ReadOptions};
 
 /// A token while its roles and policies are read.
 pub(super) struct Identity {
@@ -39,9 +31,9 @@ fn ids(links: Option<Vec<Link>>) -> impl Iterator<Item = String> {
 
 impl Identity {
     /// None: no token has the secret.
-    pub(super) fn new(document: &[u8]) -> Result<Option<Self>, String> {
-        let Some(token) = Reply::<record::AclToken>::decode(document)?.rows() else { return Ok(None) };
-        let fields = to_token(token.clone())?.fields;
+    pub(super) fn new(document: &[u8]) -> Result<Option<Self>, ReplyError> {
+        let Some(token) = reply::field::<Option<record::AclToken>>(document, "Token")?.answer else { return Ok(None) };
+        let fields = to_token(token.clone()).map_err(ReplyError::record)?.fields;
         Ok(Some(Self {
             identity: AclIdentity {
                 accessor: fields.accessor,
@@ -57,13 +49,13 @@ impl Identity {
         }))
     }
 
-    pub(super) fn roles_call(&self, caller: Caller<'_>, options: ReadOptions) -> Option<Call> {
-        let arguments = caller.question(ReadOptions { min_index: 0, ..options }).field("RoleIDs", &self.roles);
-        (!self.roles.is_empty()).then(|| Call::new("ACL.RoleResolve", arguments))
+    pub(super) fn roles_call(&self, caller: Caller<'_>, options: ReadOptions) -> Option<MethodCall> {
+        let arguments = caller.read_arguments(ReadOptions { min_index: 0, ..options }).field("RoleIDs", &self.roles);
+        (!self.roles.is_empty()).then(|| MethodCall::new("ACL.RoleResolve", arguments))
     }
 
-    pub(super) fn add_roles(&mut self, document: &[u8]) -> Result<(), String> {
-        for role in Reply::<Vec<record::AclRole>>::decode(document)?.rows().unwrap_or_default() {
+    pub(super) fn add_roles(&mut self, document: &[u8]) -> Result<(), ReplyError> {
+        for role in reply::field::<Vec<record::AclRole>>(document, "Roles")?.answer {
             self.policies.extend(ids(role.policies));
             self.services.extend(role.service_identities.unwrap_or_default());
             self.nodes.extend(role.node_identities.unwrap_or_default());
@@ -71,13 +63,14 @@ impl Identity {
         Ok(())
     }
 
-    pub(super) fn policies_call(&self, caller: Caller<'_>, options: ReadOptions) -> Option<Call> {
-        let arguments = caller.question(ReadOptions { min_index: 0, ..options }).field("PolicyIDs", &self.policies);
-        (!self.policies.is_empty()).then(|| Call::new("ACL.PolicyResolve", arguments))
+    pub(super) fn policies_call(&self, caller: Caller<'_>, options: ReadOptions) -> Option<MethodCall> {
+        let arguments =
+            caller.read_arguments(ReadOptions { min_index: 0, ..options }).field("PolicyIDs", &self.policies);
+        (!self.policies.is_empty()).then(|| MethodCall::new("ACL.PolicyResolve", arguments))
     }
 
-    pub(super) fn add_policies(&mut self, document: &[u8]) -> Result<(), String> {
-        self.rules = Reply::<Vec<record::AclPolicy>>::decode(document)?.rows().unwrap_or_default();
+    pub(super) fn add_policies(&mut self, document: &[u8]) -> Result<(), ReplyError> {
+        self.rules = reply::field(document, "Policies")?.answer;
         Ok(())
     }
 
@@ -98,74 +91,24 @@ impl Identity {
     }
 }
 
-pub(super) fn identity_response(identity: Option<AclIdentity>) -> Response {
-    let answer = Answer::AclIdentity(identity.map(Arc::new));
-    Response::Read { index: 1, answer, known_leader: true, last_contact_ms: 0 }
-}
-
-/// Adds what a query asks for.
-pub(super) fn select(out: StructWriter, query: &AclQuery) -> Result<(&'static str, StructWriter), Error> {
-    let text = |id: &Option<Uuid>| id.map(|id| id.to_string()).unwrap_or_default();
-    Ok(match query {
-        AclQuery::Tokens { policy, role } => {
-            let out = out.field("IncludeLocal", &true).field("IncludeGlobal", &true);
-            ("ACL.TokenList", out.field("Policy", &text(policy)).field("Role", &text(role)))
-        }
-        AclQuery::Token { accessor } => {
-            ("ACL.TokenRead", out.field("TokenID", &accessor.to_string()).field("TokenIDType", "accessor"))
-        }
-        AclQuery::TokenWithSecret { secret } => {
-            ("ACL.TokenRead", out.field("TokenID", secret).field("TokenIDType", "secret"))
-        }
-        AclQuery::Policies => ("ACL.PolicyList", out),
-        AclQuery::Policy { id } => ("ACL.PolicyRead", out.field("PolicyID", &id.to_string())),
-        AclQuery::PolicyNamed { name } => ("ACL.PolicyRead", out.field("PolicyName", name)),
-        AclQuery::Roles { policy } => ("ACL.RoleList", out.field("Policy", &text(policy))),
-        AclQuery::Role { id } => ("ACL.RoleRead", out.field("RoleID", &id.to_string())),
-        AclQuery::RoleNamed { name } => ("ACL.RoleRead", out.field("RoleName", name)),
-        AclQuery::ExpiringTokens { .. } => return Err(unsupported("the list of expiring tokens")),
-    })
-}
-
-/// The answer to a query. An error: it is not understood.
-pub(super) fn response(query: &AclQuery, document: &[u8]) -> Result<Response, String> {
-    let policy = |policy| to_policy(policy).map(Arc::new);
-    match query {
-        AclQuery::Tokens { .. } => list(document, token_row, Answer::AclTokens),
-        AclQuery::Token { .. } | AclQuery::TokenWithSecret { .. } | AclQuery::ExpiringTokens { .. } => {
-            one(document, token_row, Answer::AclTokens)
-        }
-        AclQuery::Policies => list(document, policy, Answer::AclPolicies),
-        AclQuery::Policy { .. } | AclQuery::PolicyNamed { .. } => one(document, policy, Answer::AclPolicies),
-        AclQuery::Roles { .. } => list(document, role_row, Answer::AclRoles),
-        AclQuery::Role { .. } | AclQuery::RoleNamed { .. } => one(document, role_row, Answer::AclRoles),
-    }
-}
-
-fn one<T: serde::de::DeserializeOwned, U>(
-    document: &[u8],
-    convert: impl FnOnce(T) -> Result<U, String>,
-    to_answer: impl FnOnce(Vec<U>) -> Answer,
-) -> Result<Response, String> {
-    let reply = Reply::<Option<T>>::decode(document)?;
-    reply.response(|found| found.map(convert).transpose().map(|found| to_answer(found.into_iter().collect())))
-}
-
-fn links(links: Option<&Vec<Link>>) -> Result<Vec<AclLink>, String> {
+fn links(links: Option<&Vec<Link>>) -> Result<Vec<AclLink>, ReplyError> {
     let link = |link: &Link| {
-        let id = Uuid::try_parse(&link.id).map_err(|_| format!("the ID {:?} is not a UUID", link.id))?;
+        let id = Uuid::try_parse(&link.id).map_err(|_| ReplyError::Id(link.id.clone()))?;
         Ok(AclLink { id, name: link.name.clone() })
     };
     links.into_iter().flatten().map(link).collect()
 }
 
-fn token_row(token: record::AclToken) -> Result<AclTokenRow, String> {
+pub(crate) fn token_row(token: record::AclToken) -> Result<AclTokenRow, ReplyError> {
     let (policies, roles) = (links(token.policies.as_ref())?, links(token.roles.as_ref())?);
-    Ok(AclTokenRow { policies, roles, token: Arc::new(to_token(token)?) })
+    Ok(AclTokenRow { policies, roles, token: Arc::new(to_token(token).map_err(ReplyError::record)?) })
 }
 
-fn role_row(role: record::AclRole) -> Result<AclRoleRow, String> {
-    Ok(AclRoleRow { policies: links(role.policies.as_ref())?, role: Arc::new(to_role(role)?) })
+pub(crate) fn role_row(role: record::AclRole) -> Result<AclRoleRow, ReplyError> {
+    Ok(AclRoleRow {
+        policies: links(role.policies.as_ref())?,
+        role: Arc::new(to_role(role).map_err(ReplyError::record)?),
+    })
 }
 
 /// Adds a change.
@@ -259,13 +202,13 @@ fn role(draft: &AclRoleDraft, id: &str) -> record::AclRole {
 }
 
 /// The outcome that a server answered. An error: the answer is not understood.
-pub(super) fn outcome(command: &AclCommand, document: &[u8]) -> Result<Outcome, String> {
+pub(super) fn outcome(command: &AclCommand, document: &[u8]) -> Result<Outcome, ReplyError> {
     let outcome = match command {
         AclCommand::CreateToken(_) | AclCommand::UpdateToken(_) | AclCommand::Bootstrap { .. } => {
             AclOutcome::Token(token_row(decode(document)?)?)
         }
         AclCommand::CreatePolicy(_) | AclCommand::UpdatePolicy(_) => {
-            AclOutcome::Policy(Arc::new(to_policy(decode(document)?)?))
+            AclOutcome::Policy(Arc::new(to_policy(decode(document)?).map_err(ReplyError::record)?))
         }
         AclCommand::CreateRole(_) | AclCommand::UpdateRole(_) => AclOutcome::Role(role_row(decode(document)?)?),
         _ => return Ok(Outcome::Done),

@@ -12,7 +12,8 @@ use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::{Call, Server};
+use super::reply::to_millis;
+use super::{MethodCall, Server};
 use crate::failure::classify_consul_error;
 use crate::route::AttemptError;
 use crate::{Error, Reply};
@@ -64,7 +65,7 @@ impl Server<'_> {
         let mut stream = self.open(SAVE, is_stale).await?;
         let mut received = BytesMut::new();
         let Answer { index, known_leader, last_contact, .. } = self.answer(&mut stream, &mut received).await?;
-        let last_contact_ms = u64::try_from(last_contact).unwrap_or(0) / 1_000_000;
+        let last_contact_ms = to_millis(last_contact);
         Ok(Reply { index: index.max(1), answer: ArchiveStream { stream, received }, known_leader, last_contact_ms })
     }
 
@@ -88,7 +89,7 @@ impl Server<'_> {
 
     async fn open(&self, operation: u8, is_stale: bool) -> Result<Box<dyn ByteStream>, AttemptError> {
         let request = self.caller.arguments().field("AllowStale", &is_stale).field("Op", &operation);
-        let Call { arguments, .. } = Call::new("", request);
+        let MethodCall { arguments, .. } = MethodCall::new("", request);
         let opened = self.connections.open_consul_snapshot(self.address, &arguments).await;
         opened.map_err(|error| AttemptError::NotApplied(failed(error)))
     }
@@ -97,7 +98,7 @@ impl Server<'_> {
         let document = timeout(ANSWER_TIME_MAX, read_document(stream, received)).await;
         let document = document.map_err(|_| AttemptError::MaybeApplied(failed("timed out")))?;
         let document = document.ok_or_else(|| AttemptError::MaybeApplied(failed("the connection ended")))?;
-        let answer: Answer = decode(&document).map_err(|reason| self.garbage(reason))?;
+        let answer: Answer = decode(&document).map_err(|reason| self.garbage(&reason.into()))?;
         if answer.error.is_empty() { Ok(answer) } else { Err(classify_consul_error(&answer.error)) }
     }
 }

@@ -7,11 +7,11 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use shared_api::operator::{OperatorHealth, RaftConfiguration, RaftServer, ServerHealth};
 
-use super::{Call, Caller, unsupported};
+use super::{Caller, MethodCall, ReplyError, unsupported};
 use crate::wire::{Request, Response};
 use crate::{Error, Operation, Peer, PeerSelector, RaftPeers};
 
-pub(super) fn call(caller: Caller<'_>, request: &Request) -> Result<Call, Error> {
+pub(super) fn call(caller: Caller<'_>, request: &Request) -> Result<MethodCall, Error> {
     let out = caller.arguments();
     let (method, out) = match request {
         Request::RaftPeers { .. } => ("Operator.RaftGetConfiguration", out),
@@ -26,16 +26,17 @@ pub(super) fn call(caller: Caller<'_>, request: &Request) -> Result<Call, Error>
             return Err(unsupported("saving a snapshot through a client"));
         }
         Request::Read { .. }
+        | Request::Call { .. }
         | Request::Write(_)
         | Request::RenewSession(_)
         | Request::ExecuteQuery { .. }
         | Request::WithToken { .. } => return Err(unsupported("this request")),
     };
-    Ok(Call::new(method, out))
+    Ok(MethodCall::new(method, out))
 }
 
 /// The response to a request. An error: the answer is not understood.
-pub(super) fn response(request: &Request, document: &[u8]) -> Result<Response, String> {
+pub(super) fn response(request: &Request, document: &[u8]) -> Result<Response, ReplyError> {
     match request {
         Request::RaftPeers { .. } => {
             let peer = |server: RaftServer| Peer {
@@ -55,7 +56,7 @@ pub(super) fn response(request: &Request, document: &[u8]) -> Result<Response, S
 }
 
 /// The leader and the servers, of which a server tells only addresses to everybody.
-pub(super) fn addresses(leader: &[u8], peers: &[u8]) -> Result<Response, String> {
+pub(super) fn addresses(leader: &[u8], peers: &[u8]) -> Result<Response, ReplyError> {
     let leader: String = decode(leader)?;
     let peer = |address: String| Peer {
         id: String::new(),

@@ -1,60 +1,90 @@
-//! PURE: the answers to reads, which have the state of the server and rows.
+//! PURE: decodes the replies of HashiCorp's servers to reads: Consul's `QueryMeta`, and one field with the rows.
 
-use agent_rpc::document::decode;
-use agent_store::query::Answer;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use std::fmt::{self, Display};
+use std::marker::PhantomData;
 
-use crate::wire::Response;
+use agent_rpc::document::{DecodeError, decode_with};
+use serde::Deserializer;
+use serde::de::{DeserializeOwned, DeserializeSeed, IgnoredAny, MapAccess, Visitor};
 
-/// An answer: the state of the server, and rows whose name depends on the method.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Reply<T> {
-    #[serde(default)]
-    index: u64,
-    #[serde(default)]
-    known_leader: bool,
-    /// Nanoseconds.
-    #[serde(default)]
-    last_contact: i64,
-    #[serde(alias = "Dump", alias = "Entries", alias = "HealthChecks", alias = "Keys", alias = "Nodes")]
-    #[serde(alias = "NodeServices", alias = "Queries", alias = "Query", alias = "ServiceNodes", alias = "Services")]
-    #[serde(alias = "Policies", alias = "Policy", alias = "Role", alias = "Roles", alias = "Token", alias = "Tokens")]
-    #[serde(alias = "Sessions")]
-    rows: Option<T>,
+use crate::Reply;
+
+/// A reply that is not understood.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplyError {
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error("the ID {0:?} is not a UUID")]
+    Id(String),
+    /// A row that the store cannot hold.
+    #[error("{0}")]
+    Record(String),
 }
 
-impl<T: DeserializeOwned> Reply<T> {
-    pub(super) fn decode(document: &[u8]) -> Result<Self, String> {
-        decode(document)
-    }
-
-    pub(super) fn rows(self) -> Option<T> {
-        self.rows
-    }
-
-    /// Converts the rows, of which absent ones are `T::default()`.
-    pub(super) fn response(self, convert: impl FnOnce(T) -> Result<Answer, String>) -> Result<Response, String>
-    where
-        T: Default,
-    {
-        Ok(Response::Read {
-            // Consul: a blocking query with index 0 would return at once.
-            index: self.index.max(1),
-            known_leader: self.known_leader,
-            last_contact_ms: u64::try_from(self.last_contact).unwrap_or(0) / 1_000_000,
-            answer: convert(self.rows.unwrap_or_default())?,
-        })
+impl ReplyError {
+    pub(crate) fn record(reason: impl Display) -> Self {
+        Self::Record(reason.to_string())
     }
 }
 
-/// Decodes a list and converts each row.
-pub(super) fn list<T: DeserializeOwned, U>(
-    document: &[u8],
-    convert: impl FnMut(T) -> Result<U, String>,
-    to_answer: impl FnOnce(Vec<U>) -> Answer,
-) -> Result<Response, String> {
-    let reply = Reply::<Vec<T>>::decode(document)?;
-    reply.response(|rows| rows.into_iter().map(convert).collect::<Result<_, _>>().map(to_answer))
+/// Decodes a reply with the field `name`. One that is absent or nil is `T::default()`.
+pub(crate) fn field<T: DeserializeOwned + Default>(body: &[u8], name: &'static str) -> Result<Reply<T>, ReplyError> {
+    Ok(decode_with(Field(name, PhantomData), body)?)
+}
+
+/// Decodes a reply whose field `name` is a list, and converts each row.
+pub(crate) fn rows<T: DeserializeOwned, U, E: Display>(
+    body: &[u8],
+    name: &'static str,
+    convert: impl FnMut(T) -> Result<U, E>,
+) -> Result<Reply<Vec<U>>, ReplyError> {
+    let convert_all = |rows: Vec<T>| rows.into_iter().map(convert).collect::<Result<_, E>>();
+    field(body, name)?.try_map(convert_all).map_err(ReplyError::record)
+}
+
+/// Decodes a reply whose field `name` is one row or nil, and converts it.
+pub(crate) fn row<T: DeserializeOwned, U, E: Display>(
+    body: &[u8],
+    name: &'static str,
+    convert: impl FnOnce(T) -> Result<U, E>,
+) -> Result<Reply<Option<U>>, ReplyError> {
+    field::<Option<T>>(body, name)?.try_map(|row| row.map(convert).transpose()).map_err(ReplyError::record)
+}
+
+/// Converts Consul's `LastContact`.
+pub(super) fn to_millis(nanos: i64) -> u64 {
+    u64::try_from(nanos).unwrap_or(0) / 1_000_000
+}
+
+struct Field<T>(&'static str, PhantomData<T>);
+
+impl<'de, T: DeserializeOwned + Default> DeserializeSeed<'de> for Field<T> {
+    type Value = Reply<T>;
+
+    fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Reply<T>, D::Error> {
+        input.deserialize_map(self)
+    }
+}
+
+impl<'de, T: DeserializeOwned + Default> Visitor<'de> for Field<T> {
+    type Value = Reply<T>;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "a reply with {}", self.0)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Reply<T>, A::Error> {
+        let mut reply = Reply { index: 1, answer: T::default(), known_leader: false, last_contact_ms: 0 };
+        while let Some(name) = map.next_key::<String>()? {
+            match &*name {
+                // Consul: a blocking query with index 0 would return at once.
+                "Index" => reply.index = map.next_value::<u64>()?.max(1),
+                "KnownLeader" => reply.known_leader = map.next_value()?,
+                "LastContact" => reply.last_contact_ms = to_millis(map.next_value()?),
+                _ if name == self.0 => reply.answer = map.next_value::<Option<T>>()?.unwrap_or_default(),
+                _ => drop(map.next_value::<IgnoredAny>()?),
+            }
+        }
+        Ok(reply)
+    }
 }

@@ -9,11 +9,20 @@ use agent_store::command::{
     Registration, RestoreCommand, ServiceFields, SessionCommand, SessionFields, TxnOp, TxnRead,
 };
 use agent_store::list::{ListOf, ListQuery};
-use agent_store::query::{AclIdentity, AclQuery};
+use agent_store::query::AclIdentity;
 use serde_json::Value;
 use uuid::Uuid;
 
 use super::*;
+use crate::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, TokenList};
+use crate::calls::catalog::{CatalogNode, ListNodes, ListServices, NodeDump, NodeInfo, ServiceNodes};
+use crate::calls::health::{ChecksInState, NodeChecks, ServiceChecks, ServiceHealth};
+use crate::calls::kv::{KvGet, KvKeys, KvList};
+use crate::calls::list::Sources;
+use crate::calls::operator::AutopilotGet;
+use crate::calls::prepared_query::{QueryGet, QueryList, QueryResolve};
+use crate::calls::session::{NodeSessions, SessionGet, SessionList};
+use crate::calls::txn::ReadOnlyTxn;
 use crate::query_execution::QueryExecution;
 use crate::{Consistency, Operation, PeerSelector};
 
@@ -57,13 +66,17 @@ fn check_fields(own: &Value, genuine: &Value, path: &str) {
 }
 
 #[track_caller]
-fn check_call(call: Result<Call, Error>, method: &str) {
+fn check_call(call: Result<MethodCall, Error>, method: &str) {
     let call = call.unwrap_or_else(|error| panic!("{method}: {error}"));
     assert_eq!(call.method, method);
     let arguments = |document: &[u8]| decode::<Json>(document).expect("a document").0;
     let own = arguments(&call.arguments);
     assert_eq!((&own["Datacenter"], &own["Token"]), (&"dc1".into(), &"secret".into()), "{method}");
     check_fields(&own, &arguments(&recorded(REQUESTS, method)), method);
+}
+
+fn method_of<R: Read>(_: &R) -> &'static str {
+    R::METHOD
 }
 
 fn text(text: &str) -> String {
@@ -75,40 +88,49 @@ fn queries_have_the_arguments_of_a_genuine_client() {
     let id = Uuid::from_u128(5);
     let service = || text("web");
     let options = ReadOptions { consistency: Consistency::Stale, min_index: 7, wait: Duration::from_secs(5) };
-    let check = |query: Query, method: &str| check_call(read::call(CALLER, &query, options), method);
-    let on_nodes = Query::OnNodes { meta: [(text("a"), text("b"))].into(), of: Box::new(Query::Nodes) };
-    check(Query::Nodes, "Catalog.ListNodes");
-    check(on_nodes, "Catalog.ListNodes");
-    check(Query::Node { node: text("n") }, "Catalog.NodeServices");
-    check(Query::Services, "Catalog.ListServices");
-    check(Query::ServiceNodes { service: service(), tag: Some(text("a")) }, "Catalog.ServiceNodes");
-    check(Query::NodeChecks { node: text("n") }, "Health.NodeChecks");
-    check(Query::ServiceChecks { service: service() }, "Health.ServiceChecks");
-    check(Query::StateChecks { state: None }, "Health.ChecksInState");
-    check(Query::ServiceHealth { service: service(), tag: None, passing_only: true }, "Health.ServiceNodes");
-    check(Query::NodeHealth { node: Some(text("n")) }, "Internal.NodeInfo");
-    check(Query::NodeHealth { node: None }, "Internal.NodeDump");
-    check(Query::KvGet { key: text("k") }, "KVS.Get");
-    check(Query::KvList { prefix: text("k") }, "KVS.List");
-    check(Query::KvKeys { prefix: text("k"), separator: text("/") }, "KVS.ListKeys");
-    check(Query::Autopilot, "Operator.AutopilotGetConfiguration");
-    check(Query::Sessions, "Session.List");
-    check(Query::Session { id }, "Session.Get");
-    check(Query::NodeSessions { node: text("n") }, "Session.NodeSessions");
-    check(Query::Txn(vec![TxnRead::Get { key: text("k") }]), "Txn.Read");
-    check(Query::PreparedQueries, "PreparedQuery.List");
-    check(Query::PreparedQuery { id }, "PreparedQuery.Get");
-    check(Query::ResolvePreparedQuery { id_or_name: text("q") }, "PreparedQuery.Explain");
-    check(Query::Acl(AclQuery::Tokens { policy: Some(id), role: None }), "ACL.TokenList");
-    check(Query::Acl(AclQuery::Token { accessor: id }), "ACL.TokenRead");
-    check(Query::Acl(AclQuery::TokenWithSecret { secret: "s".into() }), "ACL.TokenRead");
-    check(Query::Acl(AclQuery::Policies), "ACL.PolicyList");
-    check(Query::Acl(AclQuery::PolicyNamed { name: text("p") }), "ACL.PolicyRead");
-    check(Query::Acl(AclQuery::Roles { policy: None }), "ACL.RoleList");
-    check(Query::Acl(AclQuery::Role { id }), "ACL.RoleRead");
+    macro_rules! check {
+        ($($call:expr => $method:literal,)*) => {$(
+            let call = $call;
+            check_call(Ok(MethodCall::new(method_of(&call), call.arguments(CALLER.read_arguments(options)))), $method);
+        )*};
+    }
+    check! {
+        ListNodes::default() => "Catalog.ListNodes",
+        ListNodes { node_meta: [(text("a"), text("b"))].into() } => "Catalog.ListNodes",
+        CatalogNode { node: text("n") } => "Catalog.NodeServices",
+        ListServices::default() => "Catalog.ListServices",
+        ServiceNodes { service: service(), tag: Some(text("a")), ..Default::default() } => "Catalog.ServiceNodes",
+        NodeChecks { node: text("n") } => "Health.NodeChecks",
+        ServiceChecks { service: service(), ..Default::default() } => "Health.ServiceChecks",
+        ChecksInState::default() => "Health.ChecksInState",
+        ServiceHealth { passing_only: true, ..ServiceHealth::of("web") } => "Health.ServiceNodes",
+        NodeInfo { node: text("n") } => "Internal.NodeInfo",
+        NodeDump => "Internal.NodeDump",
+        KvGet { key: text("k") } => "KVS.Get",
+        KvList { prefix: text("k") } => "KVS.List",
+        KvKeys { prefix: text("k"), separator: text("/") } => "KVS.ListKeys",
+        AutopilotGet => "Operator.AutopilotGetConfiguration",
+        SessionList => "Session.List",
+        SessionGet { id } => "Session.Get",
+        NodeSessions { node: text("n") } => "Session.NodeSessions",
+        ReadOnlyTxn { reads: vec![TxnRead::Get { key: text("k") }] } => "Txn.Read",
+        QueryList => "PreparedQuery.List",
+        QueryGet { id } => "PreparedQuery.Get",
+        QueryResolve { id_or_name: text("q") } => "PreparedQuery.Explain",
+        TokenList { policy: Some(id), role: None } => "ACL.TokenList",
+        TokenRead::Accessor(id) => "ACL.TokenRead",
+        TokenRead::Secret("s".into()) => "ACL.TokenRead",
+        PolicyList => "ACL.PolicyList",
+        PolicyRead::Name(text("p")) => "ACL.PolicyRead",
+        RoleList::default() => "ACL.RoleList",
+        RoleRead::Id(id) => "ACL.RoleRead",
+    }
     let query =
         QueryExecution { id_or_name: text("q"), near: text("n"), client: [127, 0, 0, 1].into(), agent: text("a") };
-    check_call(Ok(read::execution(CALLER, &query, options)), "PreparedQuery.Execute");
+    check_call(
+        Ok(MethodCall::new(execution::METHOD, execution::arguments(CALLER, &query, options))),
+        "PreparedQuery.Execute",
+    );
     check_call(Ok(write::renewal(CALLER, id)), "Session.Renew");
 }
 
@@ -167,39 +189,36 @@ fn check_text(found: &impl Debug, expected: &[&str]) {
     }
 }
 
+fn answer<M: ConsulMethod>(call: &M) -> Reply<M::Reply> {
+    call.decode(&recorded(ANSWERS, M::METHOD), "dc1").unwrap_or_else(|reason| panic!("{}: {reason}", M::METHOD))
+}
+
 #[test]
 fn recorded_answers_are_understood() {
-    let answer = |query: Query, method: &str, expected: &[&str]| {
-        let response = read::response(&query, &recorded(ANSWERS, method), "dc1");
-        check_text(&response.unwrap_or_else(|reason| panic!("{method}: {reason}")), expected);
-    };
     let web = || text("web");
-    answer(Query::Nodes, "Catalog.ListNodes", &[r#"name: "cli1""#, r#"name: "srv1""#, "known_leader: true"]);
-    answer(Query::Node { node: text("cli1") }, "Catalog.NodeServices", &[r#"id: "web1""#, "port: 21000", "index: 26"]);
-    answer(Query::Services, "Catalog.ListServices", &[r#""consul": []"#]);
-    answer(
-        Query::ServiceNodes { service: web(), tag: None },
-        "Catalog.ServiceNodes",
-        &["ServiceFields", "port: 21000"],
-    );
-    answer(Query::NodeChecks { node: web() }, "Health.NodeChecks", &["serfHealth", "Agent alive and reachable"]);
-    answer(Query::ServiceChecks { service: web() }, "Health.ServiceChecks", &[r#"service_name: "web""#]);
-    let health = |passing_only| Query::ServiceHealth { service: web(), tag: None, passing_only };
-    answer(health(false), "Health.ServiceNodes", &["InstanceHealth", "serfHealth"]);
-    answer(Query::NodeHealth { node: None }, "Internal.NodeInfo", &[r#"datacenter: "dc1""#, r#"id: "web1""#]);
-    answer(Query::KvGet { key: web() }, "KVS.Get", &["KvPair(Some(", "lock_index"]);
-    answer(Query::KvList { prefix: web() }, "KVS.List", &["KvPairs([KvEntry"]);
-    answer(Query::KvKeys { prefix: web(), separator: web() }, "KVS.ListKeys", &["KvKeys([\""]);
-    answer(Query::Autopilot, "Operator.AutopilotGetConfiguration", &["last_contact_threshold: 200ms"]);
-    answer(Query::Sessions, "Session.List", &["Sessions([Session", "lock_delay: 15s"]);
-    answer(Query::Txn(Vec::new()), "Txn.Read", &["Txn(Ok([Kv(KvEntry", r#"value: b"hi""#]);
-    answer(Query::PreparedQueries, "PreparedQuery.List", &[r#"name: "q1""#]);
-    answer(Query::ResolvePreparedQuery { id_or_name: web() }, "PreparedQuery.Explain", &[r#"service: "web""#]);
-    answer(Query::Acl(AclQuery::Tokens { policy: None, role: None }), "ACL.TokenList", &["AclTokens([AclTokenRow"]);
-    answer(Query::Acl(AclQuery::PolicyNamed { name: web() }), "ACL.PolicyRead", &["AclPolicies([AclPolicy"]);
-    answer(Query::Acl(AclQuery::Roles { policy: None }), "ACL.RoleList", &[r#"name: "r1""#]);
-    check_text(&read::executed(&recorded(ANSWERS, "PreparedQuery.Execute")), &["instances: [InstanceHealth", "srv1"]);
-    check_text(&read::session(&recorded(ANSWERS, "Session.Renew")), &["Session(Some(", r#"ttl: "30s""#]);
+    let id = Uuid::nil();
+    check_text(&answer(&ListNodes::default()), &[r#"name: "cli1""#, r#"name: "srv1""#, "known_leader: true"]);
+    check_text(&answer(&CatalogNode { node: text("cli1") }), &[r#"id: "web1""#, "port: 21000", "index: 26"]);
+    check_text(&answer(&ListServices::default()), &[r#""consul": []"#]);
+    check_text(&answer(&ServiceNodes::default()), &["ServiceFields", "port: 21000"]);
+    check_text(&answer(&NodeChecks { node: web() }), &["serfHealth", "Agent alive and reachable"]);
+    check_text(&answer(&ServiceChecks::default()), &[r#"service_name: "web""#]);
+    check_text(&answer(&ServiceHealth::of("web")), &["InstanceHealth", "serfHealth"]);
+    check_text(&answer(&NodeInfo::default()), &[r#"datacenter: "dc1""#, r#"id: "web1""#]);
+    check_text(&answer(&KvGet::default()), &["Some(KvEntry", "lock_index"]);
+    check_text(&answer(&KvList::default()), &["[KvEntry"]);
+    check_text(&answer(&KvKeys::default()), &["answer: [\""]);
+    check_text(&answer(&AutopilotGet), &["last_contact_threshold: 200ms"]);
+    check_text(&answer(&SessionList), &["[Session", "lock_delay: 15s"]);
+    check_text(&transaction::decode_reply(&recorded(ANSWERS, "Txn.Read")), &["Ok([Kv(KvEntry", r#"value: b"hi""#]);
+    check_text(&answer(&QueryList), &[r#"name: "q1""#]);
+    check_text(&QueryResolve::decode(&recorded(ANSWERS, "PreparedQuery.Explain")), &[r#"service: "web""#]);
+    check_text(&answer(&TokenList::default()), &["[AclTokenRow"]);
+    check_text(&answer(&PolicyRead::Id(id)), &["Some(AclPolicy"]);
+    check_text(&answer(&RoleList::default()), &[r#"name: "r1""#]);
+    let executed = execution::decode_reply(&recorded(ANSWERS, "PreparedQuery.Execute"));
+    check_text(&executed, &["instances: [InstanceHealth", "srv1"]);
+    check_text(&decode_sessions(&recorded(ANSWERS, "Session.Renew")), &["[Session", r#"ttl: "30s""#]);
     for (request, method, expected) in [
         (Request::RaftPeers { stale: false }, "Operator.RaftGetConfiguration", "is_leader: true"),
         (Request::Health, "Operator.ServerHealth", r#"stable_since: "2026-12-18T"#),
@@ -211,19 +230,16 @@ fn recorded_answers_are_understood() {
 #[test]
 fn a_page_of_a_list_is_made_of_what_the_server_has() {
     let list = |of: ListOf| ListQuery { of, filter: String::new(), order: String::new(), skip: 0, rows_max: 10 };
-    let sources = |of: &ListOf, method: &str| -> Vec<Response> {
-        let document = recorded(ANSWERS, method);
-        let responses = lists::sources(of).into_iter().take(1).map(|query| read::response(&query, &document, "dc1"));
-        responses.map(|response| response.expect("understood")).collect()
+    let sources = Sources {
+        nodes: answer(&NodeInfo::default()).answer.into_iter().collect(),
+        sessions: answer(&SessionList).answer,
+        keys: answer(&KvList::default()).answer,
     };
-    let check = |of: ListOf, method: &str, expected: &[&str]| {
-        let found = sources(&of, method);
-        check_text(&lists::response(&list(of), found), expected);
-    };
-    check(ListOf::Services, "Internal.NodeInfo", &["ListedService { name: \"web\"", "total: "]);
-    check(ListOf::Problems, "Internal.NodeInfo", &["Problems([Check", "critical: "]);
-    check(ListOf::Keys { prefix: String::new() }, "KVS.List", &["Keys([ListedKey"]);
-    check(ListOf::Sessions, "Session.List", &["Sessions([ListedSession"]);
+    let check = |of: ListOf, expected: &[&str]| check_text(&sources.page(&list(of)), expected);
+    check(ListOf::Services, &["ListedService { name: \"web\"", "total: "]);
+    check(ListOf::Problems, &["Problems([Check", "critical: "]);
+    check(ListOf::Keys { prefix: String::new() }, &["Keys([ListedKey"]);
+    check(ListOf::Sessions, &["Sessions([ListedSession"]);
 }
 
 #[test]
@@ -265,8 +281,8 @@ fn the_rights_of_a_token_come_from_its_policies_and_roles() {
 fn a_read_names_its_consistency() {
     for (consistency, name) in [(Consistency::Consistent, "RequireConsistent"), (Consistency::Stale, "AllowStale")] {
         let options = ReadOptions { consistency, ..ReadOptions::default() };
-        let call = read::call(CALLER, &Query::Nodes, options).expect("a call");
-        assert_eq!(decode::<Json>(&call.arguments).expect("a document").0[name], true);
+        let arguments = CALLER.read_arguments(options).finish();
+        assert_eq!(decode::<Json>(&arguments).expect("a document").0[name], true);
     }
 }
 

@@ -9,17 +9,18 @@ use agent_rpc::document::decode;
 use agent_store::command::{
     CheckFields, Deregistration, NodeFields, Outcome, ServiceFields, TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult,
 };
-use agent_store::query::{Answer, Node as StoredNode};
+use agent_store::query::Node as StoredNode;
 use serde::{Deserialize, Serialize};
 use shared_api::txn::TxnError as FailedOperation;
 
+use super::ReplyError;
 use super::records::{key_operation, to_check, to_service};
-use crate::wire::Response;
+use super::reply::to_millis;
 
 /// One of these is set.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Operation {
+pub(crate) struct Operation {
     #[serde(rename = "KV", skip_serializing_if = "Option::is_none")]
     kv: Option<KeyOperation>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -114,7 +115,7 @@ fn read(read: &TxnRead) -> Operation {
     }
 }
 
-pub(super) fn reads(reads: &[TxnRead]) -> Vec<Operation> {
+pub(crate) fn reads(reads: &[TxnRead]) -> Vec<Operation> {
     reads.iter().map(read).collect()
 }
 
@@ -160,10 +161,9 @@ fn reason(read: &TxnRead) -> Option<String> {
     }
 }
 
-/// The response to reads of which some are invalid, for which a server is not asked.
-pub(super) fn invalid_reads(reads: &[TxnRead]) -> Option<Response> {
-    let answer = Answer::Txn(invalid(reads.iter().map(reason))?);
-    Some(Response::Read { index: 1, answer, known_leader: true, last_contact_ms: 0 })
+/// The outcome of reads of which some are invalid, for which a server is not asked.
+pub(crate) fn invalid_reads(reads: &[TxnRead]) -> Option<TxnOutcome> {
+    invalid(reads.iter().map(reason))
 }
 
 /// The same for a transaction that writes.
@@ -199,11 +199,15 @@ struct Row {
 
 impl Row {
     /// None for a key whose name is not UTF-8.
-    fn result(self) -> Result<Option<TxnResult>, String> {
+    fn result(self) -> Result<Option<TxnResult>, ReplyError> {
         Ok(match self {
-            Self { kv: Some(entry), .. } => to_key(entry)?.map(|entry| TxnResult::Kv(Arc::new(entry))),
+            Self { kv: Some(entry), .. } => {
+                to_key(entry).map_err(ReplyError::record)?.map(|entry| TxnResult::Kv(Arc::new(entry)))
+            }
             Self { node: Some(node), .. } => Some(TxnResult::Node(node.into_stored())),
-            Self { service: Some(service), .. } => Some(TxnResult::Service(Arc::new(service_of(service, "")?))),
+            Self { service: Some(service), .. } => {
+                Some(TxnResult::Service(Arc::new(service_of(service, "").map_err(ReplyError::record)?)))
+            }
             Self { check: Some(check), .. } => {
                 let node = check.node.clone();
                 Some(TxnResult::Check(Arc::new(check_of(check, &node))))
@@ -214,7 +218,7 @@ impl Row {
 }
 
 impl Reply {
-    fn outcome(self) -> Result<TxnOutcome, String> {
+    fn outcome(self) -> Result<TxnOutcome, ReplyError> {
         let error = |failed: FailedOperation| TxnError {
             op: u32::try_from(failed.op_index).unwrap_or(u32::MAX),
             what: failed.what,
@@ -229,13 +233,8 @@ impl Reply {
     }
 }
 
-pub(super) fn outcome(document: &[u8]) -> Result<Outcome, String> {
-    decode::<Reply>(document)?.outcome().map(|outcome| Outcome::Txn(Box::new(outcome)))
-}
-
-pub(super) fn response(document: &[u8]) -> Result<Response, String> {
+pub(crate) fn decode_reply(document: &[u8]) -> Result<crate::Reply<TxnOutcome>, ReplyError> {
     let reply: Reply = decode(document)?;
-    let known_leader = reply.known_leader;
-    let last_contact_ms = u64::try_from(reply.last_contact).unwrap_or(0) / 1_000_000;
-    Ok(Response::Read { index: 1, answer: Answer::Txn(reply.outcome()?), known_leader, last_contact_ms })
+    let (known_leader, last_contact_ms) = (reply.known_leader, to_millis(reply.last_contact));
+    Ok(crate::Reply { index: 1, answer: reply.outcome()?, known_leader, last_contact_ms })
 }

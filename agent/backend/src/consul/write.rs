@@ -9,15 +9,17 @@ use agent_store::query::{AutopilotEntry, PreparedQuery, Session};
 use uuid::Uuid;
 
 use super::records::{key_operation, to_check, to_service};
-use super::{Call, Caller, access_control, transaction, unsupported};
+use super::{Caller, MethodCall, ReplyError, access_control, transaction, unsupported};
 use crate::Error;
+use crate::calls::ConsulMethod;
+use crate::calls::session::SessionGet;
 
-pub(super) fn call(caller: Caller<'_>, command: &Command) -> Result<Call, Error> {
+pub(super) fn call(caller: Caller<'_>, command: &Command) -> Result<MethodCall, Error> {
     let out = caller.arguments();
     let (method, out) = match command {
         Command::Register(registration) => {
             let arguments = encode(&to_registration(caller, registration));
-            return Ok(Call { method: "Catalog.Register", arguments });
+            return Ok(MethodCall { method: "Catalog.Register", arguments });
         }
         Command::Deregister(what) => {
             let out = match what {
@@ -59,13 +61,12 @@ pub(super) fn call(caller: Caller<'_>, command: &Command) -> Result<Call, Error>
         Command::Session(SessionCommand::Expire { .. }) => return Err(unsupported("the end of an expired session")),
         Command::Restore(_) => return Err(unsupported("restoring a snapshot through a client")),
     };
-    Ok(Call::new(method, out))
+    Ok(MethodCall::new(method, out))
 }
 
 /// Starts the TTL of a session again.
-pub(super) fn renewal(caller: Caller<'_>, id: Uuid) -> Call {
-    let id = id.to_string();
-    Call::new("Session.Renew", caller.arguments().field("SessionID", &id).field("Session", &id))
+pub(super) fn renewal(caller: Caller<'_>, id: Uuid) -> MethodCall {
+    MethodCall::new("Session.Renew", SessionGet { id }.arguments(caller.arguments()))
 }
 
 fn to_registration(caller: Caller<'_>, registration: &Registration) -> record::Registration {
@@ -103,20 +104,20 @@ fn prepared_query(command: &PreparedQueryCommand) -> (&'static str, record::Prep
 }
 
 /// The outcome that a server answered. An error: the answer is not understood.
-pub(super) fn outcome(command: &Command, document: &[u8]) -> Result<Outcome, String> {
-    let created = |text: String| Uuid::try_parse(&text).map(Outcome::Created).map_err(|error| error.to_string());
+pub(super) fn outcome(command: &Command, document: &[u8]) -> Result<Outcome, ReplyError> {
     match command {
         Command::Kv(KvCommand::Set { .. } | KvCommand::Delete { .. } | KvCommand::DeleteTree { .. }) => {
             Ok(Outcome::Done)
         }
-        Command::Kv(_) => decode(document).map(Outcome::Cas),
+        Command::Kv(_) => Ok(Outcome::Cas(decode(document)?)),
         Command::Autopilot(command) if matches!(**command, AutopilotCommand::Cas { .. }) => {
-            decode(document).map(Outcome::Cas)
+            Ok(Outcome::Cas(decode(document)?))
         }
         Command::Session(SessionCommand::Create(_)) | Command::PreparedQuery(PreparedQueryCommand::Create(_)) => {
-            decode(document).and_then(created)
+            let id: String = decode(document)?;
+            Uuid::try_parse(&id).map(Outcome::Created).map_err(|_| ReplyError::Id(id))
         }
-        Command::Txn(_) => transaction::outcome(document),
+        Command::Txn(_) => Ok(Outcome::Txn(Box::new(transaction::decode_reply(document)?.answer))),
         Command::Acl(command) => access_control::outcome(command, document),
         _ => Ok(Outcome::Done),
     }

@@ -6,4 +6,4 @@ mod selection;
 mod template;
 
 pub use self::selection::{move_to_front, select};
-pub use self::template::render;
+pub use self::template::{TemplateError, render};

@@ -14,14 +14,31 @@ const NAME_BYTES_MAX: usize = 1_024;
 /// The most that all expressions of a template add to it.
 const EXPANSION_BYTES_MAX: usize = 64 << 10;
 
+/// Why a template cannot be applied, in Consul's words. `place` is the path of a text within `Service`.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TemplateError {
+    #[error("Bad Template.Type '{0}'")]
+    Type(String),
+    #[error("the name has {0} bytes, the limit for templates is {NAME_BYTES_MAX}")]
+    NameTooLong(usize),
+    #[error("Bad Regexp: {0}")]
+    Regexp(String),
+    #[error("the expressions expand beyond the limit of {EXPANSION_BYTES_MAX} bytes in Service{place}")]
+    TooLong { place: String },
+    #[error("Bad format '{text}' in Service{place}: {reason}")]
+    Syntax { text: String, place: String, reason: String },
+    #[error("Bad evaluation for '{text}' in Service{place}: {reason}")]
+    Evaluation { text: String, place: String, reason: String },
+}
+
 /// The query that a template stands for when `name` is asked for.
-pub fn render(query: &PreparedQueryFields, name: &str) -> Result<PreparedQueryFields, String> {
+pub fn render(query: &PreparedQueryFields, name: &str) -> Result<PreparedQueryFields, TemplateError> {
     let QueryTemplate { kind, regexp, remove_empty_tags } = &query.template;
     if kind != NAME_PREFIX_MATCH {
-        return Err(format!("Bad Template.Type '{kind}'"));
+        return Err(TemplateError::Type(kind.clone()));
     }
     if name.len() > NAME_BYTES_MAX {
-        return Err(format!("the name has {} bytes, the limit for templates is {NAME_BYTES_MAX}", name.len()));
+        return Err(TemplateError::NameTooLong(name.len()));
     }
     let pattern = if regexp.is_empty() { None } else { Some(compile(regexp)?) };
     let groups = pattern.as_ref().and_then(|pattern| pattern.captures(name));
@@ -35,12 +52,14 @@ pub fn render(query: &PreparedQueryFields, name: &str) -> Result<PreparedQueryFi
     };
     let (mut rendered, mut room) = (query.clone(), EXPANSION_BYTES_MAX);
     for_each_text(&mut rendered.service, &mut |place, text| {
-        let result = interpolate(text, &variables, &mut room).map_err(|error| match &error {
-            interpolation::Error::TooLong => format!("{error} of {EXPANSION_BYTES_MAX} bytes in Service{place}"),
-            interpolation::Error::Syntax(_) => format!("Bad format '{text}' in Service{place}: {error}"),
-            interpolation::Error::Evaluation(..) => format!("Bad evaluation for '{text}' in Service{place}: {error}"),
-        });
-        *text = result?;
+        *text = interpolate(text, &variables, &mut room).map_err(|error| {
+            let (text, place, reason) = (text.clone(), place.to_owned(), error.to_string());
+            match error {
+                interpolation::Error::TooLong => TemplateError::TooLong { place },
+                interpolation::Error::Syntax(_) => TemplateError::Syntax { text, place, reason },
+                interpolation::Error::Evaluation(..) => TemplateError::Evaluation { text, place, reason },
+            }
+        })?;
         Ok(())
     })?;
     if *remove_empty_tags && let Some(tags) = &mut rendered.service.tags {
@@ -49,15 +68,15 @@ pub fn render(query: &PreparedQueryFields, name: &str) -> Result<PreparedQueryFi
     Ok(rendered)
 }
 
-fn compile(regexp: &str) -> Result<Regex, String> {
-    regex::compile_with_groups(regexp).map_err(|reason| format!("Bad Regexp: {reason}"))
+fn compile(regexp: &str) -> Result<Regex, TemplateError> {
+    regex::compile_with_groups(regexp).map_err(|reason| TemplateError::Regexp(reason.to_string()))
 }
 
 /// Calls `change` for every text of the query that may have expressions, with its place.
 fn for_each_text(
     service: &mut QueriedService,
-    change: &mut dyn FnMut(&str, &mut String) -> Result<(), String>,
-) -> Result<(), String> {
+    change: &mut dyn FnMut(&str, &mut String) -> Result<(), TemplateError>,
+) -> Result<(), TemplateError> {
     let QueriedService { service, datacenters, ignore_check_ids, near, tags, node_meta, service_meta, .. } = service;
     change(".Service", service)?;
     for (name, list) in [(".Failover.Datacenters", datacenters), (".IgnoreCheckIDs", ignore_check_ids)] {
@@ -138,10 +157,10 @@ mod tests {
         assert!(render(&query, &name).is_ok());
         query.service.tags = Some(vec!["${name.full}".to_owned()]);
         let expected = "the expressions expand beyond the limit of 65536 bytes in Service.Tags[0]";
-        assert_eq!(render(&query, &name), Err(expected.to_owned()));
+        assert_eq!(render(&query, &name).expect_err("too large").to_string(), expected);
         let expected = "the name has 1025 bytes, the limit for templates is 1024";
-        assert_eq!(render(&template("", "", "web"), &format!("{name}n")), Err(expected.to_owned()));
+        assert_eq!(render(&template("", "", "web"), &format!("{name}n")).expect_err("too large").to_string(), expected);
         let expected = "Bad Regexp: error parsing regexp: more than 64 groups";
-        assert_eq!(render(&template("", &"()".repeat(65), "web"), "a"), Err(expected.to_owned()));
+        assert_eq!(render(&template("", &"()".repeat(65), "web"), "a").expect_err("too large").to_string(), expected);
     }
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use agent_backend::calls::catalog::NodeInfo;
 use agent_backend::{Backend, Error, ReadOptions};
 use agent_store::command::{CheckFields, CheckStatus};
-use agent_store::query::{Answer, Query};
 
 /// How long a blocking query waits for a change.
 const WAIT: Duration = Duration::from_secs(300);
@@ -42,9 +42,8 @@ pub(crate) fn status(alias_id: &str, node: &str, service: &str, checks: &NodeChe
 /// Reads a node from the catalog with a blocking query. Returns the index for the next one.
 pub(crate) async fn read_node(backend: &Backend, node: &str, index: u64) -> Result<(u64, NodeChecks), Error> {
     let options = ReadOptions { min_index: index, wait: WAIT, ..ReadOptions::default() };
-    let reply = backend.read(Query::NodeHealth { node: Some(node.to_owned()) }, options).await?;
-    let Answer::NodeHealth(nodes) = reply.answer else { return Ok((reply.index, NodeChecks::default())) };
-    let Some(found) = nodes.first() else { return Ok((reply.index, NodeChecks::default())) };
+    let reply = backend.call(NodeInfo { node: node.to_owned() }, options).await?;
+    let Some(found) = reply.answer else { return Ok((reply.index, NodeChecks::default())) };
     let checks = NodeChecks {
         services: found.services.iter().map(|service| service.fields.id.clone()).collect(),
         checks: found.checks.iter().map(|check| check.fields.clone()).collect(),

@@ -11,8 +11,9 @@ mod unused;
 
 use agent_acl::{Access, Scope};
 use agent_backend::Reply;
-use agent_store::command::{AclCommand, AclDraft, AclOutcome, AclReference, NodeIdentity, Outcome, ServiceIdentity};
-use agent_store::query::{AclLink, AclQuery, Query};
+use agent_backend::calls::Call;
+use agent_store::command::{AclCommand, AclDraft, AclReference, NodeIdentity, ServiceIdentity};
+use agent_store::query::AclLink;
 use axum::http::StatusCode;
 use axum::response::Response;
 use base64::Engine;
@@ -103,35 +104,26 @@ async fn require_write(request: &ApiRequest) -> Result<(), ErrorResponse> {
 
 /// Consul: the errors of reads have the query headers.
 async fn require_read(request: &ApiRequest) -> Result<(), ErrorResponse> {
-    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
     request.require_scope(Scope::Acl, Access::Read).await.map_err(|error| request.server_error(error))
 }
 
 /// Reads after asking for permission.
-async fn read(request: &ApiRequest, query: AclQuery, params: ReadParams) -> Result<Reply, ErrorResponse> {
+async fn read<C: Call>(request: &ApiRequest, call: C, params: ReadParams) -> Result<Reply<C::Reply>, ErrorResponse> {
     require_read(request).await?;
-    request.read(Query::Acl(query), params).await.map_err(ErrorResponse::with_query_meta)
+    request.read(call, params).await.map_err(ErrorResponse::with_query_meta)
 }
 
 /// Reads the entry whose ID the path ends with. `kind` names it in errors.
-async fn read_by_id(
+async fn read_by_id<C: Call>(
     request: &ApiRequest,
     kind: &str,
-    query: impl FnOnce(Uuid) -> AclQuery,
-) -> Result<Reply, ErrorResponse> {
+    call: fn(Uuid) -> C,
+) -> Result<Reply<C::Reply>, ErrorResponse> {
     let params = request.read_params()?;
     check_tail(request, kind)?;
     require_read(request).await?;
     let id = id(request, kind).map_err(ErrorResponse::with_query_meta)?;
-    request.read(Query::Acl(query(id)), params).await.map_err(ErrorResponse::with_query_meta)
-}
-
-/// Writes as the leader, and returns the entry that was created or changed.
-async fn write(request: &ApiRequest, command: AclCommand) -> Result<AclOutcome, ErrorResponse> {
-    match request.backend.write(command.into()).await? {
-        (_, Outcome::Acl(outcome)) => Ok(*outcome),
-        _ => Err(Error::WrongAnswerType.into()),
-    }
+    request.read(call(id), params).await.map_err(ErrorResponse::with_query_meta)
 }
 
 async fn delete(request: &ApiRequest, command: AclCommand) -> Result<Response, ErrorResponse> {
@@ -148,19 +140,18 @@ fn id(request: &ApiRequest, kind: &str) -> Result<Uuid, Error> {
     uuid_param::parse(&request.tail, &format!("acl {kind}")).map_err(|error| request.as_leader_error(error))
 }
 
-/// Status 403 for a token or policy that does not exist, with the query headers.
-fn not_found(reply: &Reply) -> Response {
-    let mut response = response::text(StatusCode::FORBIDDEN, "ACL not found");
-    QueryMeta::new(reply).insert_into(response.headers_mut());
-    response
-}
-
-/// Answers with the only entry of `found`, or with [`not_found`].
-fn one<T: serde::Serialize>(request: &ApiRequest, reply: &Reply, found: Option<T>) -> Result<Response, ErrorResponse> {
-    match found {
-        Some(found) => response::json_with_meta(request, QueryMeta::new(reply), &found),
-        None => Ok(not_found(reply)),
-    }
+/// Answers with the token or policy that was found. Consul: otherwise status 403, with the query headers.
+fn one<T, J: serde::Serialize>(
+    request: &ApiRequest,
+    reply: &Reply<Option<T>>,
+    to_json: impl FnOnce(&T) -> J,
+) -> Result<Response, ErrorResponse> {
+    let Some(found) = &reply.answer else {
+        let mut response = response::text(StatusCode::FORBIDDEN, "ACL not found");
+        QueryMeta::new(reply).insert_into(response.headers_mut());
+        return Ok(response);
+    };
+    response::json_with_meta(request, QueryMeta::new(reply), &to_json(found))
 }
 
 fn to_links(links: &[AclLink]) -> Vec<acl::Link> {

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use agent_acl::Rules;
 use agent_backend::Reply;
-use agent_store::command::{AclCommand, AclOutcome, AclPolicyFields};
-use agent_store::query::{AclPolicy, AclQuery, Answer};
+use agent_backend::calls::acl::{PolicyList, PolicyRead};
+use agent_backend::writes::AclSet;
+use agent_store::command::{AclCommand, AclPolicyFields};
+use agent_store::query::AclPolicy;
 use axum::http::Method;
 use axum::response::Response;
 use shared_api::acl;
 use uuid::Uuid;
 
-use super::{check_tail, delete, id, one, read, read_body, read_by_id, require_write, to_base64, write};
+use super::{check_tail, delete, id, one, read, read_body, read_by_id, require_write, to_base64};
 use crate::error::{Error, ErrorResponse};
 use crate::go_json::decode::{Decoding, Fields, INDEX, Struct, TEXT, TEXT_LIST, field};
 use crate::request::ApiRequest;
@@ -41,14 +43,14 @@ pub(crate) async fn put_policy(mut request: ApiRequest) -> Result<Response, Erro
         return Err(Error::BadRequest("Cannot specify the ID when creating a new policy".to_owned()).into());
     }
     require_write(&request).await?;
-    save(&request, AclCommand::CreatePolicy(policy_fields(&fields, Uuid::new_v4()))).await
+    save(&request, AclSet::Create(policy_fields(&fields, Uuid::new_v4()))).await
 }
 
 /// `/v1/acl/policy/ID`
 pub(crate) async fn policy(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     match request.method {
         Method::GET => {
-            let reply = read_by_id(&request, "policy", |id| AclQuery::Policy { id }).await?;
+            let reply = read_by_id(&request, "policy", PolicyRead::Id).await?;
             found(&request, &reply)
         }
         Method::DELETE => {
@@ -67,7 +69,7 @@ pub(crate) async fn policy(mut request: ApiRequest) -> Result<Response, ErrorRes
             let id = uuid_param::parse(&request.tail, "policy");
             let id =
                 id.map_err(|_| request.as_leader_error(Error::RejectedByServer("Policy ID invalid UUID".into())))?;
-            save(&request, AclCommand::UpdatePolicy(policy_fields(&fields, id))).await
+            save(&request, AclSet::Update(policy_fields(&fields, id))).await
         }
     }
 }
@@ -78,14 +80,13 @@ pub(crate) async fn policy_named(request: ApiRequest) -> Result<Response, ErrorR
     if request.tail.is_empty() {
         return Err(Error::BadRequest("Missing policy Name".to_owned()).into());
     }
-    found(&request, &read(&request, AclQuery::PolicyNamed { name: request.tail.clone() }, params).await?)
+    found(&request, &read(&request, PolicyRead::Name(request.tail.clone()), params).await?)
 }
 
 /// `/v1/acl/policies`
 pub(crate) async fn policies(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let reply = read(&request, AclQuery::Policies, params).await?;
-    let Answer::AclPolicies(policies) = &reply.answer else { return Err(Error::WrongAnswerType.into()) };
+    let reply = read(&request, PolicyList, params).await?;
     let stub = |policy: &Arc<AclPolicy>| {
         let AclPolicyFields { id, name, description, datacenters, .. } = &policy.fields;
         acl::PolicyStub {
@@ -98,25 +99,20 @@ pub(crate) async fn policies(request: ApiRequest) -> Result<Response, ErrorRespo
             modify_index: policy.modify_index,
         }
     };
-    let body: Vec<_> = policies.iter().map(stub).collect();
+    let body: Vec<_> = reply.answer.iter().map(stub).collect();
     response::json_with_meta(&request, QueryMeta::new(&reply), &body)
 }
 
-fn found(request: &ApiRequest, reply: &Reply) -> Result<Response, ErrorResponse> {
-    let Answer::AclPolicies(policies) = &reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    one(request, reply, policies.first().map(|policy| to_json(policy)))
+fn found(request: &ApiRequest, reply: &Reply<Option<Arc<AclPolicy>>>) -> Result<Response, ErrorResponse> {
+    one(request, reply, |policy| to_json(policy))
 }
 
-async fn save(request: &ApiRequest, command: AclCommand) -> Result<Response, ErrorResponse> {
-    if let AclCommand::CreatePolicy(fields) | AclCommand::UpdatePolicy(fields) = &command {
-        // Not in the state: servers of different versions could disagree about a text.
-        let parsed = Rules::parse(&fields.rules).map_err(|error| Error::RejectedByServer(error.to_string()));
-        parsed.map_err(|error| request.as_leader_error(error))?;
-    }
-    match write(request, command).await? {
-        AclOutcome::Policy(policy) => response::json(request, &to_json(&policy)),
-        _ => Err(Error::WrongAnswerType.into()),
-    }
+async fn save(request: &ApiRequest, write: AclSet<AclPolicyFields>) -> Result<Response, ErrorResponse> {
+    let (AclSet::Create(fields) | AclSet::Update(fields)) = &write;
+    // Not in the state: servers of different versions could disagree about a text.
+    let parsed = Rules::parse(&fields.rules).map_err(|error| Error::RejectedByServer(error.to_string()));
+    parsed.map_err(|error| request.as_leader_error(error))?;
+    response::json(request, &to_json(&*request.backend.apply(write).await?))
 }
 
 fn policy_fields(fields: &Fields, id: Uuid) -> AclPolicyFields {

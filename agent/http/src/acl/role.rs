@@ -1,8 +1,10 @@
 //! Roles.
 
 use agent_backend::Reply;
-use agent_store::command::{AclCommand, AclOutcome, AclRoleDraft};
-use agent_store::query::{AclQuery, AclRoleRow, Answer};
+use agent_backend::calls::acl::{RoleList, RoleRead};
+use agent_backend::writes::AclSet;
+use agent_store::command::{AclCommand, AclRoleDraft};
+use agent_store::query::AclRoleRow;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use shared_api::acl;
@@ -10,7 +12,7 @@ use uuid::Uuid;
 
 use super::{
     LINKS, NODE_IDENTITIES, SERVICE_IDENTITIES, check_tail, delete, draft, id, read, read_body, read_by_id,
-    require_write, to_base64, to_links, to_node_identities, to_service_identities, write,
+    require_write, to_base64, to_links, to_node_identities, to_service_identities,
 };
 use crate::error::{Error, ErrorResponse};
 use crate::go_json::decode::{Decoding, Fields, INDEX, Struct, TEXT, field};
@@ -40,13 +42,13 @@ pub(crate) async fn put_role(mut request: ApiRequest) -> Result<Response, ErrorR
     let fields = read_body(&mut request, "Role", &ROLE).await?;
     check_id(&request, &fields)?;
     require_write(&request).await?;
-    save(&request, AclCommand::CreateRole(role_draft(&fields, Uuid::new_v4())?)).await
+    save(&request, AclSet::Create(role_draft(&fields, Uuid::new_v4())?)).await
 }
 
 /// `/v1/acl/role/ID`
 pub(crate) async fn role(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     match request.method {
-        Method::GET => found(&request, &read_by_id(&request, "role", |id| AclQuery::Role { id }).await?),
+        Method::GET => found(&request, &read_by_id(&request, "role", RoleRead::Id).await?),
         Method::DELETE => {
             check_tail(&request, "role")?;
             require_write(&request).await?;
@@ -59,7 +61,7 @@ pub(crate) async fn role(mut request: ApiRequest) -> Result<Response, ErrorRespo
             require_write(&request).await?;
             let id = uuid_param::parse(&request.tail, "role");
             let id = id.map_err(|_| request.as_leader_error(Error::RejectedByServer("Role ID invalid UUID".into())))?;
-            save(&request, AclCommand::UpdateRole(role_draft(&fields, id)?)).await
+            save(&request, AclSet::Update(role_draft(&fields, id)?)).await
         }
     }
 }
@@ -70,22 +72,16 @@ pub(crate) async fn role_named(request: ApiRequest) -> Result<Response, ErrorRes
     if request.tail.is_empty() {
         return Err(Error::BadRequest("Missing role Name".to_owned()).into());
     }
-    found(&request, &read(&request, AclQuery::RoleNamed { name: request.tail.clone() }, params).await?)
+    found(&request, &read(&request, RoleRead::Name(request.tail.clone()), params).await?)
 }
 
 /// `/v1/acl/roles`
 pub(crate) async fn roles(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let policy = request.params.non_empty("policy").map(uuid_of_filter);
-    let reply = read(&request, AclQuery::Roles { policy }, params).await?;
-    let Answer::AclRoles(roles) = &reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    let body: Vec<_> = roles.iter().map(to_json).collect();
+    let policy = request.params.get("policy").and_then(agent_backend::id::filter);
+    let reply = read(&request, RoleList { policy }, params).await?;
+    let body: Vec<_> = reply.answer.iter().map(to_json).collect();
     response::json_with_meta(&request, QueryMeta::new(&reply), &body)
-}
-
-/// Consul: a filter with an invalid ID matches nothing.
-pub(super) fn uuid_of_filter(text: &str) -> Uuid {
-    Uuid::try_parse(text).unwrap_or_default()
 }
 
 fn check_id(request: &ApiRequest, fields: &Fields) -> Result<(), Error> {
@@ -96,19 +92,15 @@ fn check_id(request: &ApiRequest, fields: &Fields) -> Result<(), Error> {
 }
 
 /// Consul: a role that does not exist is 404, a token or policy 403.
-fn found(request: &ApiRequest, reply: &Reply) -> Result<Response, ErrorResponse> {
-    let Answer::AclRoles(roles) = &reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    match roles.first() {
+fn found(request: &ApiRequest, reply: &Reply<Option<AclRoleRow>>) -> Result<Response, ErrorResponse> {
+    match &reply.answer {
         Some(role) => response::json_with_meta(request, QueryMeta::new(reply), &to_json(role)),
         None => Ok(response::status(StatusCode::NOT_FOUND)),
     }
 }
 
-async fn save(request: &ApiRequest, command: AclCommand) -> Result<Response, ErrorResponse> {
-    match write(request, command).await? {
-        AclOutcome::Role(role) => response::json(request, &to_json(&role)),
-        _ => Err(Error::WrongAnswerType.into()),
-    }
+async fn save(request: &ApiRequest, write: AclSet<AclRoleDraft>) -> Result<Response, ErrorResponse> {
+    response::json(request, &to_json(&request.backend.apply(write).await?))
 }
 
 fn role_draft(fields: &Fields, id: Uuid) -> Result<AclRoleDraft, Error> {

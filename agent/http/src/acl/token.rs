@@ -1,17 +1,19 @@
 //! Tokens.
 
-use agent_store::command::{AclCommand, AclDraft, AclOutcome, AclReference, AclTokenDraft, upper_case_spelling};
-use agent_store::query::{AclLink, AclQuery, AclTokenRow, Answer, Query};
+use agent_backend::ReadOptions;
+use agent_backend::calls::acl::{TokenList, TokenRead};
+use agent_backend::writes::AclSet;
+use agent_store::command::{AclCommand, AclTokenDraft, upper_case_spelling};
+use agent_store::query::AclTokenRow;
 use axum::http::Method;
 use axum::response::Response;
 use jiff::Timestamp;
 use shared_api::acl;
 use uuid::Uuid;
 
-use super::role::uuid_of_filter;
 use super::{
     LINKS, NODE_IDENTITIES, SERVICE_IDENTITIES, check_tail, delete, draft, one, read, read_body, read_by_id,
-    references, require_write, to_base64, to_links, to_node_identities, to_service_identities, to_time, write,
+    references, require_write, to_base64, to_links, to_node_identities, to_service_identities, to_time,
 };
 use crate::error::{Error, ErrorResponse};
 use crate::go_json::decode::{Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
@@ -56,16 +58,15 @@ pub(crate) async fn put_token(mut request: ApiRequest) -> Result<Response, Error
     if draft.secret.as_str().is_empty() {
         draft.secret = Uuid::new_v4().to_string().into();
     }
-    save(&request, AclCommand::CreateToken(draft)).await
+    save(&request, AclSet::Create(draft)).await
 }
 
 /// `/v1/acl/token/ID` and `/v1/acl/token/ID/clone`
 pub(crate) async fn token(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     match request.method {
         Method::GET => {
-            let reply = read_by_id(&request, "token", |accessor| AclQuery::Token { accessor }).await?;
-            let Answer::AclTokens(tokens) = &reply.answer else { return Err(Error::WrongAnswerType.into()) };
-            one(&request, &reply, tokens.first().map(with_secret))
+            let reply = read_by_id(&request, "token", TokenRead::Accessor).await?;
+            one(&request, &reply, with_secret)
         }
         Method::DELETE => {
             check_tail(&request, "token")?;
@@ -91,29 +92,24 @@ pub(crate) async fn token(mut request: ApiRequest) -> Result<Response, ErrorResp
 /// `/v1/acl/token/self`
 pub(crate) async fn self_token(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    request.check_datacenter().map_err(ErrorResponse::with_query_meta)?;
-    let query = Query::Acl(AclQuery::TokenWithSecret { secret: (&*request.token()).into() });
-    let reply = request.read(query, params).await.map_err(ErrorResponse::with_query_meta)?;
-    let Answer::AclTokens(tokens) = &reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    one(&request, &reply, tokens.first().map(with_secret))
+    let call = TokenRead::Secret((&*request.token()).into());
+    let reply = request.read(call, params).await.map_err(ErrorResponse::with_query_meta)?;
+    one(&request, &reply, with_secret)
 }
 
 /// `/v1/acl/tokens`
 pub(crate) async fn tokens(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let filter = |name| request.params.non_empty(name).map(uuid_of_filter);
-    let (policy, role) = (filter("policy"), filter("role"));
-    // Authentication methods do not exist, so that no token is of one.
-    let method = request.params.non_empty("authmethod").map(|_| Uuid::nil());
-    let query = AclQuery::Tokens { policy: policy.or(method), role };
-    if [policy, role, method].iter().flatten().count() > 1 {
-        super::require_read(&request).await?;
-        let text = "can only filter by one of policy, role, or methodName at a time".to_owned();
-        return Err(request.server_error(Error::RejectedByServer(text)));
-    }
-    let reply = read(&request, query, params).await?;
-    let Answer::AclTokens(tokens) = &reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    let body: Vec<_> = tokens.iter().map(|token| to_json(token, None)).collect();
+    let filter = |name| request.params.get(name).unwrap_or_default();
+    let call = match TokenList::with_filters(filter("policy"), filter("role"), filter("authmethod")) {
+        Ok(call) => call,
+        Err(error) => {
+            super::require_read(&request).await?;
+            return Err(request.server_error(Error::RejectedByServer(error.to_string())));
+        }
+    };
+    let reply = read(&request, call, params).await?;
+    let body: Vec<_> = reply.answer.iter().map(|token| to_json(token, None)).collect();
     response::json_with_meta(&request, QueryMeta::new(&reply), &body)
 }
 
@@ -126,7 +122,7 @@ async fn update(request: &mut ApiRequest) -> Result<Response, ErrorResponse> {
     }
     require_write(request).await?;
     let accessor = parse_accessor(request, &request.tail)?;
-    save(request, AclCommand::UpdateToken(token_draft(request, &fields, accessor, expires_at)?)).await
+    save(request, AclSet::Update(token_draft(request, &fields, accessor, expires_at)?)).await
 }
 
 /// Creates a token with everything that another one has, except the IDs.
@@ -134,42 +130,13 @@ async fn clone(request: &mut ApiRequest, accessor: &str) -> Result<Response, Err
     let fields = read_body(request, "Token", &TOKEN).await?;
     require_write(request).await?;
     let accessor = parse_accessor(request, accessor)?;
-    let query = Query::Acl(AclQuery::Token { accessor });
-    let reply = request.backend.read(query, Default::default()).await?;
-    let Answer::AclTokens(tokens) = &reply.answer else { return Err(Error::WrongAnswerType.into()) };
-    let Some(original) = tokens.first() else { return Err(agent_backend::Error::AclNotFound.into()) };
-    let of = &original.token.fields;
-    let description = match fields.text("Description") {
-        text if text.is_empty() => of.description.clone(),
-        text => text,
-    };
-    let ids = |links: &[AclLink]| links.iter().map(|link| AclReference::Id(link.id)).collect();
-    let grants = AclDraft {
-        description,
-        policies: ids(&original.policies),
-        service_identities: of.grants.service_identities.clone(),
-        node_identities: of.grants.node_identities.clone(),
-    };
-    let draft = AclTokenDraft {
-        accessor: Uuid::new_v4(),
-        spelling: String::new(),
-        secret: Uuid::new_v4().to_string().into(),
-        grants,
-        roles: ids(&original.roles),
-        is_local: of.is_local,
-        ttl: 0,
-        expires_at: of.expires_at,
-    };
-    save(request, AclCommand::CreateToken(draft)).await
+    let draft = request.backend.draft_of_clone(accessor, fields.text("Description")).await?;
+    save(request, AclSet::Create(draft)).await
 }
 
 /// The token that the request was sent with. None for the anonymous one.
 async fn own_token(request: &ApiRequest) -> Result<Option<AclTokenRow>, ErrorResponse> {
-    let query = Query::Acl(AclQuery::TokenWithSecret { secret: (&*request.token()).into() });
-    match request.backend.read(query, Default::default()).await?.answer {
-        Answer::AclTokens(mut tokens) => Ok(tokens.pop()),
-        _ => Err(Error::WrongAnswerType.into()),
-    }
+    Ok(request.backend.call(TokenRead::Secret((&*request.token()).into()), ReadOptions::default()).await?.answer)
 }
 
 fn parse_accessor(request: &ApiRequest, text: &str) -> Result<Uuid, Error> {
@@ -215,11 +182,8 @@ fn token_draft(
     })
 }
 
-async fn save(request: &ApiRequest, command: AclCommand) -> Result<Response, ErrorResponse> {
-    match write(request, command).await? {
-        AclOutcome::Token(row) => response::json(request, &with_secret(&row)),
-        _ => Err(Error::WrongAnswerType.into()),
-    }
+async fn save(request: &ApiRequest, write: AclSet<AclTokenDraft>) -> Result<Response, ErrorResponse> {
+    response::json(request, &with_secret(&request.backend.apply(write).await?))
 }
 
 /// The servers hide the secret from those who may only read.

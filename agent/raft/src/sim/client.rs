@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_store::command::{Command, KvCommand, LockFields, NodeFields, Registration, SessionCommand, SessionFields};
-use agent_store::query::{Answer, Query};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
@@ -154,8 +153,8 @@ impl Client {
 
 /// Returns modify index and value of a key on this server.
 fn seen(raft: &Raft, key: &str) -> (u64, Vec<u8>) {
-    match raft.store().query(&Query::KvGet { key: key.to_owned() }).1 {
-        Answer::KvPair(Some(pair)) => (pair.modify_index, pair.value.to_vec()),
-        _ => (0, Vec::new()),
+    match raft.store().kv_entry(key) {
+        Some(pair) => (pair.modify_index, pair.value.to_vec()),
+        None => (0, Vec::new()),
     }
 }

@@ -1,63 +1,72 @@
-//! Answers of the queries that administer access control.
+//! Reads of tokens, policies and roles. Lists are ordered by ID.
+
+use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::{Acl, related};
+use super::related;
+use crate::Store;
 use crate::name::fold;
-use crate::query::{AclQuery, Answer};
-use crate::record::{AclRoleRow, AclTokenRow};
+use crate::record::{AclIdentity, AclPolicy, AclRoleRow, AclTokenRow, Secret};
 
-impl Acl {
-    pub(crate) fn query(&self, query: &AclQuery) -> Answer {
-        let token = |id: Uuid| self.tokens.get(&id).map(|token| self.token_row(token));
-        match query {
-            AclQuery::Tokens { policy, role } => Answer::AclTokens(self.token_rows(*policy, *role)),
-            AclQuery::Token { accessor } => Answer::AclTokens(token(*accessor).into_iter().collect()),
-            AclQuery::TokenWithSecret { secret } => {
-                let found = self.with_secret(secret).map(|token| self.token_row(token));
-                Answer::AclTokens(found.into_iter().collect())
-            }
-            AclQuery::ExpiringTokens { until } => {
-                let expiring = self.expiring.iter().take_while(|(at, _)| at <= until);
-                Answer::AclTokens(expiring.filter_map(|(_, id)| token(*id)).collect())
-            }
-            AclQuery::Policies => Answer::AclPolicies(self.policies.values().cloned().collect()),
-            AclQuery::Policy { id } => Answer::AclPolicies(self.policies.get(id).cloned().into_iter().collect()),
-            AclQuery::PolicyNamed { name } => {
-                let found = self.policy_names.get(&*fold(name)).and_then(|id| self.policies.get(id));
-                Answer::AclPolicies(found.cloned().into_iter().collect())
-            }
-            AclQuery::Roles { policy } => Answer::AclRoles(self.role_rows(*policy)),
-            AclQuery::Role { id } => {
-                Answer::AclRoles(self.roles.get(id).map(|role| self.role_row(role)).into_iter().collect())
-            }
-            AclQuery::RoleNamed { name } => {
-                let found = self.role_names.get(&*fold(name)).and_then(|id| self.roles.get(id));
-                Answer::AclRoles(found.map(|role| self.role_row(role)).into_iter().collect())
-            }
-        }
+impl Store {
+    /// The token with this secret, and what it may do in the datacenter.
+    pub fn acl_identity(&self, secret: &Secret, datacenter: &str) -> Option<Arc<AclIdentity>> {
+        self.acl.identity(secret, datacenter).map(Arc::new)
     }
 
-    fn token_rows(&self, policy: Option<Uuid>, role: Option<Uuid>) -> Vec<AclTokenRow> {
-        let with = |pairs, id| related(pairs, id).filter_map(|id| self.tokens.get(&id));
+    pub fn acl_token(&self, accessor: Uuid) -> Option<AclTokenRow> {
+        self.acl.tokens.get(&accessor).map(|token| self.acl.token_row(token))
+    }
+
+    pub fn acl_token_with_secret(&self, secret: &Secret) -> Option<AclTokenRow> {
+        self.acl.with_secret(secret).map(|token| self.acl.token_row(token))
+    }
+
+    /// The tokens with this policy and this role. None: with any.
+    pub fn acl_tokens(&self, policy: Option<Uuid>, role: Option<Uuid>) -> Vec<AclTokenRow> {
+        let acl = &self.acl;
         match (policy, role) {
-            (None, None) => self.tokens.values().map(|token| self.token_row(token)).collect(),
-            (Some(policy), None) => with(&self.policy_tokens, policy).map(|token| self.token_row(token)).collect(),
+            (None, None) => acl.tokens.values().map(|token| acl.token_row(token)).collect(),
+            (Some(policy), None) => related(&acl.policy_tokens, policy).filter_map(|id| self.acl_token(id)).collect(),
             (policy, Some(role)) => {
-                let tokens = with(&self.role_tokens, role);
-                let has_policy = |id: Uuid| policy.is_none_or(|policy| self.policy_tokens.contains(&(policy, id)));
-                tokens.filter(|token| has_policy(token.fields.accessor)).map(|token| self.token_row(token)).collect()
+                let has_policy = |id: &Uuid| policy.is_none_or(|policy| acl.policy_tokens.contains(&(policy, *id)));
+                related(&acl.role_tokens, role).filter(has_policy).filter_map(|id| self.acl_token(id)).collect()
             }
         }
     }
 
-    fn role_rows(&self, policy: Option<Uuid>) -> Vec<AclRoleRow> {
+    /// The tokens that expire until this time, in microseconds, first the earliest.
+    pub fn expiring_acl_tokens(&self, until: i64) -> Vec<AclTokenRow> {
+        let expiring = self.acl.expiring.iter().take_while(|(at, _)| *at <= until);
+        expiring.filter_map(|(_, id)| self.acl_token(*id)).collect()
+    }
+
+    pub fn acl_policy(&self, id: Uuid) -> Option<Arc<AclPolicy>> {
+        self.acl.policies.get(&id).cloned()
+    }
+
+    pub fn acl_policy_named(&self, name: &str) -> Option<Arc<AclPolicy>> {
+        self.acl_policy(*self.acl.policy_names.get(&*fold(name))?)
+    }
+
+    pub fn acl_policies(&self) -> Vec<Arc<AclPolicy>> {
+        self.acl.policies.values().cloned().collect()
+    }
+
+    pub fn acl_role(&self, id: Uuid) -> Option<AclRoleRow> {
+        self.acl.roles.get(&id).map(|role| self.acl.role_row(role))
+    }
+
+    pub fn acl_role_named(&self, name: &str) -> Option<AclRoleRow> {
+        self.acl_role(*self.acl.role_names.get(&*fold(name))?)
+    }
+
+    /// The roles with this policy. None: all.
+    pub fn acl_roles(&self, policy: Option<Uuid>) -> Vec<AclRoleRow> {
         match policy {
-            None => self.roles.values().map(|role| self.role_row(role)).collect(),
-            Some(policy) => {
-                let roles = related(&self.policy_roles, policy).filter_map(|id| self.roles.get(&id));
-                roles.map(|role| self.role_row(role)).collect()
-            }
+            None => self.acl.roles.values().map(|role| self.acl.role_row(role)).collect(),
+            Some(policy) => related(&self.acl.policy_roles, policy).filter_map(|id| self.acl_role(id)).collect(),
         }
     }
 }

@@ -7,7 +7,8 @@ use super::super::command::{
     AclBuiltin, AclCommand, AclDraft, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft,
     NodeIdentity, ServiceIdentity,
 };
-use super::super::query::{AclIdentity, AclQuery, AclTokenRow};
+use super::super::query::{AclIdentity, AclTokenRow};
+use super::reads::Read;
 use super::*;
 
 const HOUR: i64 = 3_600 * 1_000_000_000;
@@ -69,11 +70,11 @@ fn cluster() -> Replica {
 #[track_caller]
 fn refused(command: AclCommand, expected: &str) {
     let mut replica = cluster();
-    let before = replica.store.query(&Query::Acl(AclQuery::Tokens { policy: None, role: None }));
+    let before = (replica.store.index_of(&Topic::Acl), replica.store.acl_tokens(None, None));
     let (outcome, changes) = replica.apply(command.into());
     assert_eq!(outcome, Outcome::Refused(expected.to_owned()));
     assert!(changes.is_empty());
-    assert_eq!(replica.store.query(&Query::Acl(AclQuery::Tokens { policy: None, role: None })), before);
+    assert_eq!((replica.store.index_of(&Topic::Acl), replica.store.acl_tokens(None, None)), before);
 }
 
 #[test]
@@ -152,8 +153,7 @@ fn changes_that_a_token_or_policy_does_not_permit_are_refused() {
 }
 
 fn identity(replica: &Replica, secret: &str, datacenter: &str) -> Option<AclIdentity> {
-    let query = Query::AclIdentity { secret: secret.into(), datacenter: datacenter.to_owned() };
-    let Answer::AclIdentity(identity) = replica.answer(&query) else { panic!("no identity") };
+    let identity = replica.store.acl_identity(&secret.into(), datacenter);
     identity.map(|identity| AclIdentity::clone(&identity))
 }
 
@@ -170,9 +170,7 @@ fn a_token_has_the_rules_of_its_policies_and_roles_in_its_datacenter() {
     replica.apply(AclCommand::DeletePolicy { id: id(2) }.into());
     assert_eq!(rules(&replica, "dc1"), Vec::<String>::new());
     replica.apply(AclCommand::DeleteRole { id: id(1) }.into());
-    let Answer::AclTokens(tokens) = replica.answer(&Query::Acl(AclQuery::Token { accessor: id(1) })) else {
-        panic!("no tokens")
-    };
+    let tokens = Vec::from_iter(replica.store.acl_token(id(1)));
     let names = |row: &AclTokenRow| (row.policies.len(), row.roles.len());
     assert_eq!(tokens.iter().map(names).collect::<Vec<_>>(), [(1, 0)]);
     replica.apply(AclCommand::DeleteToken { accessor: id(1) }.into());
@@ -186,7 +184,7 @@ fn only_expired_tokens_are_removed_by_expiration() {
     assert!(replica.apply(expire()).1.is_empty());
     replica.index += 2 * 3_600_000;
     let until = i64::MAX;
-    let Answer::AclTokens(found) = replica.answer(&Query::Acl(AclQuery::ExpiringTokens { until })) else { panic!() };
+    let found = replica.store.expiring_acl_tokens(until);
     assert_eq!(found.len(), 1);
     assert!(!replica.apply(expire()).1.is_empty());
     assert_eq!(identity(&replica, &secret(1), "dc1"), None);
@@ -222,8 +220,7 @@ fn the_first_token_is_created_once_unless_its_index_is_known() {
 fn secrets_are_not_shown_for_debugging() {
     let mut replica = cluster();
     let (outcome, _) = replica.apply(AclCommand::CreateToken(token(2, &[], &[])).into());
-    let query = Query::AclIdentity { secret: secret(2).into(), datacenter: String::new() };
-    let shown = format!("{:?} {outcome:?} {query:?} {:?}", replica.store, AclCommand::CreateToken(token(2, &[], &[])));
+    let shown = format!("{:?} {outcome:?} {:?}", replica.store, AclCommand::CreateToken(token(2, &[], &[])));
     assert!(shown.contains(&id(2).to_string()) && !shown.contains(&secret(2)));
 }
 
@@ -274,28 +271,31 @@ pub(super) fn command() -> impl Strategy<Value = Command> {
     .prop_map(Command::from)
 }
 
-/// Every query over the names and IDs of [`command`].
-pub(super) fn queries() -> Vec<Query> {
-    let mut queries = vec![
-        AclQuery::Policies,
-        AclQuery::Roles { policy: None },
-        AclQuery::Tokens { policy: None, role: None },
-        AclQuery::ExpiringTokens { until: i64::MAX },
+/// Every read over the names and IDs of [`command`].
+pub(super) fn reads() -> Vec<Read> {
+    let tokens = |policy, role| Read::new(Topic::Acl, move |store| store.acl_tokens(policy, role));
+    let mut reads = vec![
+        Read::new(Topic::Acl, Store::acl_policies),
+        Read::new(Topic::Acl, |store| store.acl_roles(None)),
+        Read::new(Topic::Acl, |store| store.expiring_acl_tokens(i64::MAX)),
+        tokens(None, None),
     ];
     for id in IDS {
-        queries.extend([
-            AclQuery::Policy { id },
-            AclQuery::Role { id },
-            AclQuery::Roles { policy: Some(id) },
-            AclQuery::Token { accessor: id },
-            AclQuery::Tokens { policy: Some(id), role: None },
-            AclQuery::Tokens { policy: None, role: Some(id) },
-            AclQuery::Tokens { policy: Some(id), role: Some(id) },
+        reads.extend([
+            Read::new(Topic::Acl, move |store| store.acl_policy(id)),
+            Read::new(Topic::Acl, move |store| store.acl_role(id)),
+            Read::new(Topic::Acl, move |store| store.acl_roles(Some(id))),
+            Read::new(Topic::Acl, move |store| store.acl_token(id)),
+            tokens(Some(id), None),
+            tokens(None, Some(id)),
+            tokens(Some(id), Some(id)),
         ]);
     }
-    for name in NAMES.map(str::to_owned) {
-        queries.extend([AclQuery::PolicyNamed { name: name.clone() }, AclQuery::RoleNamed { name }]);
+    for name in NAMES {
+        reads.push(Read::new(Topic::Acl, move |store| store.acl_policy_named(name)));
+        reads.push(Read::new(Topic::Acl, move |store| store.acl_role_named(name)));
     }
-    let identity = |number| Query::AclIdentity { secret: secret(number).into(), datacenter: "dc1".to_owned() };
-    queries.into_iter().map(Query::Acl).chain((1..4).map(identity)).collect()
+    let identity = |number| Read::new(Topic::Acl, move |store| store.acl_identity(&secret(number).into(), "dc1"));
+    reads.extend((1..4).map(identity));
+    reads
 }

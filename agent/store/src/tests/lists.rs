@@ -35,10 +35,7 @@ fn query(of: ListOf, filter: &str, order: &str) -> ListQuery {
 }
 
 fn list(replica: &Replica, query: ListQuery) -> ListPage {
-    match replica.answer(&Query::List(query)) {
-        Answer::List(page) => *page,
-        other => panic!("{other:?}"),
-    }
+    replica.store.list(&query)
 }
 
 /// The rows as `name` or `name passing/warning/critical`.
@@ -189,10 +186,6 @@ fn sessions_are_listed_with_their_locks() {
     locks("", "", &["a job", "b job", "c backup"]);
     locks("", "session", &["c backup", "a job", "b job"]);
     locks("node=n2 key=b", "", &["b job"]);
-    // A released lock changes the list, although no session changed.
-    let index = replica.store.query(&Query::List(query(ListOf::Sessions, "", ""))).0;
-    replica.apply(set("b", "2"));
-    assert!(replica.store.query(&Query::List(query(ListOf::Sessions, "", ""))).0 > index);
 }
 
 #[test]

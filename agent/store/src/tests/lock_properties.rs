@@ -101,7 +101,7 @@ fn log() -> impl Strategy<Value = Vec<Command>> {
 
 /// The lock index and the holder of each key.
 fn locks(replica: &Replica) -> BTreeMap<String, (u64, Option<Uuid>)> {
-    let Answer::KvPairs(entries) = replica.answer(&kv_list("")) else { panic!("not keys") };
+    let entries = replica.store.kv_entries("");
     entries.iter().map(|entry| (entry.key.clone(), (entry.lock_index, entry.session))).collect()
 }
 

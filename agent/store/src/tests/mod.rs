@@ -9,6 +9,7 @@ mod lock_properties;
 mod node_meta;
 mod prepared_queries;
 mod properties;
+mod reads;
 mod scenarios;
 mod sessions;
 mod transactions;
@@ -16,8 +17,7 @@ mod transactions;
 use shared_time::WallTime;
 
 use super::command::{CheckFields, CheckStatus, Command, KvCommand, NodeFields, Registration, ServiceFields};
-use super::query::{Answer, Query};
-use super::{Changes, Outcome, Store};
+use super::{Changes, Outcome, Store, Topic};
 
 fn set(key: &str, value: &str) -> Command {
     Command::Kv(KvCommand::Set { key: key.to_owned(), value: value.to_owned().into(), flags: 0 })
@@ -73,20 +73,4 @@ impl Replica {
     fn register(&mut self, registration: Registration) -> Outcome {
         self.apply(registration.into()).0
     }
-
-    fn answer(&self, query: &Query) -> Answer {
-        self.store.query(query).1
-    }
-}
-
-fn kv_get(key: &str) -> Query {
-    Query::KvGet { key: key.to_owned() }
-}
-
-fn kv_list(prefix: &str) -> Query {
-    Query::KvList { prefix: prefix.to_owned() }
-}
-
-fn kv_keys(prefix: &str, separator: &str) -> Query {
-    Query::KvKeys { prefix: prefix.to_owned(), separator: separator.to_owned() }
 }

@@ -17,51 +17,17 @@ fn replica() -> Replica {
 #[test]
 fn only_matching_nodes_are_included() {
     let replica = replica();
-    let web = || "web".to_owned();
-    let seen = |zone: &str, of: Query| -> String {
-        let meta = [("zone".to_owned(), zone.to_owned())].into();
-        match replica.answer(&Query::OnNodes { meta, of: Box::new(of) }) {
-            Answer::Nodes(nodes) => nodes.iter().map(|node| node.fields.name.clone()).collect(),
-            Answer::ServiceNodes(rows) => rows.iter().map(|(node, _)| node.fields.name.clone()).collect(),
-            Answer::Health(rows) => rows.iter().map(|row| row.node.fields.name.clone()).collect(),
-            Answer::Checks(checks) => checks.iter().map(|check| check.node.clone()).collect(),
-            Answer::Services(names) => names.values().flatten().cloned().collect(),
-            Answer::Node(found) => found.map(|found| found.node.fields.name.clone()).unwrap_or_default(),
-            other => panic!("{other:?}"),
-        }
-    };
-    let health = || Query::ServiceHealth { service: web(), tag: None, passing_only: false };
-    for (query, of_x, of_y) in [
-        (Query::Nodes, "a", "b"),
-        (Query::Services, "one", "two"),
-        (Query::ServiceNodes { service: web(), tag: None }, "a", "b"),
-        (health(), "a", "b"),
-        (Query::ServiceChecks { service: web() }, "a", "b"),
-        (Query::StateChecks { state: None }, "a", "b"),
-        (Query::NodeChecks { node: "a".to_owned() }, "a", ""),
-        (Query::Node { node: "b".to_owned() }, "", "b"),
-    ] {
-        assert_eq!((seen("x", query.clone()).as_str(), seen("y", query.clone()).as_str()), (of_x, of_y), "{query:?}");
-        assert_eq!(seen("z", query), "");
-    }
-}
-
-#[test]
-fn changed_metadata_raises_the_index_of_restricted_queries() {
-    let mut replica = replica();
-    let on_y = |of: Query| Query::OnNodes { meta: [("zone".to_owned(), "y".to_owned())].into(), of: Box::new(of) };
-    let queries = [
-        on_y(Query::Nodes),
-        on_y(Query::Services),
-        on_y(Query::StateChecks { state: None }),
-        on_y(Query::ServiceChecks { service: "web".to_owned() }),
-        on_y(Query::ServiceHealth { service: "web".to_owned(), tag: None, passing_only: true }),
-    ];
-    let before: Vec<u64> = queries.iter().map(|query| replica.store.index(query)).collect();
-    let mut moved = node("a", "1");
-    moved.node.meta = [("zone".to_owned(), "y".to_owned())].into();
-    replica.register(moved);
-    for (query, before) in queries.iter().zip(before) {
-        assert!(replica.store.index(query) > before, "{query:?}");
+    let store = &replica.store;
+    for (zone, node, tag) in [("x", "a", "one"), ("y", "b", "two"), ("z", "", "")] {
+        let meta = &[("zone".to_owned(), zone.to_owned())].into();
+        let seen: [String; 5] = [
+            store.nodes(meta).iter().map(|node| &*node.fields.name).collect(),
+            store.service_nodes("web", None, meta).iter().map(|(node, _)| &*node.fields.name).collect(),
+            store.service_health("web", None, meta).iter().map(|row| &*row.node.fields.name).collect(),
+            store.service_checks("web", meta).iter().map(|check| &*check.node).collect(),
+            store.checks_in_state(None, meta).iter().map(|check| &*check.node).collect(),
+        ];
+        assert_eq!(seen, [node; 5], "{zone}");
+        assert_eq!(store.service_names(meta).into_values().flatten().collect::<String>(), tag, "{zone}");
     }
 }

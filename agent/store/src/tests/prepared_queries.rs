@@ -20,9 +20,8 @@ fn create(fields: PreparedQueryFields) -> Command {
 
 #[track_caller]
 fn check_resolved(replica: &Replica, asked: &str, expected: Option<u128>) {
-    let asked = Query::ResolvePreparedQuery { id_or_name: asked.to_owned() };
-    let Answer::PreparedQueries(found) = replica.answer(&asked) else { panic!("not queries") };
-    assert_eq!(found.first().map(|query| query.fields.id.as_u128()), expected, "{asked:?}");
+    let found = replica.store.resolve_prepared_query(asked);
+    assert_eq!(found.map(|query| query.fields.id.as_u128()), expected, "{asked:?}");
 }
 
 #[test]
@@ -64,7 +63,7 @@ fn names_are_unique_and_only_existing_queries_are_changed() {
     check_outcome(replica, Delete { id: Uuid::from_u128(9) }, unknown);
     check_outcome(replica, Update(Box::new(query(1, "renamed"))), "");
     check_outcome(replica, Create(Box::new(query(2, "web"))), "");
-    let Answer::PreparedQueries(found) = replica.answer(&Query::PreparedQueries) else { panic!("not queries") };
+    let found = replica.store.prepared_queries();
     let indexes: Vec<_> = found.iter().map(|query| (query.create_index, query.modify_index)).collect();
     assert_eq!(indexes, [(5, 12), (13, 13), (8, 8)]);
 }

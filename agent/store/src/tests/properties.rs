@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::super::Topic;
 use super::super::command::{AutopilotCommand, AutopilotFields, Deregistration};
+use super::reads::*;
 use super::*;
+use crate::fold_name;
 
 const NAMES: [&str; 4] = ["a", "A", "b", "c"];
 const SERVICES: [&str; 3] = ["web", "Web", "db"];
@@ -88,74 +89,51 @@ fn log() -> impl Strategy<Value = Vec<Command>> {
     prop::collection::vec(command, 0..40)
 }
 
-/// Every query over the names above.
-fn queries() -> Vec<Query> {
-    let mut queries = vec![Query::Nodes, Query::Services, Query::NodeHealth { node: None }, Query::Autopilot];
-    queries.extend(
-        [None, Some(CheckStatus::Passing), Some(CheckStatus::Warning), Some(CheckStatus::Critical)]
-            .map(|state| Query::StateChecks { state }),
+/// Every read over the names above.
+fn reads() -> Vec<Read> {
+    let mut reads = vec![nodes(), services(), Read::new(Topic::Catalog, Store::node_dump), autopilot()];
+    reads.extend(
+        [None, Some(CheckStatus::Passing), Some(CheckStatus::Warning), Some(CheckStatus::Critical)].map(checks_in),
     );
-    for name in NAMES.map(str::to_owned) {
-        queries.push(Query::Node { node: name.clone() });
-        queries.push(Query::NodeChecks { node: name.clone() });
-        queries.push(Query::NodeSessions { node: name.clone() });
-        queries.push(Query::NodeHealth { node: Some(name) });
+    for name in NAMES {
+        reads.push(Read::new(Topic::Node(fold_name(name)), move |store| store.node_services(name)));
+        reads.push(node_checks(name));
+        reads.push(Read::new(Topic::Sessions, move |store| store.node_sessions(name)));
+        reads.push(Read::new(Topic::NodeHealth(fold_name(name)), move |store| store.node_for_agent(name)));
     }
-    for service in SERVICES.map(str::to_owned) {
-        queries.push(Query::ServiceChecks { service: service.clone() });
-        for tag in [None, Some("x".to_owned())] {
-            queries.push(Query::ServiceNodes { service: service.clone(), tag: tag.clone() });
-            for passing_only in [false, true] {
-                queries.push(Query::ServiceHealth { service: service.clone(), tag: tag.clone(), passing_only });
-            }
+    for service in SERVICES {
+        reads.push(service_checks(service));
+        for tag in [None, Some("x")] {
+            reads.push(service_nodes(service, tag));
+            reads.extend([false, true].map(|passing_only| service_health(service, tag, passing_only)));
         }
     }
-    queries.extend([Query::Sessions, Query::PreparedQueries]);
+    reads.push(Read::new(Topic::Sessions, Store::sessions));
+    reads.push(Read::new(Topic::PreparedQueries, Store::prepared_queries));
     for id in lock_properties::IDS {
-        queries.extend([Query::Session { id }, Query::PreparedQuery { id }]);
+        reads.push(Read::new(Topic::Session(id), move |store| store.session(id)));
+        reads.push(Read::new(Topic::PreparedQueries, move |store| store.prepared_query(id)));
     }
-    queries.extend(["", "a", "ab"].map(|name| Query::ResolvePreparedQuery { id_or_name: name.to_owned() }));
-    queries.extend(AT.map(|address| Query::AtAddress { address: address.into() }));
-    // Without metadata, so that every node is included.
-    let narrowed = [Query::Nodes, Query::Services, Query::StateChecks { state: None }]
-        .map(|of| Query::OnNodes { meta: [].into(), of: Box::new(of) });
-    queries.extend(narrowed);
-    queries.extend(acl::queries());
+    let resolve = |name| Read::new(Topic::PreparedQueries, move |store| store.resolve_prepared_query(name));
+    reads.extend(["", "a", "ab"].map(resolve));
+    reads.extend(AT.map(|address| Read::new(Topic::Catalog, move |store| store.at_address(address.into()))));
+    // The topic of these when metadata restricts them. Without any, so that every node is included.
+    reads.push(Read::new(Topic::Catalog, |store| store.service_names(ANY_NODE)));
+    reads.push(Read::new(Topic::Catalog, |store| store.checks_in_state(None, ANY_NODE)));
+    reads.extend(acl::reads());
     for key in KEYS {
-        queries.extend([kv_get(key), kv_list(key), kv_keys(key, "/")]);
+        reads.extend([kv_get(key), kv_list(key), kv_keys(key, "/")]);
     }
-    queries
+    reads
 }
 
-/// Whether a watch of the query's topic is notified.
-fn notifies(changes: &Changes, query: &Query) -> bool {
-    match Topic::from(query) {
+/// Whether a watch of the read's topic is notified.
+fn notifies(changes: &Changes, read: &Read) -> bool {
+    match &read.topic {
         Topic::KvPrefix(prefix) => {
-            changes.topics.iter().any(|topic| matches!(topic, Topic::KvKey(key) if key.starts_with(&prefix)))
+            changes.topics.iter().any(|topic| matches!(topic, Topic::KvKey(key) if key.starts_with(prefix)))
         }
-        topic => changes.topics.contains(&topic),
-    }
-}
-
-fn is_empty(answer: &Answer) -> bool {
-    match answer {
-        Answer::Node(node) => node.is_none(),
-        Answer::KvPair(pair) => pair.is_none(),
-        Answer::KvPairs(pairs) => pairs.is_empty(),
-        Answer::KvKeys(keys) => keys.is_empty(),
-        Answer::Checks(checks) => checks.is_empty(),
-        Answer::NodeHealth(nodes) => nodes.is_empty(),
-        Answer::ServiceNodes(nodes) => nodes.is_empty(),
-        Answer::Health(health) => health.is_empty(),
-        Answer::Autopilot(entry) => entry.is_none(),
-        Answer::Sessions(sessions) => sessions.is_empty(),
-        Answer::PreparedQueries(queries) => queries.is_empty(),
-        Answer::AclIdentity(identity) => identity.is_none(),
-        Answer::AclTokens(tokens) => tokens.is_empty(),
-        Answer::AclPolicies(policies) => policies.is_empty(),
-        Answer::AclRoles(roles) => roles.is_empty(),
-        Answer::Txn(outcome) => outcome.as_ref().is_ok_and(Vec::is_empty),
-        Answer::Nodes(_) | Answer::Services(_) | Answer::List(_) => false,
+        topic => changes.topics.contains(topic),
     }
 }
 
@@ -171,21 +149,20 @@ proptest! {
     #[test]
     fn a_changed_answer_notifies_its_watches(log in log()) {
         let mut replica = Replica::at(2);
-        let queries = queries();
+        let queries = reads();
         for command in log {
-            let before: Vec<_> = queries.iter().map(|query| replica.store.query(query)).collect();
+            let before: Vec<_> = queries.iter().map(|query| query.of(&replica.store)).collect();
             let (_, changes) = replica.apply(command.clone());
             for (query, (old_index, old)) in queries.iter().zip(before) {
-                let (index, answer) = replica.store.query(query);
-                prop_assert_eq!(replica.store.index(query), index);
+                let (index, answer) = query.of(&replica.store);
                 prop_assert!(index >= old_index, "{query:?} goes back from {old_index} to {index} by {command:?}");
-                if answer != old {
+                if !answer.equals(&*old) {
                     prop_assert_eq!(index, replica.index, "{:?} changed by {:?}", query, command);
                     prop_assert!(notifies(&changes, query), "{query:?} not notified by {command:?}: {changes:?}");
                 }
                 if notifies(&changes, query) {
                     prop_assert_eq!(index, replica.index, "{:?} notified by {:?} without a change", query, command);
-                } else if !is_empty(&answer) {
+                } else if answer.count() > 0 || matches!(query.topic, Topic::Nodes | Topic::Services) {
                     prop_assert_eq!(index, old_index, "{:?} moved by {:?}", query, command);
                 }
                 if changes.is_empty() {
@@ -241,8 +218,9 @@ proptest! {
             prop_assert_eq!(replica.apply(command.clone()), other.apply(command));
         }
         prop_assert_eq!(snapshot(&replica.store), snapshot(&other.store));
-        for query in queries() {
-            prop_assert_eq!(replica.store.query(&query), other.store.query(&query));
+        for read in reads() {
+            let ((index, rows), (other_index, other_rows)) = (read.of(&replica.store), read.of(&other.store));
+            prop_assert!(index == other_index && rows.equals(&*other_rows), "{read:?}: {rows:?}, {other_rows:?}");
         }
     }
 
@@ -251,13 +229,13 @@ proptest! {
         let mut replica = Replica::at(2);
         for command in log {
             replica.apply(command);
-            let Answer::NodeHealth(all) = replica.answer(&Query::NodeHealth { node: None }) else { panic!("no nodes") };
+            let all = replica.store.node_dump();
             for address in AT.map(std::net::IpAddr::from) {
                 let node = all.iter().find(|row| row.node.ip() == Some(address)).map(|row| (&row.node, None));
                 let services = all.iter().flat_map(|row| row.services.iter().map(|service| (&row.node, Some(service))));
                 let mut services = services.filter(|(_, service)| service.and_then(|s| s.ip()) == Some(address));
                 let expected = node.or_else(|| services.next());
-                let Answer::Node(found) = replica.answer(&Query::AtAddress { address }) else { panic!("no node") };
+                let found = replica.store.at_address(address);
                 prop_assert_eq!(found.as_ref().map(|found| (&found.node, found.services.first())), expected);
             }
         }

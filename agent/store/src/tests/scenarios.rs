@@ -1,44 +1,24 @@
 //! Scenarios with the answers and indexes that Consul 1.8.7 gave, except where a comment says otherwise.
 
 use super::super::command::{AutopilotCommand, AutopilotFields, Deregistration, Outcome};
+use super::reads::*;
 use super::*;
 
 /// Checks the index of an answer and the number of its rows.
 #[track_caller]
-fn check_answer(replica: &Replica, query: &Query, index: u64, len: usize) {
-    let (seen, answer) = replica.store.query(query);
-    let seen_len = match &answer {
-        Answer::KvPair(pair) => usize::from(pair.is_some()),
-        Answer::KvPairs(pairs) => pairs.len(),
-        Answer::KvKeys(keys) => keys.len(),
-        Answer::Nodes(nodes) => nodes.len(),
-        Answer::Node(node) => usize::from(node.is_some()),
-        Answer::Services(names) => names.len(),
-        Answer::ServiceNodes(nodes) => nodes.len(),
-        Answer::Checks(checks) => checks.len(),
-        Answer::Health(health) => health.len(),
-        Answer::NodeHealth(nodes) => nodes.len(),
-        Answer::Autopilot(entry) => usize::from(entry.is_some()),
-        Answer::Sessions(sessions) => sessions.len(),
-        Answer::PreparedQueries(queries) => queries.len(),
-        Answer::Txn(outcome) => outcome.as_ref().map_or(0, Vec::len),
-        Answer::List(page) => page.matched as usize,
-        Answer::AclIdentity(identity) => usize::from(identity.is_some()),
-        Answer::AclTokens(tokens) => tokens.len(),
-        Answer::AclPolicies(policies) => policies.len(),
-        Answer::AclRoles(roles) => roles.len(),
-    };
-    assert_eq!((seen, seen_len), (index, len), "{query:?}: {answer:?}");
+fn check_answer(replica: &Replica, read: &Read, index: u64, len: usize) {
+    let (seen, rows) = read.of(&replica.store);
+    assert_eq!((seen, rows.count()), (index, len), "{read:?}: {rows:?}");
 }
 
 #[test]
 fn a_table_that_was_never_written_has_index_1() {
     let replica = Replica::default();
-    for query in [kv_get("a"), kv_list(""), kv_keys("a", "/"), Query::Nodes, Query::Services] {
+    for query in [kv_get("a"), kv_list(""), kv_keys("a", "/"), nodes(), services()] {
         check_answer(&replica, &query, 1, 0);
     }
-    check_answer(&replica, &Query::StateChecks { state: None }, 1, 0);
-    check_answer(&replica, &Query::ServiceHealth { service: "x".into(), tag: None, passing_only: false }, 1, 0);
+    check_answer(&replica, &checks_in(None), 1, 0);
+    check_answer(&replica, &service_health("x", None, false), 1, 0);
 }
 
 #[test]
@@ -59,7 +39,7 @@ fn a_key_has_its_own_index_and_an_absent_key_the_tables() {
     check_answer(&replica, &kv_get("a/y"), 14, 1);
     check_answer(&replica, &kv_get("zz"), 14, 0);
     replica.apply(Command::Kv(KvCommand::Set { key: "a/y".into(), value: b"1"[..].into(), flags: 3 }));
-    let Answer::KvPair(Some(entry)) = replica.answer(&kv_get("a/y")) else { panic!("the key is there") };
+    let entry = replica.store.kv_entry("a/y").expect("the key is there");
     assert_eq!((entry.create_index, entry.modify_index, entry.flags), (14, 16, 3));
 }
 
@@ -111,7 +91,8 @@ fn check_keys(prefix: &str, separator: &str, index: u64, expected: &[&str]) {
     for key in ["a/x", "a/y", "a/y/", "c/d/e", "c/f", "c"] {
         replica.apply(set(key, "1"));
     }
-    let (seen, Answer::KvKeys(keys)) = replica.store.query(&kv_keys(prefix, separator)) else { panic!("not keys") };
+    let seen = replica.store.index_of(&Topic::KvPrefix(prefix.to_owned()));
+    let keys = replica.store.kv_keys(prefix, separator, |_| true);
     assert_eq!((seen, keys.iter().map(String::as_str).collect::<Vec<_>>()), (index, expected.to_vec()));
 }
 
@@ -183,14 +164,13 @@ fn the_number_of_tombstones_is_limited() {
     check_answer(&replica, &kv_list("t/1399"), replica.index - 1, 0);
 }
 
-fn web_queries() -> [Query; 5] {
-    let web = || "web".to_owned();
+fn web_queries() -> [Read; 5] {
     [
-        Query::ServiceNodes { service: web(), tag: None },
-        Query::ServiceHealth { service: web(), tag: None, passing_only: false },
-        Query::ServiceHealth { service: web(), tag: None, passing_only: true },
-        Query::ServiceChecks { service: web() },
-        Query::Services,
+        service_nodes("web", None),
+        service_health("web", None, false),
+        service_health("web", None, true),
+        service_checks("web"),
+        services(),
     ]
 }
 
@@ -227,18 +207,18 @@ fn a_service_has_its_own_indexes() {
     // 17: another node does not matter.
     replica.apply(only(node("n3", "3")));
     check_web(&replica, [(16, 1), (16, 1), (16, 0), (13, 1), (11, 2)]);
-    check_answer(&replica, &Query::ServiceNodes { service: "consul".into(), tag: None }, 10, 1);
-    check_answer(&replica, &Query::Nodes, 17, 3);
+    check_answer(&replica, &service_nodes("consul", None), 10, 1);
+    check_answer(&replica, &nodes(), 17, 3);
     // 18: the last instance is removed with its check.
     let gone = Deregistration::Service { node: "N2".into(), service_id: "WEB".into() };
     replica.apply(Command::Deregister(gone));
     check_web(&replica, [(18, 0), (18, 0), (18, 0), (18, 0), (18, 1)]);
-    check_answer(&replica, &Query::NodeChecks { node: "n2".into() }, 18, 1);
+    check_answer(&replica, &node_checks("n2"), 18, 1);
     replica.apply(Command::Deregister(Deregistration::Node { node: "n2".into() }));
-    check_answer(&replica, &Query::NodeChecks { node: "n2".into() }, 19, 0);
-    check_answer(&replica, &Query::StateChecks { state: Some(CheckStatus::Passing) }, 19, 0);
-    check_answer(&replica, &Query::StateChecks { state: Some(CheckStatus::Critical) }, 18, 0);
-    check_answer(&replica, &Query::StateChecks { state: Some(CheckStatus::Warning) }, 1, 0);
+    check_answer(&replica, &node_checks("n2"), 19, 0);
+    check_answer(&replica, &checks_in(Some(CheckStatus::Passing)), 19, 0);
+    check_answer(&replica, &checks_in(Some(CheckStatus::Critical)), 18, 0);
+    check_answer(&replica, &checks_in(Some(CheckStatus::Warning)), 1, 0);
 }
 
 #[test]
@@ -247,11 +227,11 @@ fn tags_are_matched_without_regard_to_case_and_listed_once() {
     for (id, tags) in [("w1", &["z", "b"][..]), ("w2", &["b", "Y"])] {
         replica.register(Registration { service: Some(service(id, "Web", tags)), ..node("n", "1") });
     }
-    let tagged = |tag: &str| Query::ServiceNodes { service: "wEB".into(), tag: Some(tag.into()) };
+    let tagged = |tag| service_nodes("wEB", Some(tag));
     check_answer(&replica, &tagged("y"), 2, 1);
     check_answer(&replica, &tagged("B"), 2, 2);
     check_answer(&replica, &tagged("q"), 2, 0);
-    let Answer::Services(names) = replica.answer(&Query::Services) else { panic!("not services") };
+    let names = replica.store.service_names(ANY_NODE);
     assert_eq!(names["Web"], ["z", "b", "Y"]);
 }
 
@@ -266,7 +246,7 @@ fn with_id(name: &str, id: &str) -> Registration {
 
 #[track_caller]
 fn check_nodes(replica: &Replica, expected: &[(&str, &str, u64, u64)]) {
-    let Answer::Nodes(nodes) = replica.answer(&Query::Nodes) else { panic!("not nodes") };
+    let nodes = replica.store.nodes(ANY_NODE);
     let nodes: Vec<_> =
         nodes.iter().map(|n| (&*n.fields.name, &*n.fields.id, n.create_index, n.modify_index)).collect();
     assert_eq!(nodes, expected);
@@ -347,16 +327,16 @@ fn a_renamed_service_has_no_instances_under_its_old_name() {
     let mut replica = Replica::default();
     replica.register(Registration { service: Some(service("id", "old", &[])), ..node("n", "1") });
     replica.register(Registration { service: Some(service("id", "new", &[])), ..node("n", "1") });
-    check_answer(&replica, &Query::ServiceNodes { service: "old".into(), tag: None }, 2, 0);
-    check_answer(&replica, &Query::ServiceNodes { service: "new".into(), tag: None }, 2, 1);
-    check_answer(&replica, &Query::Services, 2, 1);
+    check_answer(&replica, &service_nodes("old", None), 2, 0);
+    check_answer(&replica, &service_nodes("new", None), 2, 1);
+    check_answer(&replica, &services(), 2, 1);
 }
 
 #[test]
 fn the_autopilot_configuration_keeps_its_create_index() {
     let fields = |quorum| AutopilotFields { min_quorum: quorum, ..AutopilotFields::default() };
     let mut replica = Replica::at(4);
-    check_answer(&replica, &Query::Autopilot, 1, 0);
+    check_answer(&replica, &autopilot(), 1, 0);
     let cas = |quorum, index| AutopilotCommand::Cas { fields: fields(quorum), index }.into();
     assert_eq!(replica.apply(cas(1, 9)).0, Outcome::Cas(false));
     assert_eq!(replica.apply(cas(1, 0)).0, Outcome::Cas(true), "5: there was no configuration");
@@ -364,8 +344,8 @@ fn the_autopilot_configuration_keeps_its_create_index() {
     assert_eq!(replica.apply(cas(2, 5)).0, Outcome::Cas(true));
     for index in [8, 9] {
         assert_eq!(replica.apply(AutopilotCommand::Set { fields: fields(2) }.into()).0, Outcome::Done);
-        check_answer(&replica, &Query::Autopilot, index, 1);
+        check_answer(&replica, &autopilot(), index, 1);
     }
-    let Answer::Autopilot(Some(entry)) = replica.answer(&Query::Autopilot) else { panic!("autopilot_fields") };
+    let entry = replica.store.autopilot().expect("a configuration");
     assert_eq!((entry.create_index, entry.modify_index, entry.fields.min_quorum), (5, 9, 2));
 }

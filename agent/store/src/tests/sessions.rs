@@ -57,7 +57,7 @@ fn with_sessions() -> Replica {
 
 /// The lock index, the session and the value of a key; `none` when it does not exist.
 fn state(replica: &Replica, key: &str) -> String {
-    let Answer::KvPair(entry) = replica.answer(&kv_get(key)) else { panic!("not a key") };
+    let entry = replica.store.kv_entry(key);
     entry.map_or_else(
         || "none".to_owned(),
         |entry| {
@@ -68,7 +68,7 @@ fn state(replica: &Replica, key: &str) -> String {
 }
 
 fn sessions(replica: &Replica) -> Vec<u128> {
-    let Answer::Sessions(found) = replica.answer(&Query::Sessions) else { panic!("not sessions") };
+    let found = replica.store.sessions();
     found.iter().map(|session| session.fields.id.as_u128()).collect()
 }
 

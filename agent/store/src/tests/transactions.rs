@@ -159,7 +159,7 @@ fn nodes_services_and_checks_are_changed_together_with_keys() {
     let replica =
         check_txn(vec![remove(service(), Some(10)), remove(Deregistration::Node { node: node() }, None)], &[]);
     // The session ended with its node, within the transaction.
-    let Answer::KvPair(Some(held)) = replica.answer(&kv_get("held")) else { panic!("the key was deleted") };
+    let held = replica.store.kv_entry("held").expect("the key was kept");
     assert_eq!((held.session, held.modify_index), (None, 14));
 }
 
@@ -186,14 +186,14 @@ fn a_transaction_without_changes_is_a_query() {
         TxnRead::Service { node: text("n"), id: text("web") },
         TxnRead::Check { node: text("n"), id: text("c") },
     ];
-    let Answer::Txn(outcome) = replica.answer(&Query::Txn(reads)) else { panic!("not a transaction") };
+    let outcome = replica.store.read_txn(&reads);
     assert_eq!(summary(&outcome), ["held \"\" 1 13", "node n 10", "service web 10", "check c 10"]);
     let reads = vec![
         TxnRead::Node { id: String::new(), name: text("x") },
         TxnRead::Service { node: text("n"), id: text("x") },
         TxnRead::Check { node: text("x"), id: text("c") },
     ];
-    let Answer::Txn(outcome) = replica.answer(&Query::Txn(reads)) else { panic!("not a transaction") };
+    let outcome = replica.store.read_txn(&reads);
     assert_eq!(
         summary(&outcome),
         [

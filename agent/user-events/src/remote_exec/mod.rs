@@ -11,12 +11,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_backend::calls::kv::KvGet;
 use agent_backend::{Backend, Consistency, ReadOptions};
 use agent_runtime::output_tail::Tail;
 use agent_runtime::subprocess::{Program, Subprocess, shell_words};
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{Command, KvCommand, LockFields, Outcome};
-use agent_store::query::{Answer, Query};
 use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -85,9 +85,9 @@ impl Settings {
     /// Reads the job from any server, and from the leader if that one does not have it yet.
     async fn job(&self, announcement: &Announcement) -> Result<Job, String> {
         for consistency in [Consistency::Stale, Consistency::Default] {
-            let query = Query::KvGet { key: announcement.job_key() };
-            let reply = self.backend.read(query, ReadOptions { consistency, ..ReadOptions::default() }).await;
-            if let Answer::KvPair(Some(entry)) = reply.map_err(|error| format!("read the job: {error}"))?.answer {
+            let call = KvGet { key: announcement.job_key() };
+            let reply = self.backend.call(call, ReadOptions { consistency, ..ReadOptions::default() }).await;
+            if let Some(entry) = reply.map_err(|error| format!("read the job: {error}"))?.answer {
                 return serde_json::from_slice(&entry.value).map_err(|error| format!("decode the job: {error}"));
             }
         }

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use agent_backend::calls::kv::KvGet;
 use agent_store::list::{ListOf, ListQuery};
-use agent_store::query::{Answer, KvEntry, Query};
+use agent_store::query::KvEntry;
 use maud::{Markup, html};
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::key_value::{self, ValueFormat};
@@ -31,10 +32,7 @@ struct Draft {
 }
 
 async fn read(request: &PageRequest, key: &str) -> Result<Option<Arc<KvEntry>>, Failure> {
-    match request.reader.read(Query::KvGet { key: key.to_owned() }).await? {
-        Answer::KvPair(entry) => Ok(entry),
-        _ => Err(Failure::WrongAnswer),
-    }
+    request.reader.read(KvGet { key: key.to_owned() }).await
 }
 
 pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
@@ -263,5 +261,5 @@ pub(super) async fn delete(request: PageRequest, key: String) -> PageResult {
 
 /// Waits until this server has the change, which the next page shows.
 async fn settle(request: &PageRequest, key: &str) {
-    request.reader.settle(Query::KvGet { key: key.to_owned() }).await;
+    request.reader.settle(KvGet { key: key.to_owned() }).await;
 }

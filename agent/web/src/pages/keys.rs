@@ -6,7 +6,6 @@ use maud::{Markup, html};
 use shared_text::{format, t};
 
 use crate::elements::{self, Column, bytes, column, folders, split_key, text};
-use crate::failure::Failure;
 use crate::links::{Links, ListAddress};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -19,9 +18,6 @@ const COLUMNS: &[Column] = &[
 pub(super) async fn page(request: PageRequest, prefix: String) -> PageResult {
     let address = request.list_address(&[]);
     let page = request.reader.list(ListOf::Keys { prefix: prefix.clone() }, &address).await?;
-    if !matches!(page.rows, ListRows::Keys(_)) {
-        return Err(Failure::WrongAnswer);
-    }
     View::new("kv", move |scene| Drawn {
         title: if prefix.is_empty() { t!("Keys").to_owned() } else { prefix.clone() },
         content: draw(scene, &prefix, &address, &page),

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use agent_store::query::{Answer, KvEntry, Query, Session};
+use agent_backend::calls::session::SessionGet;
+use agent_store::query::{KvEntry, Session};
 use agent_stream::Filter;
 use maud::{Markup, html};
 use shared_cluster::locks::{LockChange, LockChangeKind, LockLog};
@@ -47,10 +48,7 @@ pub(super) async fn load(request: &PageRequest, entry: &KvEntry) -> Result<Lock,
 }
 
 pub(super) async fn find_session(request: &PageRequest, id: Uuid) -> Result<Option<Arc<Session>>, Failure> {
-    match request.reader.read(Query::Session { id }).await? {
-        Answer::Sessions(found) => Ok(found.into_iter().next()),
-        _ => Err(Failure::WrongAnswer),
-    }
+    request.reader.read(SessionGet { id }).await
 }
 
 /// The name of a session, or its ID if it has none.

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent_acl::Resource;
+use agent_backend::calls::session::NodeSessions;
 use agent_store::command::CheckStatus;
-use agent_store::query::{Answer, Check, NodeHealth, Query, Service, Session};
+use agent_store::query::{Check, NodeHealth, Service, Session};
 use maud::{Markup, html};
 use shared_cluster::member;
 use shared_text::{format, t};
@@ -22,11 +23,8 @@ use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 const SESSIONS_MAX: usize = 20;
 
 pub(super) async fn page(request: &PageRequest, node: Node) -> PageResult {
-    let sessions = match request.reader.read(Query::NodeSessions { node: node.name.clone() }).await {
-        Ok(Answer::Sessions(sessions)) => sessions,
-        // Without a state there is still the pool.
-        _ => Vec::new(),
-    };
+    // Without a state there is still the pool.
+    let sessions = request.reader.read(NodeSessions { node: node.name.clone() }).await.unwrap_or_default();
     View::new("members catalog raft sessions", move |scene| Drawn {
         content: draw(scene, &node, &sessions),
         title: node.name,

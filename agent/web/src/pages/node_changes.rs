@@ -1,7 +1,7 @@
 //! The dialogs that change a node: leave, force-leave, prune, maintenance, leadership, removal from Raft. Sentences,
 //! impact and confirmation are those of the console.
 
-use agent_store::query::{Answer, Query};
+use agent_backend::calls::operator::AutopilotGet;
 use maud::{Markup, html};
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::consequences::{self, Lead, Sentence};
@@ -79,7 +79,7 @@ pub(super) async fn page(request: PageRequest, node: Node, change: &'static Chan
     };
     let mut dialog = Dialog::new(&request, node, change, fields);
     if change.kind == OperationKind::Leave
-        && let Ok(Answer::Autopilot(Some(autopilot))) = request.reader.read(Query::Autopilot).await
+        && let Ok(Some(autopilot)) = request.reader.read(AutopilotGet).await
     {
         dialog.removes_dead = Some(autopilot.fields.cleanup_dead_servers);
     }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use agent_acl::Resource;
-use agent_store::list::{ListOf, ListPage, ListRows, ListedMember, ListedNode};
+use agent_store::list::{ListOf, ListPage, ListedMember, ListedNode};
 use agent_stream::snapshot::Key;
 use maud::{Markup, html};
 use shared_cluster::member;
@@ -34,11 +34,10 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     let members = &request.cluster.members;
     let page = match request.reader.list(with_members(members, |it| it.status != MemberStatus::Alive), &address).await {
         // The pool is known also without a state.
-        Err(Failure::NoState | Failure::Backend(_)) => list_of_no_state(with_members(members, |_| true), &address)?,
+        Err(Failure::NoState | Failure::Backend(_)) => list_of_no_state(with_members(members, |_| true), &address),
         answered => answered?,
     };
-    let ListRows::Nodes(rows) = &page.rows else { return Err(Failure::WrongAnswer) };
-    let since = changed_at(&request, rows);
+    let since = changed_at(&request, page.rows.nodes());
     View::new("members catalog raft", move |scene| Drawn {
         title: t!("Nodes").to_owned(),
         content: draw(scene, &address, &page, &since),
@@ -77,7 +76,7 @@ fn changed_at(request: &PageRequest, rows: &[ListedNode]) -> HashMap<String, Wal
 }
 
 fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, since: &HashMap<String, WallTime>) -> Markup {
-    let ListRows::Nodes(rows) = &page.rows else { return Markup::default() };
+    let rows = page.rows.nodes();
     html! {
         div .title {
             h1 { (t!("Nodes")) }

@@ -8,7 +8,6 @@ use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
 use crate::elements::{self, Column, column, health, marked, text};
-use crate::failure::Failure;
 use crate::links::ListAddress;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -26,9 +25,6 @@ const COLUMNS: &[Column] = &[
 pub(crate) async fn page(request: PageRequest) -> PageResult {
     let address = request.list_address(&[]);
     let page = request.reader.list(ListOf::Services, &address).await?;
-    if !matches!(page.rows, ListRows::Services(_)) {
-        return Err(Failure::WrongAnswer);
-    }
     View::new("catalog", move |scene| Drawn { title: t!("Services").to_owned(), content: draw(scene, &address, &page) })
         .reply()
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use agent_backend::calls::session::SessionGet;
 use agent_store::command::SessionBehavior;
 use agent_store::list::{ListOf, ListPage, ListQuery, ListRows};
-use agent_store::query::{Query, Session};
+use agent_store::query::Session;
 use agent_stream::Filter;
 use maud::{Markup, html};
 use shared_cluster::change_request::ChangeRequest;
@@ -114,7 +115,7 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
         };
         let text = match outcome {
             Outcome::Done(_) => {
-                request.reader.settle(Query::Session { id }).await;
+                request.reader.settle(SessionGet { id }).await;
                 let text = request.say(|| t!("session ended: {name}", name = lock::name(&session)));
                 return Ok(request.done(&request.links.page(&["sessions"]), Notice { mark: Mark::Good, text }));
             }

@@ -9,7 +9,6 @@ use shared_text::{format, t};
 
 use super::lock;
 use crate::elements::{self, Age, Column, column, text};
-use crate::failure::Failure;
 use crate::links::ListAddress;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
@@ -34,9 +33,6 @@ const LOCKS: &[Column] = &[
 pub(super) async fn page(request: PageRequest) -> PageResult {
     let address = request.list_address(&[]);
     let page = request.reader.list(ListOf::Sessions, &address).await?;
-    if !matches!(page.rows, ListRows::Sessions(_)) {
-        return Err(Failure::WrongAnswer);
-    }
     View::new("sessions kv", move |scene| Drawn {
         title: t!("Sessions").to_owned(),
         content: draw(scene, &address, &page),
@@ -92,7 +88,6 @@ pub(super) fn ttl(session: &Session) -> String {
 pub(super) async fn locks(request: PageRequest) -> PageResult {
     let address = request.list_address(&[]);
     let page = request.reader.list(ListOf::Locks, &address).await?;
-    let ListRows::Locks(_) = page.rows else { return Err(Failure::WrongAnswer) };
     let log = lock::log(&request);
     View::new("sessions kv", move |scene| Drawn {
         title: t!("Locks").to_owned(),

@@ -1,7 +1,8 @@
 //! Signing in with a token, which the browser keeps in a cookie, and signing out.
 
 use agent_backend::Error;
-use agent_store::query::{AclLink, AclQuery, AclTokenRow, Answer, Query};
+use agent_backend::calls::acl::TokenRead;
+use agent_store::query::{AclLink, AclTokenRow};
 use maud::{Markup, html};
 use shared_cluster::mark::Mark;
 use shared_text::t;
@@ -40,10 +41,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
 /// The token of the reader. Anybody may read the one that they have.
 async fn own_token(request: &PageRequest) -> Option<AclTokenRow> {
     let secret = request.reader.secret().into();
-    match request.reader.read(Query::Acl(AclQuery::TokenWithSecret { secret })).await {
-        Ok(Answer::AclTokens(found)) => found.into_iter().next(),
-        _ => None,
-    }
+    request.reader.read(TokenRead::Secret(secret)).await.ok()?
 }
 
 fn draw(scene: &Scene<'_>, own: Option<&AclTokenRow>) -> Markup {

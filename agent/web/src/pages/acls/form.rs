@@ -1,6 +1,6 @@
 //! The form that creates or changes a token, a policy or a role.
 
-use agent_store::query::{AclGrants, AclLink, Query};
+use agent_store::query::{AclGrants, AclLink};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use shared_cluster::mark::Mark;
@@ -130,7 +130,7 @@ pub(super) async fn page(request: PageRequest, kind: Kind, item: Option<Item>) -
         let body = draft.body(kind, id, &request.links.datacenter);
         match change::call(&request, "PUT", &target, body.to_string()).await {
             Ok(answer) => {
-                request.reader.settle(Query::Acl(kind.query())).await;
+                super::settle(&request).await;
                 let written: Value = serde_json::from_str(&answer.body).unwrap_or_default();
                 let id = written[if kind == Kind::Token { "AccessorID" } else { "ID" }].as_str().map(Uuid::parse_str);
                 let to = match id {

@@ -5,9 +5,12 @@
 
 mod form;
 
+use std::sync::Arc;
+
+use agent_backend::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, TokenList, TokenRead};
 use agent_store::command::Secret;
 use agent_store::list::ListPage;
-use agent_store::query::{AclGrants, AclLink, AclPolicy, AclQuery, AclRoleRow, AclTokenRow, Answer, Query};
+use agent_store::query::{AclGrants, AclLink, AclPolicy, AclRoleRow, AclTokenRow};
 use maud::{Markup, html};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
@@ -80,22 +83,6 @@ impl Kind {
             Self::Role => ROLES,
         }
     }
-
-    fn query(self) -> AclQuery {
-        match self {
-            Self::Token => AclQuery::Tokens { policy: None, role: None },
-            Self::Policy => AclQuery::Policies,
-            Self::Role => AclQuery::Roles { policy: None },
-        }
-    }
-
-    fn query_one(self, id: Uuid) -> AclQuery {
-        match self {
-            Self::Token => AclQuery::Token { accessor: id },
-            Self::Policy => AclQuery::Policy { id },
-            Self::Role => AclQuery::Role { id },
-        }
-    }
 }
 
 /// A token, a policy or a role. Each kind has some of the fields.
@@ -165,16 +152,26 @@ impl From<AclRoleRow> for Item {
     }
 }
 
-async fn read(request: &PageRequest, query: AclQuery) -> Result<Vec<Item>, Failure> {
-    if !request.reader.reads_access_control() {
+/// The entry with this ID, or all of a kind.
+async fn read(request: &PageRequest, kind: Kind, id: Option<Uuid>) -> Result<Vec<Item>, Failure> {
+    let reader = &request.reader;
+    if !reader.reads_access_control() {
         return Err(Failure::Denied(Hidden::AccessControl));
     }
-    Ok(match request.reader.read(Query::Acl(query)).await? {
-        Answer::AclTokens(rows) => rows.into_iter().map(Item::from).collect(),
-        Answer::AclPolicies(rows) => rows.iter().map(|policy| Item::from(&**policy)).collect(),
-        Answer::AclRoles(rows) => rows.into_iter().map(Item::from).collect(),
-        _ => return Err(Failure::WrongAnswer),
+    let policy = |policy: &Arc<AclPolicy>| Item::from(&**policy);
+    Ok(match (kind, id) {
+        (Kind::Token, None) => reader.read(TokenList::default()).await?.into_iter().map(Item::from).collect(),
+        (Kind::Token, Some(id)) => reader.read(TokenRead::Accessor(id)).await?.into_iter().map(Item::from).collect(),
+        (Kind::Policy, None) => reader.read(PolicyList).await?.iter().map(policy).collect(),
+        (Kind::Policy, Some(id)) => reader.read(PolicyRead::Id(id)).await?.iter().map(policy).collect(),
+        (Kind::Role, None) => reader.read(RoleList::default()).await?.into_iter().map(Item::from).collect(),
+        (Kind::Role, Some(id)) => reader.read(RoleRead::Id(id)).await?.into_iter().map(Item::from).collect(),
     })
+}
+
+/// Waits until this server has a change of access control. Tokens, policies and roles share one index.
+async fn settle(request: &PageRequest) {
+    request.reader.settle(PolicyList).await;
 }
 
 pub(super) async fn page(request: PageRequest) -> PageResult {
@@ -189,7 +186,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         [_, id, action, ..] => (id, action),
     };
     let found = match Uuid::parse_str(id) {
-        Ok(id) => read(&request, kind.query_one(id)).await?.pop(),
+        Ok(id) => read(&request, kind, Some(id)).await?.pop(),
         Err(_) => None,
     };
     let Some(item) = found else {
@@ -213,7 +210,7 @@ fn address(links: &Links, kind: Kind, id: Uuid, action: &str) -> String {
 
 async fn list(request: PageRequest, kind: Kind) -> PageResult {
     let address = request.list_address(&[]);
-    let all = read(&request, kind.query()).await?;
+    let all = read(&request, kind, None).await?;
     let filter = RowFilter::parse(address.filter.as_str());
     let total = u32::try_from(all.len()).unwrap_or(u32::MAX);
     let mut rows: Vec<Item> =
@@ -373,7 +370,7 @@ async fn delete(request: PageRequest, kind: Kind, item: Item) -> PageResult {
         };
         match answer {
             Ok(()) => {
-                request.reader.settle(Query::Acl(kind.query())).await;
+                settle(&request).await;
                 let text = request.say(|| t!("{key} was deleted", key = item.name));
                 let list = request.links.page(&["acls", kind.path()]);
                 return Ok(request.done(&list, Notice { mark: Mark::Good, text }));

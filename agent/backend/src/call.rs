@@ -1,0 +1,226 @@
+//! The one path of all requests to the state. It owns the datacenter, the token, the consistency and the blocking of a
+//! request, routes it, and retries it while that is safe.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::payload;
+use agent_runtime::clock;
+use agent_store::command::{Command, Outcome};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use shared_time::Moment;
+use tokio::time::timeout;
+
+use crate::calls::{self, Call, Read};
+use crate::exchange::{Exchange, Reading};
+use crate::expected::Expected;
+use crate::local_server::LocalServer;
+use crate::route::{self, AttemptError, LocalRole, Origin, Route};
+use crate::wire::{self, Request, Response};
+use crate::writes::Write;
+use crate::{Backend, Error, LazyAnswer, ReadOptions, Reply, SharedWatch, released, server_pool};
+
+/// The pause between two attempts.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+impl Backend {
+    /// Reads the state, with the token and in the datacenter of this backend.
+    pub async fn call<C: Call>(&self, call: C, options: ReadOptions) -> Result<Reply<C::Reply>, Error> {
+        self.call_for(Origin::Client, call, options).await
+    }
+
+    /// Like [`Self::call`], but leaves it to the caller whether the call runs. A blocking query may share its watch
+    /// with identical ones.
+    pub async fn call_lazy<C: Call>(
+        &self,
+        call: &C,
+        options: ReadOptions,
+        shared: Option<&Arc<dyn SharedWatch>>,
+    ) -> Result<Reply<LazyAnswer<C>>, Error> {
+        self.execute(Origin::Client, Reading { call, options, shared }).await
+    }
+
+    /// Writes, and returns the reply. Waits up to `rpc_hold_timeout` for a leader.
+    pub async fn apply<W: Write>(&self, write: W) -> Result<W::Reply, Error> {
+        Expected::take(self.write(write.into_command()).await?.1)
+    }
+
+    /// Like [`Self::apply`], for any command. Returns its index and outcome; [`Outcome::Refused`] becomes
+    /// [`Error::Refused`].
+    pub async fn write(&self, command: Command) -> Result<(u64, Outcome), Error> {
+        self.send(Request::Write(command)).await
+    }
+
+    /// The same backend for requests to a datacenter.
+    #[must_use]
+    pub fn in_datacenter(self, name: &str) -> Self {
+        Self { other_datacenter: (name != self.servers.datacenter()).then(|| name.into()), ..self }
+    }
+
+    /// Fails as every request would, if there is no path to the datacenter of this backend: requests are not forwarded
+    /// to other datacenters. Consul: a client learns that from a server.
+    pub fn check_path(&self) -> Result<(), Error> {
+        match (&self.other_datacenter, &self.local) {
+            (None, _) => Ok(()),
+            (Some(_), Some(_)) => Err(Error::NoPath),
+            (Some(_), None) => Err(Error::Remote(Box::new(Error::NoPath))),
+        }
+    }
+
+    /// Revalidates an answer that was read with `index`. When a stale read would return the same one, returns
+    /// its `last_contact_ms`. None when the answer changed, when the token may read only a part of it, or when only a
+    /// read can tell.
+    pub fn revalidate(&self, call: &impl Read, index: u64) -> Option<u64> {
+        self.local.as_ref()?.revalidate(call, index, self.rights())
+    }
+
+    /// Whether the token may read the whole answer to a call, as far as this server knows. False on a client.
+    pub fn reads_whole(&self, call: &impl Read) -> bool {
+        self.local.as_ref().is_some_and(|server| server.reads_whole(call.permission(), self.rights()))
+    }
+
+    pub(crate) async fn call_for<C: Call>(
+        &self,
+        origin: Origin,
+        call: C,
+        options: ReadOptions,
+    ) -> Result<Reply<C::Reply>, Error> {
+        Ok(self.execute(origin, Reading { call: &call, options, shared: None }).await?.map(LazyAnswer::evaluate))
+    }
+
+    pub(crate) async fn send<T: Expected<Response>>(&self, request: Request) -> Result<T, Error> {
+        T::take(self.execute(Origin::Client, request).await?)
+    }
+
+    /// Executes the request of another agent.
+    pub(crate) async fn respond(self, origin: Origin, request: Request) -> Result<Response, Error> {
+        let responding = match request {
+            Request::Call { method, arguments, consistency, min_index, wait_ms } => {
+                let unknown =
+                    || Error::Refused(format!("a server runs an earlier version without {method}: upgrade it"));
+                let row = calls::find(&method).ok_or_else(unknown)?;
+                (row.serve)(self, origin, arguments, wire::options(consistency, min_index, wait_ms))
+            }
+            Request::Read { query, consistency, min_index, wait_ms } => {
+                let options = wire::options(consistency, min_index, wait_ms);
+                released::Reader { backend: self, origin, options }.answer(query)
+            }
+            request => Box::pin(async move { self.execute(origin, request).await }),
+        };
+        responding.await
+    }
+
+    /// Executes the call of another agent.
+    pub(crate) async fn serve<C: Call>(
+        self,
+        origin: Origin,
+        arguments: Bytes,
+        options: ReadOptions,
+    ) -> Result<Response, Error> {
+        let invalid = |error| Error::Refused(format!("decode the arguments of {}: {error}", C::METHOD));
+        let call: C = payload::decode_untrusted(&arguments).map_err(invalid)?;
+        drop(arguments);
+        let Reply { index, answer, known_leader, last_contact_ms } = self.call_for(origin, call, options).await?;
+        Ok(Response::Reply { index, answer: payload::encode(&answer), known_leader, last_contact_ms })
+    }
+
+    /// Executes a request here or on another server, and retries until it succeeds or no retry is safe.
+    async fn execute<E: Exchange>(&self, origin: Origin, mut exchange: E) -> Result<E::Output, Error> {
+        self.check_path()?;
+        let kind = exchange.kind();
+        if self.local.is_none() && self.servers.count() == 0 {
+            // Boxed, so that other requests take no memory for this.
+            self.servers.first_known().boxed().await;
+        }
+        let start = clock::now();
+        let mut hold_until = start + self.options.rpc_hold_timeout;
+        let mut last: Option<AttemptError> = None;
+        // Every request gets one attempt, even when `rpc_hold_timeout` is 0.
+        let mut is_first = true;
+        loop {
+            let role = self.role();
+            let now = clock::now();
+            let is_time_up = !std::mem::take(&mut is_first) && now >= hold_until;
+            let route = route::route(&role, kind, origin, last.as_ref(), is_time_up);
+            let attempt = match (route, &self.local) {
+                (Route::Fail(error), _) => return Err(error),
+                (Route::Local, Some(server)) => {
+                    self.check_servers(server, exchange.command_format())?;
+                    exchange.execute_here(server, hold_until, self.rights()).await
+                }
+                (Route::Wait, Some(server)) => {
+                    // The next round of the loop handles a time-out.
+                    let _ = timeout(hold_until.since(now), server.role_changed(&role).boxed()).await;
+                    continue;
+                }
+                // Boxed, so that a request that waits here takes no memory for one that waits elsewhere.
+                (Route::ToLeader(id), Some(server)) => {
+                    let request = exchange.request(self.servers.format_of(&id).unwrap_or(1));
+                    let response = self.send_to_leader(server, &id, &request).boxed().await;
+                    response.and_then(|response| E::output(response).map_err(AttemptError::Permanent))
+                }
+                // A client agent is routed nowhere else.
+                (_, _) => self.servers.send_to_any(&exchange, Some(self.credentials()), &self.options).boxed().await,
+            };
+            match attempt {
+                Ok(output) => return Ok(output),
+                // The caller reports it: the text may quote a secret of the request.
+                Err(AttemptError::Permanent(error)) => return Err(error),
+                Err(failure) => last = Some(logged(failure)),
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+            if let Some(wait) = exchange.wait() {
+                let remaining = self.shorten_wait(wait, start);
+                // The server that held the blocking query is gone: the time limit for finding a leader starts again.
+                hold_until = hold_until.max(clock::now() + self.options.rpc_hold_timeout.min(remaining));
+            }
+        }
+    }
+
+    /// Reduces the wait of a blocking query by the time since `start`, and returns what remains.
+    fn shorten_wait(&self, wait: &mut Duration, start: Moment) -> Duration {
+        let remaining = self.options.wait(*wait).saturating_sub(clock::now().since(start));
+        // 0 would mean the default.
+        *wait = remaining.max(Duration::from_millis(1));
+        remaining
+    }
+
+    /// Refuses a command that not every server of the cluster can read. Once such a command was applied, all can.
+    fn check_servers(&self, server: &LocalServer, command_format: Option<u32>) -> Result<(), Error> {
+        match command_format {
+            Some(format) if format > server.state_format() => {
+                server.check_servers(format, |id| self.servers.format_of(id))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn role(&self) -> LocalRole {
+        match &self.local {
+            Some(server) => server.role(),
+            None => LocalRole::Client { servers: self.servers.count() },
+        }
+    }
+
+    async fn send_to_leader(
+        &self,
+        server: &LocalServer,
+        id: &str,
+        request: &Request,
+    ) -> Result<Response, AttemptError> {
+        // Gossip learns of a server's new address before the Raft configuration does.
+        let Some(address) = self.servers.address_of(id).or_else(|| server.address_of(id)) else {
+            return Err(AttemptError::NotApplied(Error::NoLeader));
+        };
+        let sending = self.servers.send(address, true, request, Some(self.credentials()), &self.options);
+        // A paused or partitioned leader never answers; its successor does.
+        let responds = || Box::pin(self.servers.responds(address, &self.options));
+        server_pool::response_unless_lost(sending, server.leader_replaced(id), responds, request).await
+    }
+}
+
+fn logged(failure: AttemptError) -> AttemptError {
+    tracing::debug!(target: "agent", error = %failure.error(), "request attempt failed");
+    failure
+}

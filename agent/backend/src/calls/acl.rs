@@ -1,0 +1,486 @@
+//! Reads of tokens, policies and roles.
+
+use std::sync::Arc;
+
+use agent_acl::Authorizer;
+use agent_archive::{from_policy, from_role, from_token, record, to_policy};
+use agent_rpc::document::StructWriter;
+use agent_store::command::Secret;
+use agent_store::query::{AclIdentity, AclPolicy, AclRoleRow, AclTokenRow};
+use agent_store::{Store, Topic};
+use serde::{Deserialize, Serialize};
+use shared_time::WallTime;
+use uuid::Uuid;
+
+use super::{Attempt, Composed, ConsulMethod, Read, calls};
+use crate::consul::access_control::{role_row, token_row};
+use crate::consul::{ReplyError, Server, reply, unsupported};
+use crate::incoming::{Answered, Incoming, MethodError};
+use crate::permission::Permission;
+use crate::route::AttemptError;
+use crate::{Error, ReadOptions, Reply, id};
+
+calls!(
+    methods: [TokenRead, TokenList, PolicyRead, PolicyList, RoleRead, RoleList],
+    composed: [ExpiringTokens, ResolveToken],
+);
+
+/// One token.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum TokenRead {
+    Accessor(Uuid),
+    Secret(Secret),
+}
+
+impl Read for TokenRead {
+    type Reply = Option<AclTokenRow>;
+    const METHOD: &'static str = "ACL.TokenRead";
+
+    /// The secret of a token is enough to read it.
+    fn permission(&self) -> Permission<'_> {
+        match self {
+            Self::Accessor(_) => Permission::Acl,
+            Self::Secret(_) => Permission::Public,
+        }
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        match self {
+            Self::Accessor(accessor) => store.acl_token(*accessor),
+            Self::Secret(secret) => store.acl_token_with_secret(secret),
+        }
+    }
+
+    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store).map(without_secret))
+    }
+
+    fn drop_expired(&self, found: &mut Self::Reply, now: WallTime) {
+        found.take_if(|row| has_expired(row.token.fields.expires_at, now));
+    }
+}
+
+impl ConsulMethod for TokenRead {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        match self {
+            Self::Accessor(accessor) => out.field("TokenID", &accessor.to_string()).field("TokenIDType", "accessor"),
+            Self::Secret(secret) => out.field("TokenID", secret).field("TokenIDType", "secret"),
+        }
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::row(body, "Token", token_row)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let AclArgs { token_id, token_id_type, .. } = incoming.take_arguments()?;
+        let call = match &*token_id_type {
+            "secret" => Self::Secret(token_id),
+            _ => Self::Accessor(id::parse(token_id.as_str(), "acl token")?),
+        };
+        let (meta, token) = incoming.read(call).await?;
+        // Consul: a token that does not exist is no error.
+        let out = meta.write().field("Token", &token.as_ref().map(from_token)).field("Redacted", &false);
+        Ok(out.field("SourceDatacenter", &incoming.args.datacenter).finish())
+    }
+}
+
+/// The tokens with this policy and this role, ordered by accessor. None: with any.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct TokenList {
+    pub policy: Option<Uuid>,
+    pub role: Option<Uuid>,
+}
+
+impl TokenList {
+    /// Takes the filters of a request, of which one at most is not empty.
+    pub fn with_filters(policy: &str, role: &str, auth_method: &str) -> Result<Self, MethodError> {
+        // Authentication methods do not exist, so no token belongs to one.
+        let auth_method = (!auth_method.is_empty()).then(Uuid::nil);
+        let (policy, role) = (id::filter(policy), id::filter(role));
+        if [policy, role, auth_method].iter().flatten().count() > 1 {
+            return Err(MethodError::SeveralTokenFilters);
+        }
+        Ok(Self { policy: policy.or(auth_method), role })
+    }
+}
+
+impl Read for TokenList {
+    type Reply = Vec<AclTokenRow>;
+    const METHOD: &'static str = "ACL.TokenList";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.acl_tokens(self.policy, self.role)
+    }
+
+    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store).into_iter().map(without_secret).collect())
+    }
+
+    fn drop_expired(&self, tokens: &mut Self::Reply, now: WallTime) {
+        tokens.retain(|row| !has_expired(row.token.fields.expires_at, now));
+    }
+}
+
+impl ConsulMethod for TokenList {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        let out = out.field("IncludeLocal", &true).field("IncludeGlobal", &true);
+        out.field("Policy", &text(self.policy)).field("Role", &text(self.role))
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::rows(body, "Tokens", token_row)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let AclArgs { policy, role, auth_method, .. } = incoming.take_arguments()?;
+        let (meta, tokens) = incoming.read(Self::with_filters(&policy, &role, &auth_method)?).await?;
+        // A list has no secrets.
+        let stub = |row: &AclTokenRow| record::AclToken { secret_id: Secret::default(), ..from_token(row) };
+        Ok(meta.with("Tokens", &tokens.iter().map(stub).collect::<Vec<_>>()))
+    }
+}
+
+/// The tokens that expire until this time, first the earliest. The leader reads them to delete them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExpiringTokens {
+    /// Microseconds.
+    pub until: i64,
+}
+
+impl Read for ExpiringTokens {
+    type Reply = Vec<AclTokenRow>;
+    const METHOD: &'static str = "Quorate.ExpiringTokens";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.expiring_acl_tokens(self.until)
+    }
+
+    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store).into_iter().map(without_secret).collect())
+    }
+}
+
+impl Composed for ExpiringTokens {
+    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+        Err(AttemptError::Permanent(unsupported("the list of expiring tokens")))
+    }
+}
+
+/// The token with this secret, and what it may do in the datacenter.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ResolveToken {
+    pub secret: Secret,
+    pub datacenter: String,
+}
+
+impl Read for ResolveToken {
+    type Reply = Option<Arc<AclIdentity>>;
+    const METHOD: &'static str = "Quorate.ResolveToken";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Public
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.acl_identity(&self.secret, &self.datacenter)
+    }
+
+    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store))
+    }
+
+    fn drop_expired(&self, found: &mut Self::Reply, now: WallTime) {
+        found.take_if(|identity| has_expired(identity.expires_at, now));
+    }
+}
+
+impl Composed for ResolveToken {
+    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+        let identity = server.resolve_token(self.secret.as_str(), &self.datacenter, options).await?;
+        Ok(Reply::without_index(identity.map(Arc::new)))
+    }
+}
+
+/// One policy.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum PolicyRead {
+    Id(Uuid),
+    Name(String),
+}
+
+impl Read for PolicyRead {
+    type Reply = Option<Arc<AclPolicy>>;
+    const METHOD: &'static str = "ACL.PolicyRead";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        match self {
+            Self::Id(id) => store.acl_policy(*id),
+            Self::Name(name) => store.acl_policy_named(name),
+        }
+    }
+
+    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store))
+    }
+}
+
+impl ConsulMethod for PolicyRead {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        match self {
+            Self::Id(id) => out.field("PolicyID", &id.to_string()),
+            Self::Name(name) => out.field("PolicyName", name),
+        }
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::row(body, "Policy", |policy| to_policy(policy).map(Arc::new))
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let AclArgs { policy_id, policy_name, .. } = incoming.take_arguments()?;
+        let call = match &*policy_id {
+            "" => Self::Name(policy_name),
+            text => Self::Id(id::parse(text, "acl policy")?),
+        };
+        let (meta, policy) = incoming.read(call).await?;
+        Ok(meta.with("Policy", &policy.as_deref().map(from_policy)))
+    }
+}
+
+/// All policies, ordered by ID.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PolicyList;
+
+impl Read for PolicyList {
+    type Reply = Vec<Arc<AclPolicy>>;
+    const METHOD: &'static str = "ACL.PolicyList";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.acl_policies()
+    }
+
+    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store))
+    }
+}
+
+impl ConsulMethod for PolicyList {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::rows(body, "Policies", |policy| to_policy(policy).map(Arc::new))
+    }
+
+    async fn serve(incoming: Incoming) -> Answered {
+        let (meta, policies) = incoming.read(Self).await?;
+        let stub = |policy: &Arc<AclPolicy>| record::AclPolicy { rules: String::new(), ..from_policy(policy) };
+        Ok(meta.with("Policies", &policies.iter().map(stub).collect::<Vec<_>>()))
+    }
+}
+
+/// One role.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum RoleRead {
+    Id(Uuid),
+    Name(String),
+}
+
+impl Read for RoleRead {
+    type Reply = Option<AclRoleRow>;
+    const METHOD: &'static str = "ACL.RoleRead";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        match self {
+            Self::Id(id) => store.acl_role(*id),
+            Self::Name(name) => store.acl_role_named(name),
+        }
+    }
+
+    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store))
+    }
+}
+
+impl ConsulMethod for RoleRead {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        match self {
+            Self::Id(id) => out.field("RoleID", &id.to_string()),
+            Self::Name(name) => out.field("RoleName", name),
+        }
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::row(body, "Role", role_row)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let AclArgs { role_id, role_name, .. } = incoming.take_arguments()?;
+        let call = match &*role_id {
+            "" => Self::Name(role_name),
+            text => Self::Id(id::parse(text, "acl role")?),
+        };
+        let (meta, role) = incoming.read(call).await?;
+        Ok(meta.with("Role", &role.as_ref().map(from_role)))
+    }
+}
+
+/// The roles with this policy, ordered by ID. None: all.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RoleList {
+    pub policy: Option<Uuid>,
+}
+
+impl Read for RoleList {
+    type Reply = Vec<AclRoleRow>;
+    const METHOD: &'static str = "ACL.RoleList";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.acl_roles(self.policy)
+    }
+
+    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store))
+    }
+}
+
+impl ConsulMethod for RoleList {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("Policy", &text(self.policy))
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::rows(body, "Roles", role_row)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let AclArgs { policy, .. } = incoming.take_arguments()?;
+        let (meta, roles) = incoming.read(Self { policy: id::filter(&policy) }).await?;
+        Ok(meta.with("Roles", &roles.iter().map(from_role).collect::<Vec<_>>()))
+    }
+}
+
+/// The arguments of Consul's methods that name tokens, policies or roles. Each uses some of them.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AclArgs {
+    #[serde(rename = "TokenID")]
+    pub token_id: Secret,
+    /// `secret`, or `accessor`.
+    #[serde(rename = "TokenIDType")]
+    token_id_type: String,
+    #[serde(rename = "PolicyID")]
+    pub policy_id: String,
+    policy_name: String,
+    #[serde(rename = "PolicyIDs")]
+    pub policy_ids: Option<Vec<String>>,
+    #[serde(rename = "RoleID")]
+    pub role_id: String,
+    role_name: String,
+    #[serde(rename = "RoleIDs")]
+    pub role_ids: Option<Vec<String>>,
+    /// The filters of lists.
+    policy: String,
+    role: String,
+    auth_method: String,
+}
+
+fn text(id: Option<Uuid>) -> String {
+    id.map(|id| id.to_string()).unwrap_or_default()
+}
+
+fn without_secret(mut row: AclTokenRow) -> AclTokenRow {
+    Arc::make_mut(&mut row.token).fields.secret = Secret::HIDDEN.into();
+    row
+}
+
+fn has_expired(expires_at: Option<i64>, now: WallTime) -> bool {
+    expires_at.is_some_and(|at| at <= now.micros())
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_store::query::{AclToken, AclTokenFields};
+
+    use super::*;
+
+    fn at_10<R: Read>(call: &R, mut reply: R::Reply) -> R::Reply {
+        call.drop_expired(&mut reply, WallTime::from_micros(10));
+        reply
+    }
+
+    #[test]
+    fn expired_tokens_do_not_exist_but_for_the_leader_who_removes_them() {
+        let row = |expires_at: Option<i64>| {
+            let fields = AclTokenFields { expires_at, ..AclTokenFields::default() };
+            AclTokenRow { token: Arc::new(AclToken { fields, ..AclToken::default() }), ..AclTokenRow::default() }
+        };
+        let all = [None, Some(9), Some(10), Some(11)].map(row).to_vec();
+        assert_eq!(at_10(&TokenList::default(), all.clone()), [None, Some(11)].map(row));
+        assert_eq!(at_10(&ExpiringTokens { until: 10 }, all.clone()), all);
+        let resolve = ResolveToken { secret: "s".into(), datacenter: String::new() };
+        for (expires_at, is_valid) in [(None, true), (Some(10), false), (Some(11), true)] {
+            let identity = Arc::new(AclIdentity { expires_at, ..AclIdentity::default() });
+            assert_eq!(at_10(&resolve, Some(identity)).is_some(), is_valid, "{expires_at:?}");
+            assert_eq!(at_10(&TokenRead::Secret("s".into()), Some(row(expires_at))).is_some(), is_valid);
+        }
+    }
+}

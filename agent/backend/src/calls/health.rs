@@ -1,0 +1,271 @@
+//! Reads of health checks, and of instances with their checks.
+
+use std::sync::Arc;
+
+use agent_acl::Authorizer;
+use agent_archive::{catalog_rows as rows, record, to_check};
+use agent_filter::{CHECK, INSTANCE};
+use agent_rpc::document::StructWriter;
+use agent_store::command::{CheckStatus, QueriedService};
+use agent_store::query::{Check, InstanceHealth, NodeMeta, Service};
+use agent_store::{Store, Topic, fold_name};
+use serde::{Deserialize, Serialize};
+
+use super::catalog::{CatalogNode, ServiceArgs, has_tags, with_node_meta, with_nodes};
+use super::{ConsulMethod, Read, calls, retained};
+use crate::consul::{ReplyError, reply};
+use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
+use crate::permission::{Permission, reads_node, reads_service};
+use crate::{Error, Reply, query_rules};
+
+calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: []);
+
+/// The checks of a node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeChecks {
+    pub node: String,
+}
+
+impl Read for NodeChecks {
+    type Reply = Vec<Arc<Check>>;
+    const METHOD: &'static str = "Health.NodeChecks";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::NodeChecks(fold_name(&self.node))
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.node_checks(&self.node)
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(readable_checks(self.run(store), token))
+    }
+}
+
+impl ConsulMethod for NodeChecks {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("Node", &self.node)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        decode_checks(body)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let call: Self = incoming.take_arguments()?;
+        let filter = incoming.filter(&CHECK)?;
+        let (meta, checks) = incoming.read(call.clone()).await?;
+        // Clients register a check again if it differs. Only its service knows whether its tags are absent or empty.
+        let is_untagged = |check: &Arc<Check>| check.service_tags.is_empty() && !check.fields.service_id.is_empty();
+        let node = match checks.iter().any(is_untagged) {
+            true => incoming.read_as_agent(CatalogNode { node: call.node }).await?,
+            false => None,
+        };
+        let services = node.map(|node| node.services).unwrap_or_default();
+        Ok(encode_checks(&incoming, &filter, meta, checks, &services).await)
+    }
+}
+
+/// The checks of a service's instances.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ServiceChecks {
+    pub service: String,
+    pub node_meta: NodeMeta,
+}
+
+impl Read for ServiceChecks {
+    type Reply = Vec<Arc<Check>>;
+    const METHOD: &'static str = "Health.ServiceChecks";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        with_nodes(Topic::ServiceChecks(fold_name(&self.service)), &self.node_meta)
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.service_checks(&self.service, &self.node_meta)
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(readable_checks(self.run(store), token))
+    }
+}
+
+impl ConsulMethod for ServiceChecks {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        ServiceArgs::write(with_node_meta(out, &self.node_meta), &self.service, None)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        decode_checks(body)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let service = incoming.take_arguments::<ServiceArgs>()?.service_name;
+        let filter = incoming.filter(&CHECK)?;
+        let (meta, checks) = incoming.read(Self { service, node_meta: incoming.args.node_meta() }).await?;
+        Ok(encode_checks(&incoming, &filter, meta, checks, &[]).await)
+    }
+}
+
+/// The checks in a state.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ChecksInState {
+    /// None: in any.
+    pub state: Option<CheckStatus>,
+    pub node_meta: NodeMeta,
+}
+
+impl Read for ChecksInState {
+    type Reply = Vec<Arc<Check>>;
+    const METHOD: &'static str = "Health.ChecksInState";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        with_nodes(Topic::Checks(self.state), &self.node_meta)
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.checks_in_state(self.state, &self.node_meta)
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(readable_checks(self.run(store), token))
+    }
+}
+
+impl ConsulMethod for ChecksInState {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        with_node_meta(out, &self.node_meta).field("State", self.state.map_or("any", CheckStatus::as_str))
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        decode_checks(body)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        #[derive(Default, Deserialize)]
+        #[serde(rename_all = "PascalCase", default)]
+        struct Args {
+            state: String,
+        }
+        let Args { state: name } = incoming.take_arguments()?;
+        let states = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];
+        let state = states.into_iter().find(|state| state.as_str() == name);
+        let filter = incoming.filter(&CHECK)?;
+        let (meta, mut checks) = incoming.read(Self { state, node_meta: incoming.args.node_meta() }).await?;
+        // Consul: an unknown state matches no checks.
+        if state.is_none() && name != "any" {
+            checks.clear();
+        }
+        Ok(encode_checks(&incoming, &filter, meta, checks, &[]).await)
+    }
+}
+
+/// Checks of the node belong to no service.
+fn readable_checks(checks: Vec<Arc<Check>>, token: &Authorizer) -> Vec<Arc<Check>> {
+    retained(checks, |check| {
+        reads_node(token, &check.node) && (check.service_name.is_empty() || reads_service(token, &check.service_name))
+    })
+}
+
+fn decode_checks(body: &[u8]) -> Result<Reply<Vec<Arc<Check>>>, ReplyError> {
+    let convert = |check: record::Check| {
+        let node = check.node.clone();
+        Arc::new(to_check(check, &node))
+    };
+    Ok(reply::field::<Vec<_>>(body, "HealthChecks")?.map(|checks| checks.into_iter().map(convert).collect()))
+}
+
+async fn encode_checks(
+    incoming: &Incoming,
+    filter: &RowFilter,
+    meta: Meta,
+    mut checks: Vec<Arc<Check>>,
+    services: &[Arc<Service>],
+) -> Vec<u8> {
+    incoming.sort(&mut checks, |check| &check.node).await;
+    meta.with("HealthChecks", &filter.select(checks.iter().map(|check| rows::check(check, services))))
+}
+
+/// The instances of a service that have the tag, with their nodes and checks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ServiceHealth {
+    pub service: String,
+    pub tag: Option<String>,
+    pub passing_only: bool,
+    pub node_meta: NodeMeta,
+}
+
+impl ServiceHealth {
+    /// All instances of a service.
+    pub fn of(service: impl Into<String>) -> Self {
+        Self { service: service.into(), ..Self::default() }
+    }
+
+    fn wanted(&self, instances: Vec<InstanceHealth>) -> Vec<InstanceHealth> {
+        retained(instances, |instance| !self.passing_only || instance.is_passing())
+    }
+}
+
+impl Read for ServiceHealth {
+    type Reply = Vec<InstanceHealth>;
+    const METHOD: &'static str = "Health.ServiceNodes";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Instances(&self.service)
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::ServiceHealth(fold_name(&self.service))
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        self.wanted(store.service_health(&self.service, self.tag.as_deref(), &self.node_meta))
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(retained(self.run(store), |found| {
+            reads_node(token, &found.node.fields.name) && reads_service(token, &found.service.fields.name)
+        }))
+    }
+
+    fn select(instances: &mut Self::Reply, query: &QueriedService) {
+        query_rules::select(query, instances);
+    }
+}
+
+impl ConsulMethod for ServiceHealth {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        ServiceArgs::write(with_node_meta(out, &self.node_meta), &self.service, self.tag.as_deref())
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        Ok(reply::rows(body, "Nodes", rows::Instance::into_stored)?.map(|instances| self.wanted(instances)))
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let args: ServiceArgs = incoming.take_arguments()?;
+        if args.service_name.is_empty() {
+            return Err(MethodError::MissingService);
+        }
+        let (filter, tags) = (incoming.filter(&INSTANCE)?, args.tags());
+        let (tag, node_meta) = (tags.first().cloned(), incoming.args.node_meta());
+        let (meta, mut found) = incoming.read(Self { tag, node_meta, ..Self::of(&args.service_name) }).await?;
+        found.retain(|found| !args.wants_mesh() && has_tags(&tags, &found.service.fields.tags));
+        incoming.sort(&mut found, |found| &found.node.fields.name).await;
+        Ok(meta.with("Nodes", &filter.select(found.iter().map(rows::Instance::new))))
+    }
+}

@@ -1,0 +1,161 @@
+//! Reads of the key-value table.
+
+use std::sync::Arc;
+
+use agent_acl::Authorizer;
+use agent_archive::{from_key, record, to_key};
+use agent_rpc::document::StructWriter;
+use agent_store::query::KvEntry;
+use agent_store::{Store, Topic};
+use serde::{Deserialize, Serialize};
+
+use super::{ConsulMethod, Read, calls, none_if_empty, retained};
+use crate::consul::{ReplyError, reply};
+use crate::incoming::{Answered, Incoming};
+use crate::permission::{Permission, reads_key};
+use crate::{Error, Reply};
+
+calls!(methods: [KvGet, KvList, KvKeys], composed: []);
+
+/// One key.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct KvGet {
+    pub key: String,
+}
+
+impl Read for KvGet {
+    type Reply = Option<Arc<KvEntry>>;
+    const METHOD: &'static str = "KVS.Get";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Key(&self.key)
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::KvKey(self.key.clone())
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.kv_entry(&self.key)
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store).filter(|entry| reads_key(token, &entry.key)))
+    }
+}
+
+impl ConsulMethod for KvGet {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("Key", &self.key)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        Ok(decode_entries(body)?.map(|entries| entries.into_iter().next()))
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let call: Self = incoming.take_arguments()?;
+        let (meta, entry) = incoming.read(call).await?;
+        Ok(meta.with("Entries", &entry.map(|entry| [from_key(&entry)])))
+    }
+}
+
+/// The keys under a prefix, with their values.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KvList {
+    #[serde(rename = "Key")]
+    pub prefix: String,
+}
+
+impl Read for KvList {
+    type Reply = Vec<Arc<KvEntry>>;
+    const METHOD: &'static str = "KVS.List";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::KeyPrefix(&self.prefix)
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::KvPrefix(self.prefix.clone())
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.kv_entries(&self.prefix)
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(retained(self.run(store), |entry| reads_key(token, &entry.key)))
+    }
+}
+
+impl ConsulMethod for KvList {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("Key", &self.prefix)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        decode_entries(body)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let call: Self = incoming.take_arguments()?;
+        let (meta, entries) = incoming.read(call).await?;
+        Ok(meta.with("Entries", &none_if_empty(entries.iter().map(|entry| from_key(entry)).collect())))
+    }
+}
+
+/// The distinct keys under a prefix, each cut after the first separator behind the prefix.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct KvKeys {
+    pub prefix: String,
+    /// Consul spells it so.
+    #[serde(rename = "Seperator")]
+    pub separator: String,
+}
+
+impl Read for KvKeys {
+    type Reply = Vec<String>;
+    const METHOD: &'static str = "KVS.ListKeys";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::KeyPrefix(&self.prefix)
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::KvPrefix(self.prefix.clone())
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.kv_keys(&self.prefix, &self.separator, |_| true)
+    }
+
+    /// Folders are made of the keys that the token may read.
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(store.kv_keys(&self.prefix, &self.separator, |key| reads_key(token, key)))
+    }
+}
+
+impl ConsulMethod for KvKeys {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("Prefix", &self.prefix).field("Seperator", &self.separator)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        let keys = reply::field::<Vec<record::Key>>(body, "Keys")?;
+        Ok(keys.map(|keys| keys.into_iter().filter_map(|key| String::from_utf8(key.0.into()).ok()).collect()))
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let call: Self = incoming.take_arguments()?;
+        let (meta, keys) = incoming.read(call).await?;
+        Ok(meta.with("Keys", &none_if_empty(keys)))
+    }
+}
+
+/// Keys whose names are not UTF-8 are not shown.
+fn decode_entries(body: &[u8]) -> Result<Reply<Vec<Arc<KvEntry>>>, ReplyError> {
+    Ok(reply::rows(body, "Entries", to_key)?.map(|entries| entries.into_iter().flatten().map(Arc::new).collect()))
+}

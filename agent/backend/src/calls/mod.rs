@@ -1,0 +1,193 @@
+//! The table of calls. A call is a type with its reply, Consul's method name, the permission that it needs, the topic
+//! that wakes it, the filter of its reply, and its form in both directions of Consul's RPC.
+//!
+//! Each file has one family. To add a call, in the file of its family:
+//!
+//! 1. Define a type with its arguments, and implement [`Read`].
+//! 2. Implement [`ConsulMethod`], or [`Composed`] if it is not one method of Consul's.
+//! 3. Name it in `calls!`. Without any of these, [`Backend::call`] does not accept it.
+
+pub mod acl;
+pub mod catalog;
+pub mod health;
+pub mod kv;
+pub(crate) mod list;
+pub mod operator;
+pub mod prepared_query;
+pub mod session;
+#[cfg(test)]
+mod tests;
+pub mod txn;
+
+use std::fmt::Debug;
+use std::future::Future;
+
+use agent_acl::Authorizer;
+use agent_rpc::document::StructWriter;
+use agent_store::command::QueriedService;
+use agent_store::{Store, TooLarge, Topic};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use shared_time::WallTime;
+
+use crate::consul::{ReplyError, Server};
+use crate::incoming::{Answered, Incoming};
+use crate::permission::Permission;
+use crate::route::{AttemptError, Origin};
+use crate::wire::Response;
+use crate::{Backend, Error, ReadOptions, Reply};
+
+static FAMILIES: [&[Row]; 9] = [
+    acl::ROWS,
+    catalog::ROWS,
+    health::ROWS,
+    kv::ROWS,
+    list::ROWS,
+    operator::ROWS,
+    prepared_query::ROWS,
+    session::ROWS,
+    txn::ROWS,
+];
+
+/// A read of the replicated state. Between our agents, its serde form carries the arguments and the reply.
+pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static {
+    type Reply: Serialize + DeserializeOwned + Send + 'static;
+
+    /// The name in Consul's RPC, and between our agents. It begins with `Quorate.` if Consul has no such method.
+    const METHOD: &'static str;
+
+    fn permission(&self) -> Permission<'_>;
+
+    /// Every command that changes the reply touches this topic.
+    fn topic(&self) -> Topic;
+
+    /// Returns the whole reply.
+    fn run(&self, store: &Store) -> Self::Reply;
+
+    /// Returns the reply for a token that, by [`Self::permission`], may read only a part of it.
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error>;
+
+    /// At least 1. Grows whenever the reply changes.
+    fn index(&self, store: &Store) -> u64 {
+        store.index_of(&self.topic())
+    }
+
+    /// Whether a blocking query that has seen `index` returns.
+    fn has_changed(&self, store: &Store, index: u64) -> bool {
+        self.index(store) > index
+    }
+
+    /// Refuses a call whose reply would be too large.
+    fn check_size(&self, _store: &Store) -> Result<(), TooLarge> {
+        Ok(())
+    }
+
+    /// Removes the rows that have expired. The leader deletes them a little later.
+    fn drop_expired(&self, _reply: &mut Self::Reply, _now: WallTime) {}
+
+    /// Keeps the rows that a prepared query selects. Required with [`Permission::Instances`].
+    fn select(_reply: &mut Self::Reply, _query: &QueriedService) {}
+}
+
+/// A read that is one method of Consul's RPC, in both directions.
+pub trait ConsulMethod: Read {
+    /// Adds the arguments for one of HashiCorp's servers to those that all reads have.
+    fn arguments(&self, out: StructWriter) -> StructWriter;
+
+    /// Decodes the reply of one of HashiCorp's servers in `datacenter`.
+    fn decode(&self, body: &[u8], datacenter: &str) -> Result<Reply<Self::Reply>, ReplyError>;
+
+    /// The reply that an error text stands for. Consul answers some reads of what does not exist with an error.
+    fn reply_for_error(_text: &str) -> Option<Self::Reply> {
+        None
+    }
+
+    /// Answers one of HashiCorp's clients.
+    fn serve(incoming: Incoming) -> impl Future<Output = Answered> + Send;
+}
+
+/// A read that HashiCorp's servers answer in another way than one [`ConsulMethod`] does.
+pub trait Composed: Read {
+    fn compose(&self, server: &Server<'_>, options: ReadOptions) -> impl Future<Output = Attempt<Self>> + Send;
+}
+
+/// A read with all its parts, which is in the table. Only `calls!` implements it.
+pub trait Call: Read {
+    fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> impl Future<Output = Attempt<Self>> + Send;
+}
+
+type Attempt<R> = Result<Reply<<R as Read>::Reply>, AttemptError>;
+
+/// A call as a server finds it by its method.
+pub(crate) struct Row {
+    method: &'static str,
+    pub(crate) serve: Handler,
+    serve_consul: Option<ConsulHandler>,
+}
+
+/// Answers one of our agents.
+type Handler = fn(Backend, Origin, Bytes, ReadOptions) -> BoxFuture<'static, Result<Response, Error>>;
+
+/// Answers one of HashiCorp's clients.
+pub type ConsulHandler = fn(Incoming) -> BoxFuture<'static, Answered>;
+
+/// The function that answers this method of Consul's RPC. None unless it is a [`ConsulMethod`].
+pub fn consul_handler(method: &str) -> Option<ConsulHandler> {
+    find(method)?.serve_consul
+}
+
+pub(crate) fn find(method: &str) -> Option<&'static Row> {
+    FAMILIES.iter().copied().flatten().find(|row| row.method == method)
+}
+
+/// Lists the calls of a family: each [`ConsulMethod`], then each that is [`Composed`].
+macro_rules! calls {
+    (methods: [$($method:ty),* $(,)?], composed: [$($composed:ty),* $(,)?] $(,)?) => {
+        $(impl super::Call for $method {
+            async fn ask_consul(
+                &self,
+                server: &crate::consul::Server<'_>,
+                options: crate::ReadOptions,
+            ) -> super::Attempt<Self> {
+                server.read(self, options).await
+            }
+        })*
+        $(impl super::Call for $composed {
+            async fn ask_consul(
+                &self,
+                server: &crate::consul::Server<'_>,
+                options: crate::ReadOptions,
+            ) -> super::Attempt<Self> {
+                super::Composed::compose(self, server, options).await
+            }
+        })*
+        pub(super) const ROWS: &[super::Row] = &[
+            $(super::Row::new::<$method>(Some(|incoming| Box::pin(<$method as super::ConsulMethod>::serve(incoming)))),)*
+            $(super::Row::new::<$composed>(None),)*
+        ];
+    };
+}
+use calls;
+
+impl Row {
+    const fn new<C: Call>(serve_consul: Option<ConsulHandler>) -> Self {
+        Self {
+            method: C::METHOD,
+            serve: |backend, origin, arguments, options| Box::pin(backend.serve::<C>(origin, arguments, options)),
+            serve_consul,
+        }
+    }
+}
+
+/// The rows that `keep` accepts.
+fn retained<T>(mut rows: Vec<T>, keep: impl FnMut(&T) -> bool) -> Vec<T> {
+    rows.retain(keep);
+    rows
+}
+
+/// Go sends a list without rows as nil.
+fn none_if_empty<T>(rows: Vec<T>) -> Option<Vec<T>> {
+    (!rows.is_empty()).then_some(rows)
+}

@@ -1,0 +1,187 @@
+//! Reads of prepared queries. The package `agent-prepared-query` executes them.
+
+use std::sync::Arc;
+
+use agent_acl::{Access, Authorizer, Resource};
+use agent_archive::{from_prepared_query, to_prepared_query};
+use agent_rpc::document::StructWriter;
+use agent_store::command::Secret;
+use agent_store::query::PreparedQuery;
+use agent_store::{Store, Topic};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::{Attempt, Composed, ConsulMethod, Read, calls};
+use crate::consul::{ReplyError, Server, or_absent, reply};
+use crate::incoming::{Answered, Incoming, Meta, MethodError};
+use crate::permission::Permission;
+use crate::{Error, ReadOptions, Reply, id};
+
+calls!(methods: [QueryGet, QueryList], composed: [QueryResolve]);
+
+/// One prepared query.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct QueryGet {
+    pub id: Uuid,
+}
+
+impl Read for QueryGet {
+    type Reply = Option<Arc<PreparedQuery>>;
+    const METHOD: &'static str = "PreparedQuery.Get";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Secrets
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::PreparedQueries
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.prepared_query(self.id)
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        match self.run(store) {
+            Some(query) if query.fields.acl_name().is_some_and(|name| !reads_query(token, name)) => {
+                Err(Error::PermissionDenied)
+            }
+            found => Ok(found.map(without_secret)),
+        }
+    }
+}
+
+impl ConsulMethod for QueryGet {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("QueryID", &self.id.to_string())
+    }
+
+    fn decode(&self, body: &[u8], datacenter: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        Ok(QueryList.decode(body, datacenter)?.map(|queries| queries.into_iter().next()))
+    }
+
+    fn reply_for_error(text: &str) -> Option<Self::Reply> {
+        none_if_missing(text)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct Args {
+            #[serde(rename = "QueryID")]
+            id: String,
+        }
+        let id = id::parse(&incoming.take_arguments::<Args>()?.id, "prepared query")?;
+        let (meta, query) = incoming.read(Self { id }).await?;
+        Ok(encode_queries(meta, &[query.ok_or(MethodError::QueryNotFound)?]))
+    }
+}
+
+/// All prepared queries, ordered by ID.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct QueryList;
+
+impl Read for QueryList {
+    type Reply = Vec<Arc<PreparedQuery>>;
+    const METHOD: &'static str = "PreparedQuery.List";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Secrets
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::PreparedQueries
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.prepared_queries()
+    }
+
+    /// Queries without a name are known only to their creators.
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        let is_listed =
+            |query: &Arc<PreparedQuery>| query.fields.acl_name().is_some_and(|name| reads_query(token, name));
+        Ok(self.run(store).into_iter().filter(is_listed).map(without_secret).collect())
+    }
+}
+
+impl ConsulMethod for QueryList {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::rows(body, "Queries", |query| to_prepared_query(query).map(Arc::new))
+    }
+
+    async fn serve(incoming: Incoming) -> Answered {
+        let (meta, queries) = incoming.read(Self).await?;
+        Ok(encode_queries(meta, &queries))
+    }
+}
+
+/// The query to execute for an ID or name: the one that has it, otherwise the template with the longest prefix of the
+/// name. HashiCorp's servers also apply the template; for their clients, `agent-consul-rpc` does.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct QueryResolve {
+    pub id_or_name: String,
+}
+
+impl Read for QueryResolve {
+    type Reply = Option<Arc<PreparedQuery>>;
+    const METHOD: &'static str = "PreparedQuery.Explain";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Secrets
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::PreparedQueries
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.resolve_prepared_query(&self.id_or_name)
+    }
+
+    /// The name is enough to execute a query. Its service is then read with the permissions of the token.
+    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store).map(without_secret))
+    }
+}
+
+impl QueryResolve {
+    pub(crate) fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("QueryIDOrName", &self.id_or_name)
+    }
+
+    pub(crate) fn decode(body: &[u8]) -> Result<Reply<Option<Arc<PreparedQuery>>>, ReplyError> {
+        reply::row(body, "Query", |query| to_prepared_query(query).map(Arc::new))
+    }
+}
+
+impl Composed for QueryResolve {
+    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+        let arguments = self.arguments(server.caller.read_arguments(options));
+        or_absent(server.ask(Self::METHOD, arguments, Self::decode).await, none_if_missing)
+    }
+}
+
+/// The reply that stands for Consul's error about a query that does not exist.
+pub(crate) fn none_if_missing<T>(text: &str) -> Option<Option<T>> {
+    (text == MethodError::QueryNotFound.to_string()).then_some(None)
+}
+
+fn reads_query(token: &Authorizer, name: &str) -> bool {
+    token.allows(Resource::Query, name, Access::Read)
+}
+
+fn without_secret(mut query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {
+    if !query.fields.token.is_empty() {
+        Secret::HIDDEN.clone_into(&mut Arc::make_mut(&mut query).fields.token);
+    }
+    query
+}
+
+fn encode_queries(meta: Meta, queries: &[Arc<PreparedQuery>]) -> Vec<u8> {
+    meta.with("Queries", &queries.iter().map(|query| from_prepared_query(query)).collect::<Vec<_>>())
+}

@@ -1,0 +1,170 @@
+//! Reads of sessions.
+
+use std::sync::Arc;
+
+use agent_acl::{Authorizer, Resource};
+use agent_archive::{from_session, to_session};
+use agent_rpc::document::StructWriter;
+use agent_store::query::Session;
+use agent_store::{Store, Topic};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::{ConsulMethod, Read, calls, retained};
+use crate::consul::{ReplyError, reply};
+use crate::incoming::{Answered, Incoming, Meta, MethodError};
+use crate::permission::{Permission, reads_session};
+use crate::{Error, Reply, id};
+
+calls!(methods: [SessionGet, SessionList, NodeSessions], composed: []);
+
+const SESSIONS: Permission<'_> = Permission::Rows(&[Resource::Session]);
+
+/// One session.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SessionGet {
+    pub id: Uuid,
+}
+
+impl SessionGet {
+    /// Takes the session that one of HashiCorp's clients names.
+    pub fn from_arguments(incoming: &mut Incoming) -> Result<Self, MethodError> {
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct Args {
+            #[serde(rename = "SessionID")]
+            id: String,
+        }
+        Ok(Self { id: id::parse(&incoming.take_arguments::<Args>()?.id, "session")? })
+    }
+}
+
+impl Read for SessionGet {
+    type Reply = Option<Arc<Session>>;
+    const METHOD: &'static str = "Session.Get";
+
+    fn permission(&self) -> Permission<'_> {
+        SESSIONS
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Session(self.id)
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.session(self.id)
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store).filter(|session| reads_session(token, &session.fields.node)))
+    }
+}
+
+impl ConsulMethod for SessionGet {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        let id = self.id.to_string();
+        out.field("SessionID", &id).field("Session", &id)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        Ok(decode_sessions(body)?.map(|sessions| sessions.into_iter().next()))
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let call = Self::from_arguments(&mut incoming)?;
+        let (meta, session) = incoming.read(call).await?;
+        Ok(encode_sessions(meta, session.as_slice()))
+    }
+}
+
+/// All sessions, ordered by ID.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SessionList;
+
+impl Read for SessionList {
+    type Reply = Vec<Arc<Session>>;
+    const METHOD: &'static str = "Session.List";
+
+    fn permission(&self) -> Permission<'_> {
+        SESSIONS
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Sessions
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.sessions()
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(retained(self.run(store), |session| reads_session(token, &session.fields.node)))
+    }
+}
+
+impl ConsulMethod for SessionList {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        decode_sessions(body)
+    }
+
+    async fn serve(incoming: Incoming) -> Answered {
+        let (meta, sessions) = incoming.read(Self).await?;
+        Ok(encode_sessions(meta, &sessions))
+    }
+}
+
+/// The sessions of a node, ordered by ID.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeSessions {
+    pub node: String,
+}
+
+impl Read for NodeSessions {
+    type Reply = Vec<Arc<Session>>;
+    const METHOD: &'static str = "Session.NodeSessions";
+
+    fn permission(&self) -> Permission<'_> {
+        SESSIONS
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Sessions
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.node_sessions(&self.node)
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(retained(self.run(store), |session| reads_session(token, &session.fields.node)))
+    }
+}
+
+impl ConsulMethod for NodeSessions {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("Node", &self.node)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        decode_sessions(body)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let call: Self = incoming.take_arguments()?;
+        let (meta, sessions) = incoming.read(call).await?;
+        Ok(encode_sessions(meta, &sessions))
+    }
+}
+
+pub(crate) fn decode_sessions(body: &[u8]) -> Result<Reply<Vec<Arc<Session>>>, ReplyError> {
+    reply::rows(body, "Sessions", |session| to_session(session).map(Arc::new))
+}
+
+fn encode_sessions(meta: Meta, sessions: &[Arc<Session>]) -> Vec<u8> {
+    meta.with("Sessions", &sessions.iter().map(|session| from_session(session)).collect::<Vec<_>>())
+}

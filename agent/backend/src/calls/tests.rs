@@ -1,0 +1,169 @@
+//! What holds for every call of the table.
+
+use std::collections::BTreeSet;
+
+use agent_rpc::payload;
+use agent_store::command::{
+    AclCommand, AclPolicyFields, AclRoleDraft, AclTokenDraft, AutopilotCommand, AutopilotFields, CheckFields,
+    CheckStatus, Command, Deregistration, KvCommand, LockFields, NodeFields, Outcome, PreparedQueryCommand,
+    PreparedQueryFields, Registration, ServiceFields, SessionCommand, SessionFields, TxnRead,
+};
+use agent_store::list::{ListOf, ListQuery};
+use agent_store::query::NodeMeta;
+use uuid::Uuid;
+
+use super::acl::{ExpiringTokens, PolicyList, PolicyRead, ResolveToken, RoleList, RoleRead, TokenList, TokenRead};
+use super::catalog::{AtAddress, CatalogNode, ListNodes, ListServices, NodeDump, NodeInfo, ServiceNodes};
+use super::health::{ChecksInState, NodeChecks, ServiceChecks, ServiceHealth};
+use super::kv::{KvGet, KvKeys, KvList};
+use super::operator::AutopilotGet;
+use super::prepared_query::{QueryGet, QueryList, QueryResolve};
+use super::session::{NodeSessions, SessionGet, SessionList};
+use super::txn::ReadOnlyTxn;
+use super::*;
+use crate::exchange::{Exchange, Reading};
+use crate::testing::{Server, set};
+use crate::wire::{CALL_FORMAT, Request, TOKEN_FORMAT};
+
+const ID: Uuid = Uuid::from_u128(1 << 100);
+const SECRET: &str = "7ad0e208-d312-b39d-37b0-cb5a6d97cd16";
+
+fn text(text: &str) -> String {
+    text.to_owned()
+}
+
+fn zone(name: &str) -> NodeMeta {
+    [(text("zone"), text(name))].into()
+}
+
+fn page(of: ListOf) -> ListQuery {
+    ListQuery { of, filter: String::new(), order: String::new(), skip: 0, rows_max: 10 }
+}
+
+/// Fills every table, and changes the node, its check and a lock on their own.
+fn log() -> Vec<Command> {
+    let node = |meta| NodeFields { name: text("n"), address: text("10.0.0.1"), meta, ..NodeFields::default() };
+    let service = ServiceFields { id: text("w"), name: text("web"), tags: vec![text("t")], ..Default::default() };
+    let checks = |status| vec![CheckFields { id: text("c"), service_id: text("w"), status, ..CheckFields::default() }];
+    let registration = Registration { node: node(zone("x")), ..Registration::default() };
+    let lock = || Box::new(LockFields { key: text("a/b"), session: ID, ..LockFields::default() });
+    let session = SessionFields { id: ID, node: text("n"), ..SessionFields::default() };
+    let query = PreparedQueryFields { id: ID, name: text("q"), ..PreparedQueryFields::default() };
+    let token = AclTokenDraft { accessor: ID, secret: SECRET.into(), ttl: 3_600_000_000_000, ..Default::default() };
+    vec![
+        registration.clone().into(),
+        Registration { service: Some(service), ..registration.clone() }.into(),
+        Registration { checks: checks(CheckStatus::Critical), ..registration.clone() }.into(),
+        Registration { checks: checks(CheckStatus::Warning), ..registration }.into(),
+        Registration { node: node(zone("y")), ..Registration::default() }.into(),
+        set("a/b", "1"),
+        Command::Session(SessionCommand::Create(Box::new(session))),
+        Command::Kv(KvCommand::Lock(lock())),
+        Command::Kv(KvCommand::Unlock(lock())),
+        Command::Kv(KvCommand::Lock(lock())),
+        Command::PreparedQuery(PreparedQueryCommand::Create(Box::new(query))),
+        AutopilotCommand::Set { fields: AutopilotFields::default() }.into(),
+        AclCommand::CreatePolicy(AclPolicyFields { id: ID, name: text("p"), ..AclPolicyFields::default() }).into(),
+        AclCommand::CreateRole(AclRoleDraft { id: ID, name: text("r"), ..AclRoleDraft::default() }).into(),
+        AclCommand::CreateToken(token).into(),
+    ]
+}
+
+/// Evaluates `$check` for calls that each find something in [`log`].
+macro_rules! for_each_call {
+    (|$call:ident| $check:expr) => {
+        for_each_call!(@each |$call| $check;
+            ListNodes::default(), ListNodes { node_meta: zone("y") },
+            ListServices::default(), ListServices { node_meta: zone("y") },
+            CatalogNode { node: text("N") }, NodeInfo { node: text("N") }, NodeDump,
+            ServiceNodes { service: text("Web"), tag: Some(text("t")), node_meta: zone("y") },
+            AtAddress { address: [10, 0, 0, 1].into() },
+            NodeChecks { node: text("N") },
+            ServiceChecks { service: text("Web"), node_meta: NodeMeta::new() },
+            ServiceChecks { service: text("Web"), node_meta: zone("y") },
+            ChecksInState::default(), ChecksInState { state: Some(CheckStatus::Warning), node_meta: zone("y") },
+            ServiceHealth::of("Web"), ServiceHealth { node_meta: zone("y"), ..ServiceHealth::of("web") },
+            KvGet { key: text("a/b") }, KvList { prefix: text("a") }, KvKeys { prefix: text("a"), separator: text("/") },
+            SessionGet { id: ID }, SessionList, NodeSessions { node: text("N") },
+            QueryGet { id: ID }, QueryList, QueryResolve { id_or_name: text("q") },
+            AutopilotGet,
+            TokenRead::Accessor(ID), TokenRead::Secret(SECRET.into()), TokenList::default(),
+            ExpiringTokens { until: i64::MAX }, ResolveToken { secret: SECRET.into(), datacenter: text("dc1") },
+            PolicyRead::Id(ID), PolicyRead::Name(text("p")), PolicyList,
+            RoleRead::Id(ID), RoleRead::Name(text("r")), RoleList::default(),
+            page(ListOf::Services), page(ListOf::Instances { service: text("Web") }), page(ListOf::Problems),
+            page(ListOf::Node { node: text("N") }), page(ListOf::Keys { prefix: text("a/") }), page(ListOf::Sessions),
+            ReadOnlyTxn { reads: vec![TxnRead::Get { key: text("a/b") }] }
+        )
+    };
+    (@each |$call:ident| $check:expr; $($value:expr),*) => {{
+        $(let $call = $value; $check;)*
+    }};
+}
+
+#[test]
+fn a_changed_reply_has_a_higher_index_and_wakes_its_topic() {
+    fn check<C: Call<Reply: Debug + PartialEq>>(call: &C) {
+        let mut store = Store::default();
+        let leaves = Command::Deregister(Deregistration::Node { node: text("n") });
+        for (index, command) in (2..).zip(log().into_iter().chain([leaves])) {
+            let before = store.clone();
+            let (outcome, changes) = store.apply(index, WallTime::from_micros(1), command.clone());
+            assert!(!matches!(outcome, Outcome::Refused(_)), "{command:?}: {outcome:?}");
+            // A transaction does not block.
+            if call.run(&store) == call.run(&before) || C::METHOD == ReadOnlyTxn::METHOD {
+                continue;
+            }
+            assert!(call.has_changed(&store, call.index(&before)), "{call:?} by {command:?}");
+            let wakes = |touched: &Topic| match (touched, call.topic()) {
+                (Topic::KvKey(key), Topic::KvPrefix(prefix)) => key.starts_with(&prefix),
+                // The web view watches the keys too, for the number of a session's locks.
+                (Topic::KvKey(_), Topic::Sessions) => C::METHOD == ListQuery::METHOD,
+                (touched, topic) => *touched == topic,
+            };
+            assert!(changes.topics.iter().any(wakes), "{call:?} by {command:?}: {changes:?}");
+        }
+    }
+    for_each_call!(|call| check(&call));
+}
+
+#[tokio::test]
+async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form() {
+    async fn check<C: Call<Reply: Debug + PartialEq>>(backend: &Backend, call: &C) {
+        let expected = backend.call(call.clone(), ReadOptions::default()).await.expect("read");
+        assert_ne!(expected.answer, call.run(&Store::default()), "{call:?} finds nothing");
+        for format in [TOKEN_FORMAT, CALL_FORMAT] {
+            let reading = Reading { call, options: ReadOptions::default(), shared: None };
+            let request = reading.request(format);
+            assert!(request.format() <= format, "{call:?}");
+            let request: Request = payload::decode(&payload::encode(&*request)).expect("a request");
+            let response = backend.clone().respond(Origin::Client, request).await.expect("a response");
+            let response = payload::decode(&payload::encode(&response)).expect("a response");
+            let reply = Reading::<C>::output(response).expect("its type");
+            assert_eq!((reply.index, &reply.answer.evaluate()), (expected.index, &expected.answer), "{call:?}");
+        }
+    }
+    let server = Server::alone().await;
+    for command in log() {
+        server.backend.write(command).await.expect("written");
+    }
+    for_each_call!(|call| Box::pin(check(&server.backend, &call)).await);
+    server.end().await;
+}
+
+#[tokio::test]
+async fn a_call_of_a_later_version_is_refused_by_name() {
+    let server = Server::alone().await;
+    let request = Request::call("Later.Method", Bytes::new(), ReadOptions::STALE);
+    let error = server.backend.clone().respond(Origin::Client, request).await.expect_err("unknown");
+    assert_eq!(error.to_string(), "a server runs an earlier version without Later.Method: upgrade it");
+    server.end().await;
+}
+
+#[test]
+fn no_two_calls_have_the_same_method() {
+    let mut methods = BTreeSet::new();
+    for row in FAMILIES.iter().copied().flatten() {
+        assert!(methods.insert(row.method), "{}", row.method);
+    }
+}

@@ -1,0 +1,99 @@
+//! The transaction that changes nothing, and the permissions for the reads of any transaction.
+
+use agent_acl::Authorizer;
+use agent_rpc::document::StructWriter;
+use agent_store::command::{TxnError, TxnOutcome, TxnRead, TxnResult};
+use agent_store::{Store, TooLarge, Topic};
+use serde::{Deserialize, Serialize};
+
+use super::{Attempt, Composed, Read, calls, retained};
+use crate::consul::{Server, transaction};
+use crate::permission::{Permission, reads_key, reads_node, reads_service};
+use crate::{Error, ReadOptions, Reply};
+
+calls!(methods: [], composed: [ReadOnlyTxn]);
+
+/// A transaction that changes nothing. `agent-consul-rpc` parses that of HashiCorp's clients, like one that writes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadOnlyTxn {
+    pub reads: Vec<TxnRead>,
+}
+
+impl Read for ReadOnlyTxn {
+    type Reply = TxnOutcome;
+    const METHOD: &'static str = "Txn.Read";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::PerOperation
+    }
+
+    /// Never watched: a transaction does not block.
+    fn topic(&self) -> Topic {
+        Topic::KvPrefix(String::new())
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.read_txn(&self.reads)
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        let errors = denied_operations(self.reads.iter().map(|read| may_read(read, token)));
+        Ok(if errors.is_empty() { readable_results(self.run(store), token) } else { Err(errors) })
+    }
+
+    fn index(&self, _: &Store) -> u64 {
+        1
+    }
+
+    fn check_size(&self, store: &Store) -> Result<(), TooLarge> {
+        store.check_reads(&self.reads)
+    }
+}
+
+impl ReadOnlyTxn {
+    pub(crate) fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("Ops", &transaction::reads(&self.reads))
+    }
+}
+
+impl Composed for ReadOnlyTxn {
+    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+        if let Some(outcome) = transaction::invalid_reads(&self.reads) {
+            return Ok(Reply::without_index(outcome));
+        }
+        let arguments = self.arguments(server.caller.read_arguments(options));
+        server.ask(Self::METHOD, arguments, transaction::decode_reply).await
+    }
+}
+
+/// The errors of the operations that are not allowed.
+pub(crate) fn denied_operations(are_allowed: impl Iterator<Item = bool>) -> Vec<TxnError> {
+    let denied = (0..).zip(are_allowed).filter(|(_, is_allowed)| !is_allowed);
+    denied.map(|(op, _)| TxnError { op, what: Error::PermissionDenied.to_string() }).collect()
+}
+
+/// Consul: results are filtered. Only comparisons fail, since their outcome tells of the key.
+pub(crate) fn may_read(read: &TxnRead, token: &Authorizer) -> bool {
+    match read {
+        TxnRead::CheckIndex { key, .. } | TxnRead::CheckSession { key, .. } | TxnRead::CheckNotExists { key } => {
+            reads_key(token, key)
+        }
+        TxnRead::Invalid(_)
+        | TxnRead::Get { .. }
+        | TxnRead::GetTree { .. }
+        | TxnRead::Node { .. }
+        | TxnRead::Service { .. }
+        | TxnRead::Check { .. } => true,
+    }
+}
+
+/// Removes the results that the token may not read.
+pub(crate) fn readable_results(outcome: TxnOutcome, token: &Authorizer) -> TxnOutcome {
+    Ok(retained(outcome?, |result| match result {
+        TxnResult::Kv(entry) => reads_key(token, &entry.key),
+        TxnResult::Node(node) => reads_node(token, &node.fields.name),
+        TxnResult::Service(service) => reads_service(token, &service.fields.name),
+        TxnResult::Check(check) if check.service_name.is_empty() => reads_node(token, &check.node),
+        TxnResult::Check(check) => reads_service(token, &check.service_name),
+    }))
+}

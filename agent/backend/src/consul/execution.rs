@@ -1,0 +1,44 @@
+//! PURE: the execution of a prepared query by one of HashiCorp's servers.
+
+use std::collections::BTreeMap;
+
+use agent_archive::catalog_rows::Instance;
+use agent_archive::record;
+use agent_rpc::document::{StructWriter, decode};
+use serde::Deserialize;
+
+use super::reply::to_millis;
+use super::{Caller, ReplyError};
+use crate::ReadOptions;
+use crate::query_execution::{ExecutedQuery, QueryExecution};
+
+pub(super) const METHOD: &str = "PreparedQuery.Execute";
+
+pub(super) fn arguments(caller: Caller<'_>, query: &QueryExecution, options: ReadOptions) -> StructWriter {
+    let QueryExecution { id_or_name, near, client, agent } = query;
+    let client = client.to_string();
+    let source = BTreeMap::from([("Datacenter", caller.datacenter), ("Node", &**near), ("Ip", &*client)]);
+    let agent = BTreeMap::from([("Datacenter", caller.datacenter), ("Node", &**agent)]);
+    caller.read_arguments(options).field("QueryIDOrName", id_or_name).field("Source", &source).field("Agent", &agent)
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Executed {
+    service: String,
+    #[serde(rename = "DNS")]
+    dns: record::QueryDns,
+    nodes: Option<Vec<Instance>>,
+    #[serde(default)]
+    known_leader: bool,
+    /// Nanoseconds.
+    #[serde(default)]
+    last_contact: i64,
+}
+
+pub(super) fn decode_reply(body: &[u8]) -> Result<ExecutedQuery, ReplyError> {
+    let Executed { service, dns, nodes, known_leader, last_contact } = decode(body)?;
+    let instances = nodes.into_iter().flatten().map(Instance::into_stored).collect::<Result<_, _>>();
+    let instances = instances.map_err(ReplyError::record)?;
+    Ok(ExecutedQuery { service, dns_ttl: dns.ttl, instances, known_leader, last_contact_ms: to_millis(last_contact) })
+}

@@ -1,0 +1,141 @@
+//! The three ways in which a request is executed: on this server, on another of ours, or on one of HashiCorp's.
+//!
+//! `Backend::execute` routes and retries; an [`Exchange`] is what it tries. There are two: a [`Reading`] of any call, and
+//! the [`Request`] of a write or of an operator.
+
+use std::borrow::Cow;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::payload;
+use shared_time::Moment;
+
+use crate::calls::Call;
+use crate::identity::Rights;
+use crate::local_server::LocalServer;
+use crate::route::{AttemptError, RequestKind};
+use crate::wire::{CALL_FORMAT, Request, Response};
+use crate::{Error, LazyAnswer, Options, ReadOptions, Reply, SharedWatch, consul, expected, released};
+
+pub(crate) trait Exchange: Send + Sync {
+    type Output: Send;
+
+    fn kind(&self) -> RequestKind;
+
+    /// The wait of a blocking query, which a retry shortens.
+    fn wait(&mut self) -> Option<&mut Duration>;
+
+    /// The command's format, if this is a write to the log.
+    fn command_format(&self) -> Option<u32>;
+
+    fn execute_here(
+        &self,
+        server: &LocalServer,
+        hold_until: Moment,
+        rights: Rights<'_>,
+    ) -> impl Future<Output = Result<Self::Output, AttemptError>> + Send;
+
+    /// The request for one of our servers that reads this format of the state.
+    fn request(&self, format: u32) -> Cow<'_, Request>;
+
+    /// Decodes the response to [`Self::request`].
+    fn output(response: Response) -> Result<Self::Output, Error>;
+
+    fn execute_on_consul(
+        &self,
+        server: &consul::Server<'_>,
+        limits: &Options,
+    ) -> impl Future<Output = Result<Self::Output, AttemptError>> + Send;
+}
+
+/// A call with the options of its caller.
+pub(crate) struct Reading<'a, C> {
+    pub(crate) call: &'a C,
+    pub(crate) options: ReadOptions,
+    pub(crate) shared: Option<&'a Arc<dyn SharedWatch>>,
+}
+
+impl<C: Call> Exchange for Reading<'_, C> {
+    type Output = Reply<LazyAnswer<C>>;
+
+    fn kind(&self) -> RequestKind {
+        RequestKind::Read(self.options.consistency)
+    }
+
+    fn wait(&mut self) -> Option<&mut Duration> {
+        (self.options.min_index > 0).then_some(&mut self.options.wait)
+    }
+
+    fn command_format(&self) -> Option<u32> {
+        None
+    }
+
+    fn execute_here(
+        &self,
+        server: &LocalServer,
+        hold_until: Moment,
+        rights: Rights<'_>,
+    ) -> impl Future<Output = Result<Self::Output, AttemptError>> + Send {
+        server.read(self, hold_until, rights)
+    }
+
+    fn request(&self, format: u32) -> Cow<'_, Request> {
+        let query = if format < CALL_FORMAT { released::query(self.call) } else { None };
+        Cow::Owned(match query {
+            Some(query) => Request::read(query, self.options),
+            None => Request::call(C::METHOD, payload::encode(self.call), self.options),
+        })
+    }
+
+    fn output(response: Response) -> Result<Self::Output, Error> {
+        Ok(expected::reply::<C>(response)?.map(LazyAnswer::Ready))
+    }
+
+    async fn execute_on_consul(
+        &self,
+        server: &consul::Server<'_>,
+        limits: &Options,
+    ) -> Result<Self::Output, AttemptError> {
+        // The server's own default may be another one.
+        let options = ReadOptions { wait: limits.wait(self.options.wait), ..self.options };
+        Ok(self.call.ask_consul(server, options).await?.map(LazyAnswer::Ready))
+    }
+}
+
+impl Exchange for Request {
+    type Output = Response;
+
+    fn kind(&self) -> RequestKind {
+        Self::kind(self)
+    }
+
+    fn wait(&mut self) -> Option<&mut Duration> {
+        None
+    }
+
+    fn command_format(&self) -> Option<u32> {
+        if let Self::Write(command) = self { Some(command.format()) } else { None }
+    }
+
+    fn execute_here(
+        &self,
+        server: &LocalServer,
+        hold_until: Moment,
+        rights: Rights<'_>,
+    ) -> impl Future<Output = Result<Response, AttemptError>> + Send {
+        server.execute(self, hold_until, rights)
+    }
+
+    fn request(&self, _: u32) -> Cow<'_, Request> {
+        Cow::Borrowed(self)
+    }
+
+    fn output(response: Response) -> Result<Response, Error> {
+        Ok(response)
+    }
+
+    async fn execute_on_consul(&self, server: &consul::Server<'_>, _: &Options) -> Result<Response, AttemptError> {
+        server.execute(self).await
+    }
+}

@@ -1,0 +1,228 @@
+//! A call of one of HashiCorp's clients, as the function that answers it gets it, and the errors that clients look for.
+//!
+//! Clients compare what they registered with what comes back, and register it again if it differs. So replies keep
+//! absent lists and maps apart from empty ones.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use agent_acl::{Access, Resource};
+use agent_filter::{Filter, Schema};
+use agent_gossip::Gossip;
+use agent_rpc::document::{DecodeError, StructWriter, decode};
+use agent_store::command::Secret;
+use agent_store::query::NodeMeta;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::calls::Call;
+use crate::id::InvalidId;
+use crate::{Backend, Consistency, Error, ReadOptions, Reply};
+
+/// The encoded reply, or the error.
+pub type Answered = Result<Vec<u8>, MethodError>;
+
+/// Why a call failed. Clients compare these texts. Nothing changed, unless the backend's error says so.
+#[derive(Debug, thiserror::Error)]
+pub enum MethodError {
+    #[error(transparent)]
+    Backend(Error),
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error(transparent)]
+    Id(#[from] InvalidId),
+    #[error("Failed to create boolean expression evaluator: {0}")]
+    Filter(agent_filter::Error),
+    #[error("rpc: can't find method {0}")]
+    UnknownMethod(String),
+    #[error("Connect must be enabled in order to use this endpoint")]
+    ConnectDisabled,
+    #[error("ACL support disabled")]
+    AclDisabled,
+    #[error("Must provide service name")]
+    MissingService,
+    #[error("Query not found")]
+    QueryNotFound,
+    #[error("autopilot config not initialized yet")]
+    AutopilotNotInitialized,
+    #[error("can only filter by one of policy, role, or methodName at a time")]
+    SeveralTokenFilters,
+    /// The arguments are refused, for a reason that is only reported.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+impl MethodError {
+    pub fn rejected(reason: impl Display) -> Self {
+        Self::Rejected(reason.to_string())
+    }
+}
+
+impl From<Error> for MethodError {
+    /// Consul has one text for all limits.
+    fn from(error: Error) -> Self {
+        Self::Backend(if error.is_too_many_requests() { Error::RateExceeded } else { error })
+    }
+}
+
+pub struct Incoming {
+    /// Has the token and the datacenter of the call.
+    pub backend: Backend,
+    pub args: CommonArgs,
+    lan: Gossip,
+    arguments: Bytes,
+}
+
+/// The arguments that methods share: Consul's `QueryOptions` and their like.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CommonArgs {
+    pub datacenter: String,
+    pub token: Secret,
+    min_query_index: u64,
+    /// Nanoseconds; 0 for the default.
+    max_query_time: i64,
+    allow_stale: bool,
+    /// Nanoseconds.
+    pub(crate) max_stale_duration: i64,
+    require_consistent: bool,
+    filter: String,
+    pub source: Source,
+    node_meta_filters: Option<NodeMeta>,
+}
+
+/// The node from which distances count, and the address of the client.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Source {
+    pub node: String,
+    pub ip: String,
+}
+
+impl CommonArgs {
+    pub fn options(&self) -> ReadOptions {
+        let consistency = match (self.require_consistent, self.allow_stale) {
+            (true, _) => Consistency::Consistent,
+            (_, true) => Consistency::Stale,
+            _ => Consistency::Default,
+        };
+        let wait = Duration::from_nanos(u64::try_from(self.max_query_time).unwrap_or(0));
+        ReadOptions { consistency, min_index: self.min_query_index, wait }
+    }
+
+    /// The options of a method that cannot be waited on.
+    pub fn without_blocking(&self) -> ReadOptions {
+        ReadOptions { min_index: 0, ..self.options() }
+    }
+
+    pub(crate) fn node_meta(&self) -> NodeMeta {
+        self.node_meta_filters.clone().unwrap_or_default()
+    }
+}
+
+impl Incoming {
+    /// `lan` has the coordinates by which rows are sorted.
+    pub fn new(backend: &Backend, lan: &Gossip, arguments: Bytes) -> Result<Self, MethodError> {
+        let args: CommonArgs = decode(&arguments)?;
+        let backend = backend.with_sent_token(args.token.as_str()).in_datacenter(&args.datacenter);
+        Ok(Self { backend, args, lan: lan.clone(), arguments })
+    }
+
+    /// Decodes the arguments of the method, once. Frees their bytes, since many calls wait for minutes.
+    pub fn take_arguments<T: DeserializeOwned>(&mut self) -> Result<T, MethodError> {
+        Ok(decode(&std::mem::take(&mut self.arguments))?)
+    }
+
+    /// Reads with the token, the consistency and the blocking of the call.
+    pub async fn read<C: Call>(&self, call: C) -> Result<(Meta, C::Reply), MethodError> {
+        let reply = self.backend.call(call, self.args.options()).boxed().await?;
+        Ok((Meta::new(&reply), reply.answer))
+    }
+
+    /// Reads what this server has, whatever the token may read.
+    pub(crate) async fn read_as_agent<C: Call>(&self, call: C) -> Result<C::Reply, MethodError> {
+        Ok(self.backend.as_agent().call(call, ReadOptions::STALE).boxed().await?.answer)
+    }
+
+    /// Refuses the call unless its token has this access.
+    pub async fn require(&self, resource: Resource, name: &str, access: Access) -> Result<(), MethodError> {
+        let token = self.backend.authorizer().await?;
+        if token.allows(resource, name, access) { Ok(()) } else { Err(Error::PermissionDenied.into()) }
+    }
+
+    /// Compiles the filter expression of the call for rows of this schema.
+    pub fn filter(&self, schema: &'static Schema) -> Result<RowFilter, MethodError> {
+        let expression = Some(&self.args.filter).filter(|expression| !expression.is_empty());
+        let filter = expression.map(|expression| Filter::compile(expression, schema)).transpose();
+        filter.map(RowFilter).map_err(MethodError::Filter)
+    }
+
+    /// Sorts rows by the distance of their nodes from the source of the call, if it names one.
+    pub(crate) async fn sort<T>(&self, rows: &mut [T], node: fn(&T) -> &str) {
+        if !self.args.source.node.is_empty()
+            && let Some(distances) = self.lan.distances_from(&self.args.source.node).await
+        {
+            distances.sort(rows, node);
+        }
+    }
+}
+
+/// The filter expression of a call, if it has one.
+pub struct RowFilter(Option<Filter>);
+
+impl RowFilter {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub fn select<R: Serialize>(&self, rows: impl Iterator<Item = R>) -> Vec<R> {
+        let Some(filter) = &self.0 else { return rows.collect() };
+        rows.filter(|row| serde_json::to_value(row).is_ok_and(|row| filter.matches(&row))).collect()
+    }
+}
+
+/// Consul's `QueryMeta`.
+#[derive(Clone, Copy, Debug)]
+pub struct Meta {
+    /// 0 for what cannot be waited on. A client would repeat a blocking query with 0 at once.
+    pub index: u64,
+    pub known_leader: bool,
+    pub last_contact_ms: u64,
+}
+
+impl Meta {
+    pub fn new<T>(reply: &Reply<T>) -> Self {
+        Self { index: reply.index.max(1), known_leader: reply.known_leader, last_contact_ms: reply.last_contact_ms }
+    }
+
+    /// Begins a reply.
+    pub fn write(self) -> StructWriter {
+        StructWriter::default()
+            .field("Index", &self.index)
+            .field("KnownLeader", &self.known_leader)
+            .field("LastContact", &self.last_contact_ms.saturating_mul(1_000_000))
+            .field("ConsistencyLevel", "")
+    }
+
+    /// Encodes a reply with one more field.
+    pub fn with(self, name: &str, value: &impl Serialize) -> Vec<u8> {
+        self.write().field(name, value).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn consistency_and_wait_are_consuls() {
+        let options = |require_consistent, max_query_time| {
+            let args = CommonArgs { require_consistent, allow_stale: true, max_query_time, ..CommonArgs::default() };
+            (args.options().consistency, args.options().wait)
+        };
+        assert_eq!(options(true, -5), (Consistency::Consistent, Duration::ZERO));
+        assert_eq!(options(false, 600_000_000_000), (Consistency::Stale, Duration::from_secs(600)));
+    }
+}

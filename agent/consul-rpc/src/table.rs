@@ -1,0 +1,102 @@
+//! Finds the function that answers a method: in the backend's table of calls, or here if it is no plain read.
+
+use agent_backend::calls::catalog::CatalogNode;
+use agent_backend::calls::prepared_query::QueryResolve;
+use agent_backend::calls::txn::ReadOnlyTxn;
+use agent_backend::calls::{self, Read};
+use agent_backend::incoming::{Answered, Incoming, MethodError};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+use super::{Context, access_control, legacy_policy, methods, operator, transaction};
+
+type Handler = for<'a> fn(&'a Context, Incoming) -> BoxFuture<'a, Answered>;
+
+macro_rules! methods {
+    ($($method:expr => $handler:expr,)*) => {
+        &[$(($method, |context, incoming| Box::pin($handler(context, incoming)))),*]
+    };
+}
+
+/// These belong to no datacenter.
+static GLOBAL: &[(&str, Handler)] = methods![
+    "Catalog.ListDatacenters"            => methods::datacenters,
+    "Coordinate.ListDatacenters"         => methods::server_coordinates,
+    "Status.Ping"                        => methods::nothing,
+];
+
+static METHODS: &[(&str, Handler)] = methods![
+    "ACL.AuthMethodList"                 => |_, incoming| access_control::none(incoming, "AuthMethods"),
+    "ACL.BindingRuleList"                => |_, incoming| access_control::none(incoming, "BindingRules"),
+    "ACL.BootstrapTokens"                => access_control::bootstrap,
+    "ACL.GetPolicy"                      => legacy_policy::get_policy,
+    "ACL.PolicyDelete"                   => access_control::delete_policy,
+    "ACL.PolicyResolve"                  => access_control::resolve_policies,
+    "ACL.PolicySet"                      => access_control::set_policy,
+    // Nothing is replicated: all fields are zero.
+    "ACL.ReplicationStatus"              => methods::nothing,
+    "ACL.RoleDelete"                     => access_control::delete_role,
+    "ACL.RoleResolve"                    => access_control::resolve_roles,
+    "ACL.RoleSet"                        => access_control::set_role,
+    "ACL.TokenClone"                     => access_control::clone_token,
+    "ACL.TokenDelete"                    => access_control::delete_token,
+    "ACL.TokenSet"                       => access_control::set_token,
+    "Catalog.Deregister"                 => methods::deregister,
+    "Catalog.NodeServiceList"            => |_, incoming| CatalogNode::serve_list(incoming),
+    "Catalog.Register"                   => methods::register,
+    "ConfigEntry.ResolveServiceConfig"   => methods::resolve_service_config,
+    "Coordinate.ListNodes"               => |context, incoming| methods::coordinates(context, incoming, None),
+    "Coordinate.Node"                    => methods::node_coordinates,
+    "Coordinate.Update"                  => methods::update_coordinate,
+    "Internal.EventFire"                 => methods::fire_event,
+    "Internal.ServiceDump"               => methods::service_dump,
+    "KVS.Apply"                          => methods::write_key,
+    "Operator.AutopilotSetConfiguration" => operator::set_autopilot,
+    "Operator.RaftGetConfiguration"      => operator::raft_configuration,
+    "Operator.RaftRemovePeerByAddress"   => operator::remove_peer_by_address,
+    "Operator.RaftRemovePeerByID"        => operator::remove_peer_by_id,
+    "Operator.ServerHealth"              => operator::server_health,
+    "PreparedQuery.Apply"                => methods::write_prepared_query,
+    "PreparedQuery.Execute"              => methods::execute,
+    QueryResolve::METHOD                 => methods::explain,
+    "Session.Apply"                      => methods::write_session,
+    "Session.Renew"                      => methods::renew_session,
+    "Status.Leader"                      => operator::leader,
+    "Status.Peers"                       => operator::peers,
+    "Txn.Apply"                          => transaction::write,
+    ReadOnlyTxn::METHOD                  => transaction::read,
+];
+
+/// Prefixes of the methods of the service mesh, and that of `auto_encrypt`.
+const MESH: [&str; 9] = [
+    "AutoEncrypt.",
+    "Catalog.GatewayServices",
+    "Catalog.ServiceList",
+    "ConfigEntry.",
+    "ConnectCA.",
+    "DiscoveryChain.",
+    "FederationState.",
+    "Intention.",
+    "Internal.GatewayServiceDump",
+];
+
+/// Answers a call.
+pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Answered {
+    let incoming = Incoming::new(&context.backend, &context.lan, arguments)?;
+    let find = |table: &[(&str, Handler)]| table.iter().find(|(name, _)| *name == method).map(|(_, handler)| *handler);
+    let answering = if let Some(handler) = find(GLOBAL) {
+        handler(context, incoming)
+    } else {
+        incoming.backend.check_path()?;
+        if method.starts_with("ACL.") && !context.backend.has_access_control() {
+            return Err(MethodError::AclDisabled);
+        }
+        match (calls::consul_handler(method), find(METHODS)) {
+            (Some(handler), _) => handler(incoming),
+            (_, Some(handler)) => handler(context, incoming),
+            _ if MESH.iter().any(|of_mesh| method.starts_with(of_mesh)) => return Err(MethodError::ConnectDisabled),
+            _ => return Err(MethodError::UnknownMethod(method.to_owned())),
+        }
+    };
+    answering.await
+}
