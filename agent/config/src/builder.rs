@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use agent_store::command::VALUE_BYTES_MAX;
+
 use super::errors::{Form, Problem};
 use super::join_target::without_secrets;
 use super::key::{Kind, Support, is_off};
@@ -351,20 +353,20 @@ fn gossip(v: &mut Values<'_>, pool: &str) -> Gossip {
     let key = |name: &str| format!("{pool}.{name}");
     let mut duration = |name: &str| {
         let duration = v.duration(&key(name));
-        if duration.is_zero() {
-            v.refuse(&key(name), format!("{} cannot be 0s. Must be greater than zero", key(name)));
+        if !duration.is_zero() {
+            return duration;
         }
-        duration
+        v.warn(&key(name), "it must be greater than zero, the default is used");
+        v.default_duration(&key(name))
     };
     let gossip_interval = duration("gossip_interval");
     let probe_interval = duration("probe_interval");
     let probe_timeout = duration("probe_timeout");
     let mut count = |name: &str| {
-        let count: u32 = v.count(&key(name));
-        if count == 0 {
-            v.refuse(&key(name), format!("{} cannot be 0. Must be greater than zero", key(name)));
+        if v.int(&key(name)) == 0 {
+            v.warn(&key(name), "it must be greater than zero, the default is used");
         }
-        count
+        v.count_or_default(&key(name))
     };
     Gossip {
         gossip_interval,
@@ -374,6 +376,17 @@ fn gossip(v: &mut Values<'_>, pool: &str) -> Gossip {
         retransmit_mult: count("retransmit_mult"),
         suspicion_mult: count("suspicion_mult"),
     }
+}
+
+fn value_size(v: &mut Values<'_>, key: &str) -> usize {
+    let size: usize = v.count(key);
+    if size > VALUE_BYTES_MAX {
+        v.warn(
+            key,
+            &format!("the limit is {VALUE_BYTES_MAX} bytes (63 MiB), the most that servers send to each other"),
+        );
+    }
+    size.min(VALUE_BYTES_MAX)
 }
 
 fn performance(v: &mut Values<'_>) -> Performance {
@@ -497,8 +510,8 @@ fn limits(v: &mut Values<'_>) -> Limits {
         rpc_max_conns_per_client: v.limit("limits.rpc_max_conns_per_client"),
         rpc_rate: v.float_if_set("limits.rpc_rate").filter(|rate| *rate >= 0.0),
         rpc_max_burst: v.limit("limits.rpc_max_burst"),
-        kv_max_value_size: v.count("limits.kv_max_value_size"),
-        txn_max_req_len: v.count("limits.txn_max_req_len"),
+        kv_max_value_size: value_size(v, "limits.kv_max_value_size"),
+        txn_max_req_len: value_size(v, "limits.txn_max_req_len"),
     }
 }
 

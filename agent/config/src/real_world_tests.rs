@@ -172,7 +172,6 @@ fn negative_durations_and_limits_count_as_zero() {
     assert_eq!(config.dns.service_ttl["web"], Duration::ZERO);
     assert_eq!(config.limits.rpc_handshake_timeout, Duration::from_secs(5));
     assert_eq!((config.limits.http_max_conns_per_client, config.limits.rpc_max_conns_per_client), (0, 0));
-    refused(&format!("{BIND} gossip_lan {{ probe_interval = \"-1s\" }}"), "Must be greater than zero");
     refused(&format!("{BIND} check {{ name = \"a\" tcp = \"b:1\" interval = \"-1s\" }}"), "Interval must be > 0");
 }
 

@@ -58,16 +58,6 @@ fn invalid_values_are_refused_with_the_text_of_consul() {
         "-dev -retry-interval 5",
         "==> 1 error occurred:\n\t* retry_interval: invalid duration: \"5\": time: missing unit in duration \"5\"",
     );
-    refused(
-        "-dev -hcl limits{kv_max_value_size=66060289}",
-        "==> limits.kv_max_value_size cannot be 66060289: the longest value that servers can send to each other has \
-         66060288 bytes (63 MiB)",
-    );
-    refused(
-        "-dev -hcl limits{txn_max_req_len=66060289}",
-        "==> limits.txn_max_req_len cannot be 66060289: the longest value that servers can send to each other has \
-         66060288 bytes (63 MiB)",
-    );
     refused("-dev -datacenter A~B", "==> datacenter cannot be \"a b\". Please use only [a-z0-9-_]");
     refused(
         "-dev -hcl performance{raft_multiplier=11}",
@@ -306,10 +296,23 @@ fn gossip_settings_override_their_defaults() {
     assert_eq!(config.reconnect_timeout_lan, Duration::from_secs(9 * 3600));
     assert_eq!(good("-dev").config.gossip_wan.probe_interval, Duration::from_millis(100));
     refused("-dev -protocol 4", "==> Protocol version '4' too high. Must be in range: [2, 3]");
-    refused(
-        "-dev -hcl gossip_lan{probe_interval=\"0s\"}",
-        "==> gossip_lan.probe_interval cannot be 0s. Must be greater than zero",
-    );
+}
+
+#[test]
+fn values_that_consul_starts_with_and_that_cannot_be_obeyed_are_replaced_with_a_warning() {
+    #[track_caller]
+    fn check(setting: &str, of: fn(&Config) -> u128, expected: u128) {
+        let loaded = good(&format!("-data-dir d -hcl {setting}"));
+        assert_eq!(of(&loaded.config), expected, "{setting}");
+        let key = setting.split('=').next().unwrap_or_default().replace('{', ".");
+        assert!(loaded.notices.iter().any(|notice| notice.is_warning && notice.text.starts_with(&key)), "{setting}");
+    }
+    check("limits{kv_max_value_size=66060289}", |config| config.limits.kv_max_value_size as u128, 66_060_288);
+    check("limits{txn_max_req_len=99999999}", |config| config.limits.txn_max_req_len as u128, 66_060_288);
+    check("raft_trailing_logs=-1", |config| config.raft.trailing_logs.into(), 10_240);
+    check("gossip_lan{probe_interval=\"0s\"}", |config| config.gossip_lan.probe_interval.as_millis(), 1_000);
+    check("gossip_lan{probe_interval=\"-1s\"}", |config| config.gossip_lan.probe_interval.as_millis(), 1_000);
+    check("gossip_lan{gossip_nodes=0}", |config| config.gossip_lan.gossip_nodes.into(), 3);
 }
 
 #[test]

@@ -5,8 +5,6 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use agent_store::command::VALUE_BYTES_MAX;
-
 use super::Config;
 use super::values::Values;
 
@@ -23,15 +21,6 @@ pub(super) fn check(v: &mut Values<'_>, config: &mut Config) {
     names(v, config);
     address_conflicts(v, config);
     node_meta(v, config);
-    let limits = &config.limits;
-    for (key, size) in
-        [("limits.kv_max_value_size", limits.kv_max_value_size), ("limits.txn_max_req_len", limits.txn_max_req_len)]
-    {
-        if size > VALUE_BYTES_MAX {
-            let reason = format!("the longest value that servers can send to each other has {VALUE_BYTES_MAX} bytes");
-            v.refuse(key, format!("{key} cannot be {size}: {reason} (63 MiB)"));
-        }
-    }
     let is_ui_on = [v.bool_if_set("ui"), v.bool_if_set("ui_config.enabled")].contains(&Some(true));
     if is_ui_on && config.ui.dir.is_some() {
         let first = "Both the ui and ui-dir flags were specified, please provide only one.";

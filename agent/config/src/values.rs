@@ -153,10 +153,12 @@ impl<'a> Values<'a> {
         }
     }
 
-    /// A count for which 0 means the default, as in Consul.
-    pub(super) fn count_or_default<T: TryFrom<i64> + FromStr + Default + PartialEq>(&mut self, key: &str) -> T {
-        let count = self.count(key);
-        if count == T::default() { self.default(key) } else { count }
+    /// A count for which 0 means the default, as in Consul. So does a negative one, with a warning.
+    pub(super) fn count_or_default<T: TryFrom<i64> + FromStr + Default>(&mut self, key: &str) -> T {
+        if self.int(key) < 0 {
+            self.warn(key, "it is negative, the default is used");
+        }
+        if self.int(key) > 0 { self.count(key) } else { self.default(key) }
     }
 
     /// A limit; 0 means no limit. Consul: so does a negative number.
@@ -164,7 +166,7 @@ impl<'a> Values<'a> {
         if self.int(key) < 0 { 0 } else { self.count(key) }
     }
 
-    fn default_duration(&self, key: &str) -> Duration {
+    pub(super) fn default_duration(&self, key: &str) -> Duration {
         duration::parse(self.default_text(key)).unwrap_or_default()
     }
 

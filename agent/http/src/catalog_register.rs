@@ -17,10 +17,9 @@ use shared_api::service_options::ServiceOptions;
 
 use super::error::{Error, ErrorResponse};
 use super::go_json::decode::{self, Decoding, Fields, GoType, INDEX, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
-use super::mesh_definition;
 use super::request::ApiRequest;
 use super::service_schema::CATALOG_SERVICE;
-use super::{check_definition, response};
+use super::{check_definition, mesh_definition, response};
 
 /// Far above the size of a node with a service and its checks.
 const BODY_BYTES_MAX: usize = 512 << 10;
