@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use agent_archive::{Contents, Metadata};
 use agent_runtime::atomic_file::PRIVATE;
 use shared_api::query;
-use shared_client::{Answer, open_text, system_text};
+use shared_client::{Answer, open_text};
 
 use super::{Call, Command, Entry, Group, Output, Target, failure};
 
@@ -129,8 +129,9 @@ impl Unverified {
     }
 
     async fn receive(&self, mut response: Answer) -> Result<(Metadata, Contents), Output> {
-        let error =
-            |error: std::io::Error| write_error(&format!("write {}: {}", self.0.display(), system_text(&error)));
+        let error = |error: std::io::Error| {
+            write_error(&format!("write {}: {}", self.0.display(), shared_go::os::error_text(&error)))
+        };
         let mut file = File::create(&self.0).map_err(error)?;
         while let Some(chunk) = response.chunk().await.map_err(failure("Error saving snapshot"))? {
             file.write_all(&chunk).map_err(error)?;
@@ -141,7 +142,7 @@ impl Unverified {
 
     fn rename(self, path: &Path) -> Result<(), Output> {
         std::fs::rename(&self.0, path).map_err(|error| {
-            let (from, to, reason) = (self.0.display(), path.display(), system_text(&error));
+            let (from, to, reason) = (self.0.display(), path.display(), shared_go::os::error_text(&error));
             Output::failure(format!("Error renaming \"{from}\" to \"{to}\": rename {from} {to}: {reason}"))
         })
     }

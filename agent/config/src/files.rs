@@ -6,6 +6,8 @@ use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use shared_go::os;
+
 use super::convert::Format;
 use super::document::Document;
 
@@ -38,13 +40,15 @@ pub(super) fn read(paths: &[String], format: Option<Format>) -> Files {
 
 /// Consul's text.
 fn open_error(path: &str, error: &std::io::Error) -> String {
-    format!("config: Open failed on {path}. open {path}: {}", go_error(error))
+    format!("config: Open failed on {path}. open {path}: {}", os::error_text(error))
 }
 
 fn read_directory(path: &str, format: Option<Format>, files: &mut Files) {
     let entries = match std::fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
         Ok(entries) => entries,
-        Err(error) => return files.errors.push(format!("config: Readdir failed on {path}. {}", go_error(&error))),
+        Err(error) => {
+            return files.errors.push(format!("config: Readdir failed on {path}. {}", os::error_text(&error)));
+        }
     };
     let mut names: Vec<_> = entries.iter().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     names.sort();
@@ -92,7 +96,7 @@ fn read_file(path: &str, format: Option<Format>, files: &mut Files) {
 
 #[derive(Debug, thiserror::Error)]
 enum ReadError {
-    #[error("{}", go_error(.0))]
+    #[error("{}", os::error_text(.0))]
     Io(std::io::Error),
     #[error("file has {size} bytes, limit is {FILE_BYTES_MAX}")]
     TooLarge { size: u64 },
@@ -137,12 +141,6 @@ pub fn file_stamps<P: AsRef<Path>>(paths: &[P]) -> FileStamps {
 
 pub(super) fn is_other_than_directory(path: &Path) -> bool {
     std::fs::metadata(path).is_ok_and(|metadata| !metadata.is_dir())
-}
-
-/// An I/O error as Go prints it: in lower case, without the number.
-fn go_error(error: &std::io::Error) -> String {
-    let text = error.to_string();
-    text.split(" (os error").next().unwrap_or(&text).to_lowercase()
 }
 
 #[cfg(test)]

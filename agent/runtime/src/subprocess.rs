@@ -189,7 +189,7 @@ fn start_error(program: &str, error: &io::Error) -> String {
         io::ErrorKind::NotFound if !program.contains('/') => {
             format!("exec: {program:?}: executable file not found in $PATH")
         }
-        _ => format!("fork/exec {program}: {}", shared_client::system_text(error)),
+        _ => format!("fork/exec {program}: {}", shared_go::os::error_text(error)),
     }
 }
 

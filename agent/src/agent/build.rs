@@ -200,7 +200,7 @@ fn bind_unix(config: &Config) -> Result<Vec<UnixSocket>, String> {
     for path in &config.listen.http_sockets {
         let permissions = permissions.clone().map_err(|reason| format!("Failed setting up socket: {reason}"))?;
         let socket = UnixSocket::bind(path, permissions)
-            .map_err(|error| format!("listen unix {}: bind: {}", path.display(), shared_client::system_text(&error)))?;
+            .map_err(|error| format!("listen unix {}: bind: {}", path.display(), shared_go::os::error_text(&error)))?;
         sockets.push(socket);
     }
     Ok(sockets)
@@ -212,11 +212,7 @@ fn listen(address: SocketAddr) -> Result<TcpListener, String> {
 
 /// The error text of Go: `listen tcp 127.0.0.1:8500: bind: address already in use`.
 fn listen_text(network: &str, address: SocketAddr, error: &std::io::Error) -> String {
-    let reason = match error.raw_os_error() {
-        Some(code) => rustix::io::Errno::from_raw_os_error(code).to_string().to_lowercase(),
-        None => error.to_string(),
-    };
-    let reason = reason.split(" (os error").next().unwrap_or_default().to_owned();
+    let reason = shared_go::os::error_text(error);
     format!("listen {network} {address}: bind: {reason}")
 }
 

@@ -45,7 +45,7 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
 /// The files of a directory and its subdirectories, in the order of their names.
 fn list(directory: &Path) -> Result<Vec<PathBuf>, LoadError> {
     let failed = |error: std::io::Error| {
-        let reason = shared_client::system_text(&error);
+        let reason = shared_go::os::error_text(&error);
         LoadError(format!("lstat {}: {reason}", directory.display()))
     };
     let files = shared_client::ca_files(directory).map_err(failed)?;

@@ -82,7 +82,7 @@ pub fn explain(error: &io::Error) -> String {
     let Some(tls) = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) else {
         return match error.kind() {
             io::ErrorKind::UnexpectedEof => "the peer closed the connection during the handshake".to_owned(),
-            _ => shared_client::system_text(error),
+            _ => shared_go::os::error_text(error),
         };
     };
     match tls {

@@ -5,6 +5,8 @@
 use std::error::Error as StdError;
 use std::fmt;
 
+use shared_go::os;
+
 use super::tls_failure::{explain_alert, explain_certificate};
 
 /// A failed request, or invalid settings.
@@ -141,7 +143,7 @@ impl Failure {
         let cause = error.get_ref().and_then(|cause| cause.downcast_ref()).map(Self::from_tls);
         cause.unwrap_or_else(|| match error.kind() {
             std::io::ErrorKind::UnexpectedEof => Self::Closed,
-            _ => Self::Broken(system_text(error)),
+            _ => Self::Broken(os::error_text(error)),
         })
     }
 
@@ -152,7 +154,7 @@ impl Failure {
             ErrorKind::TimedOut if !is_connecting => Some(Self::TimedOut),
             ErrorKind::UnexpectedEof => Some(Self::Closed),
             _ if is_connecting && io.raw_os_error().is_some() => {
-                Some(Self::Unreachable { address: address.to_owned(), reason: system_text(io) })
+                Some(Self::Unreachable { address: address.to_owned(), reason: os::error_text(io) })
             }
             _ => None,
         }
@@ -195,12 +197,4 @@ impl Failure {
             None
         }
     }
-}
-
-/// The text of an operating system error as Go prints it: in lower case, without the error number.
-pub fn system_text(error: &std::io::Error) -> String {
-    let text = error.to_string();
-    let text = text.split(" (os error").next().unwrap_or_default();
-    let mut letters = text.chars();
-    letters.next().map_or_else(String::new, |first| first.to_lowercase().chain(letters).collect())
 }

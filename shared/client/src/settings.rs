@@ -221,7 +221,7 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
 
 /// The text of Go's file errors: `open PATH: no such file or directory`.
 pub fn open_text(path: &Path, error: &std::io::Error) -> String {
-    format!("open {}: {}", path.display(), super::error::system_text(error))
+    format!("open {}: {}", path.display(), shared_go::os::error_text(error))
 }
 
 #[cfg(test)]

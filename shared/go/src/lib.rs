@@ -7,5 +7,6 @@ pub mod duration;
 pub mod flags;
 pub mod json;
 pub mod network;
+pub mod os;
 pub mod quote;
 pub mod url;

@@ -7,10 +7,9 @@ use std::time::Duration;
 use agent_store::command::CheckStatus::{self, Critical, Passing};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use shared_go::os;
 use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use tokio::time::timeout;
-
-use super::go_errors::io_error;
 
 /// How long to wait for an ICMP error. A UDP service need not answer.
 const UDP_ERROR_TIME_MAX: Duration = Duration::from_secs(1);
@@ -26,7 +25,7 @@ pub(super) enum DialError {
     InvalidAddress { network: &'static str, address: String, reason: &'static str },
     #[error("dial {network}: lookup {host}: no such host")]
     NoSuchHost { network: &'static str, host: String },
-    #[error("dial {network} {address}: connect: {}", io_error(.cause))]
+    #[error("dial {network} {address}: connect: {}", os::error_text(.cause))]
     Connect { network: &'static str, address: SocketAddr, cause: io::Error },
     #[error("dial {network} {address}: i/o timeout")]
     Timeout { network: &'static str, address: String },

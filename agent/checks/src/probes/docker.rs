@@ -16,13 +16,12 @@ use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use shared_go::url;
+use shared_go::{os, url};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
 use super::clients::Stream;
 use super::connect::{self, DialError};
-use super::go_errors::io_error;
 use super::{BODY_BYTES_MAX, script};
 
 /// Used if `DOCKER_HOST` is not set.
@@ -89,7 +88,7 @@ enum ExecError {
 enum RequestError {
     #[error("unable to parse docker host `{0}`; set DOCKER_HOST to unix:///path or tcp://host:port")]
     InvalidHost(String),
-    #[error("dial unix {path}: connect: {}; {}", io_error(.cause), socket_advice(.cause))]
+    #[error("dial unix {path}: connect: {}; {}", os::error_text(.cause), socket_advice(.cause))]
     Socket { path: String, cause: io::Error },
     #[error(transparent)]
     Dial(#[from] DialError),
@@ -253,7 +252,7 @@ fn socket_advice(error: &io::Error) -> &'static str {
 /// In Go's words if the connection was closed or broke.
 fn http_error(error: &hyper::Error) -> String {
     match error.source().and_then(|source| source.downcast_ref()) {
-        Some(cause) => io_error(cause),
+        Some(cause) => os::error_text(cause),
         None if error.is_incomplete_message() => "EOF".to_owned(),
         None => error.to_string(),
     }

@@ -3,6 +3,8 @@
 use std::error::Error as _;
 use std::time::Duration;
 
+use shared_go::os;
+
 /// Why a request to `address` failed. The caller adds what was requested.
 pub(super) fn request_error(problem: &reqwest::Error, address: &str) -> String {
     if problem.is_timeout() {
@@ -14,7 +16,7 @@ pub(super) fn request_error(problem: &reqwest::Error, address: &str) -> String {
             && problem.is_connect()
             && io.raw_os_error().is_some()
         {
-            return format!("dial tcp {address}: connect: {}", io_error(io));
+            return format!("dial tcp {address}: connect: {}", os::error_text(io));
         }
         source = cause.source();
     }
@@ -29,12 +31,6 @@ pub(super) fn request_error(problem: &reqwest::Error, address: &str) -> String {
 
 pub(super) fn deadline_exceeded(limit: Duration) -> String {
     format!("context deadline exceeded after {}", shared_go::duration::format(limit))
-}
-
-/// Go prints the text of the error number in lower case, without the number.
-pub(super) fn io_error(problem: &std::io::Error) -> String {
-    let text = problem.to_string();
-    text.split(" (os error").next().unwrap_or(&text).to_lowercase()
 }
 
 /// The causes of the error, innermost last, without reqwest's own text, which repeats the URL.

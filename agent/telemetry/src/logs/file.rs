@@ -101,9 +101,7 @@ fn create(directory: &Path, (before, after): &(String, String)) -> io::Result<Fi
     let path = directory.join(format!("{before}{}{after}", clock::wall().micros() * 1_000));
     let file = OpenOptions::new().create(true).append(true).mode(0o640).open(&path);
     file.map_err(|error| {
-        // Go's text.
-        let text = error.to_string().to_lowercase();
-        let text = text.split(" (os error").next().unwrap_or_default();
+        let text = shared_go::os::error_text(&error);
         io::Error::new(error.kind(), format!("open {}: {text}", path.display()))
     })
 }

@@ -199,11 +199,11 @@ fn write_new_file(name: &str, text: &str) -> Result<String, String> {
                 let path = path.display();
                 return match written {
                     Ok(()) => Ok(path.to_string()),
-                    Err(error) => Err(format!("{path}: {}", shared_client::system_text(&error))),
+                    Err(error) => Err(format!("{path}: {}", shared_go::os::error_text(&error))),
                 };
             }
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(format!("{}: {}", path.display(), shared_client::system_text(&error))),
+            Err(error) => return Err(format!("{}: {}", path.display(), shared_go::os::error_text(&error))),
         }
     }
     Err(format!("{} already contains {FILES_MAX} files named {name}; remove some", directory.display()))
@@ -254,7 +254,7 @@ async fn probe_port(address: &str) -> Result<OpenPort, ConnectionError> {
                 ConnectionError::Other("is not a valid address: use host or host:port".into())
             }
             _ if error.raw_os_error().is_none() => ConnectionError::Unresolved,
-            _ => ConnectionError::Unreachable(shared_client::system_text(&error)),
+            _ => ConnectionError::Unreachable(shared_go::os::error_text(&error)),
         }),
         Err(_) => Err(ConnectionError::TimedOut),
     }

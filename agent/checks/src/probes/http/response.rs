@@ -3,10 +3,10 @@
 
 use std::io;
 
+use shared_go::os;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
 use super::output::Output;
-use crate::probes::go_errors::io_error;
 
 /// Go: its limit.
 const HEAD_BYTES_MAX: u64 = 10 << 20;
@@ -32,7 +32,7 @@ pub(super) enum ResponseError {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HeadError {
-    #[error("{}", io_error(.0))]
+    #[error("{}", os::error_text(.0))]
     Read(io::Error),
     #[error("unexpected EOF")]
     Incomplete,
