@@ -5,5 +5,4 @@
 
 pub mod agent;
 pub mod cli;
-mod control;
 pub mod datadir;

@@ -249,12 +249,12 @@ pub(super) async fn force_leave(request: ApiRequest) -> Result<Response, ErrorRe
 
 pub(super) async fn leave(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let lose_quorum = request.params.get("lose-quorum").is_some_and(|value| value == "yes");
-    request.context.control.leave(lose_quorum).await.map_err(Error::Control)?;
+    request.context.control.leave(lose_quorum).await.map_err(|error| Error::Control(error.to_string()))?;
     Ok(response::empty())
 }
 
 pub(super) async fn reload(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    request.context.control.reload().await.map_err(Error::Control)?;
+    request.context.control.reload().await.map_err(|error| Error::Control(error.to_string()))?;
     Ok(response::empty())
 }
 

@@ -141,11 +141,14 @@ pub struct Context {
     pub routes: Routes,
 }
 
+/// Why the root refused a command. The API knows none of the root's types, and sends the text to the client.
+pub type ControlError = Box<dyn std::error::Error + Send + Sync>;
+
 /// Commands to the agent, which the root executes.
 pub trait Control: Send + Sync {
-    /// Leaves the gossip pools. The agent shuts down after the response was sent. The error is for the client.
-    fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), String>>;
+    /// Leaves the gossip pools. The agent shuts down after the response was sent.
+    fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), ControlError>>;
 
     /// Reloads the configuration.
-    fn reload(&self) -> BoxFuture<'_, Result<(), String>>;
+    fn reload(&self) -> BoxFuture<'_, Result<(), ControlError>>;
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use agent_config::{FileStamps, file_stamps};
 use agent_runtime::tasks::Tasks;
 
+use super::control::Control;
 use super::start_context::StartContext;
-use crate::control::Control;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 

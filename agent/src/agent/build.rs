@@ -28,13 +28,14 @@ use shared_events::{AgentEvent, MemberEvent, Pool};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
+use super::control::{Control, Request};
 use super::edges::{self, Edges};
+use super::error::{ListenError, StartError};
 use super::servers::{self, LogStyle};
 use super::start_context::StartContext;
 use super::systemd::Systemd;
 use super::tags::tags;
 use super::{auto_reload, certificates, coordinate_updates, local_wiring, protection, rpc_server, watch_api};
-use crate::control::{Control, Request};
 
 /// Notices that wait for the event stream. Senders count those that are dropped when it is full.
 const NOTICES_MAX: usize = 4_096;
@@ -73,11 +74,6 @@ pub(super) struct Running {
     pub systemd: Systemd,
 }
 
-/// Why the agent could not start, with Consul's text.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct StartError(pub String);
-
 /// Builds and starts the agent. It takes part in no election yet.
 pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running, StartError> {
     let config = &start.config;
@@ -115,13 +111,12 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
         auto_reload::start(start, control.clone(), &edges);
     }
     start_workers(start, &workers, &lan, wan.as_ref(), raft.as_ref(), &backend);
-    let (local, checks) = local_wiring::open(start, local_notices, &backend, &workers).map_err(StartError)?;
+    let (local, checks) = local_wiring::open(start, local_notices, &backend, &workers)?;
     let watchers = tasks.child();
     let settings = user_event_settings(start, &local, &backend, &watchers);
     let user_events = UserEvents::start(settings, lan.clone(), from_pool, user_told, &workers);
     let Edges { addresses, names, api } =
-        edges::start(start, &edges, sockets, &lan, wan.as_ref(), &backend, &local, checks, &bus, user_events, control)
-            .map_err(StartError)?;
+        edges::start(start, &edges, sockets, &lan, wan.as_ref(), &backend, &local, checks, &bus, user_events, control)?;
     local.start(backend.clone(), lan.members(), &workers);
     send_first_events(start, &lan, &agent_events);
     certificates::report(&start.certificates, start.config.server, &agent_events);
@@ -160,60 +155,49 @@ fn rpc_pool(start: &StartContext, engines: &Tasks) -> agent_rpc::Pool {
 /// Binds all sockets before anything starts. Only a server has one for RPC.
 async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Sockets), StartError> {
     let config = &start.config;
-    if let Some(text) = certificates::server_refusal(config, &start.certificates) {
-        return Err(StartError(text));
+    if let Some(error) = certificates::server_refusal(config, &start.certificates) {
+        return Err(StartError::NotServerCertificate(error));
     }
-    let rpc =
-        match config.server {
-            true => Some(listen(config.listen.rpc_bind).map_err(|text| {
-                StartError(format!("Failed to start Consul server: Failed to start RPC layer: {text}"))
-            })?),
-            false => None,
-        };
+    let rpc = match config.server {
+        true => Some(listen(config.listen.rpc_bind).map_err(StartError::ListenRpc)?),
+        false => None,
+    };
     let mut dns = Vec::new();
     for address in sockets::without_redundant(&config.listen.dns) {
         let bound = agent_dns::Sockets::bind(address).await;
-        dns.push(bound.map_err(|(network, error)| StartError(listen_text(network, address, &error)))?);
+        dns.push(bound.map_err(|(network, cause)| ListenError { network, address, cause })?);
     }
     let mut encrypted_dns = Vec::new();
-    for (protocol, address) in
-        agent_dns::encrypted_addresses(&config.listen).map_err(|error| StartError(error.to_string()))?
-    {
-        encrypted_dns.push((protocol, listen(address).map_err(StartError)?));
+    for (protocol, address) in agent_dns::encrypted_addresses(&config.listen)? {
+        encrypted_dns.push((protocol, listen(address)?));
     }
     let mut http = Vec::new();
     for address in sockets::without_redundant(&config.listen.http) {
-        http.push(listen(address).map_err(StartError)?);
+        http.push(listen(address)?);
     }
     let mut https = Vec::new();
     for address in sockets::without_redundant(&config.listen.https) {
-        https.push(listen(address).map_err(StartError)?);
+        https.push(listen(address)?);
     }
-    let http_unix = bind_unix(config).map_err(StartError)?;
-    let recursors = agent_dns::recursors(&config.dns.recursors).await.map_err(|error| StartError(error.to_string()))?;
+    let http_unix = bind_unix(config)?;
+    let recursors = agent_dns::recursors(&config.dns.recursors).await?;
     Ok((rpc, edges::Sockets { dns, encrypted_dns, recursors, http, http_unix, https }))
 }
 
-fn bind_unix(config: &Config) -> Result<Vec<UnixSocket>, String> {
+fn bind_unix(config: &Config) -> Result<Vec<UnixSocket>, StartError> {
     let permissions = Permissions::resolve(&config.unix_sockets);
     let mut sockets = Vec::new();
     for path in &config.listen.http_sockets {
-        let permissions = permissions.clone().map_err(|reason| format!("Failed setting up socket: {reason}"))?;
+        let permissions = permissions.clone().map_err(StartError::SocketPermissions)?;
         let socket = UnixSocket::bind(path, permissions)
-            .map_err(|error| format!("listen unix {}: bind: {}", path.display(), shared_go::os::error_text(&error)))?;
+            .map_err(|cause| StartError::ListenUnix { path: path.clone(), cause })?;
         sockets.push(socket);
     }
     Ok(sockets)
 }
 
-fn listen(address: SocketAddr) -> Result<TcpListener, String> {
-    sockets::listen(address).map_err(|error| listen_text("tcp", address, &error))
-}
-
-/// The error text of Go: `listen tcp 127.0.0.1:8500: bind: address already in use`.
-fn listen_text(network: &str, address: SocketAddr, error: &std::io::Error) -> String {
-    let reason = shared_go::os::error_text(error);
-    format!("listen {network} {address}: bind: {reason}")
+fn listen(address: SocketAddr) -> Result<TcpListener, ListenError> {
+    sockets::listen(address).map_err(|cause| ListenError { network: "tcp", address, cause })
 }
 
 async fn open_raft(
@@ -237,12 +221,7 @@ async fn open_raft(
         retention: retention(config),
     };
     let raft = Raft::prepare(options, pool, engines, notices, on_applied).await;
-    raft.map(Some).map_err(|error| {
-        StartError(format!(
-            "Failed to start Consul server: Failed to start Raft: {}",
-            shared_text::error::chain(&error)
-        ))
-    })
+    raft.map(Some).map_err(|error| StartError::Raft(Box::new(error)))
 }
 
 async fn open_wan(
@@ -300,21 +279,13 @@ async fn open_pool(
             rejoin_after_leave: config.rejoin_after_leave,
         }),
     };
-    let what = if config.server { "server" } else { "client" };
-    let pool_name = if wan { "WAN" } else { "LAN" };
-    Gossip::open(options, engines, notices).await.map_err(|error| {
-        let reason = match &error {
-            agent_gossip::OpenError::Bind { address, source, .. } => format!(
-                "Failed to create memberlist: Could not set up network transport: failed to obtain an address: \
-                 Failed to start TCP listener on {:?} port {}: {}",
-                address.ip().to_string(),
-                address.port(),
-                listen_text("tcp", *address, source)
-            ),
-            agent_gossip::OpenError::Refused(text) => text.clone(),
-        };
-        StartError(format!("Failed to start Consul {what}: Failed to start {pool_name} Serf: {reason}"))
-    })
+    let (role, pool) = (role(config), if wan { "WAN" } else { "LAN" });
+    Gossip::open(options, engines, notices).await.map_err(|cause| StartError::Gossip { role, pool, cause })
+}
+
+/// The word for this agent in Consul's errors.
+fn role(config: &Config) -> &'static str {
+    if config.server { "server" } else { "client" }
 }
 
 /// The timing of a gossip pool: its defaults, overridden by the configuration.
@@ -338,11 +309,8 @@ fn timing(config: &Config, wan: bool) -> Timing {
 /// The encryption keys of a pool: those of the keyring file if it exists, otherwise the configured key.
 fn open_keyring(start: &StartContext, wan: bool) -> Result<(Arc<Keyring>, Option<std::path::PathBuf>), StartError> {
     let config = &start.config;
-    let failed = |error: &dyn std::error::Error| {
-        let source = error.source().map(|source| format!(": {source}")).unwrap_or_default();
-        StartError(format!("{error}{source}"))
-    };
-    let given = config.encrypt.as_ref().map(|key| Key::new(&key.0)).transpose().map_err(|error| failed(&error))?;
+
+    let given = config.encrypt.as_ref().map(|key| Key::new(&key.0)).transpose()?;
     let file = match &start.serf_dir {
         Some(dir) if !config.disable_keyring_file => {
             Some(dir.join(if wan { "remote.keyring" } else { "local.keyring" }))
@@ -351,7 +319,7 @@ fn open_keyring(start: &StartContext, wan: bool) -> Result<(Arc<Keyring>, Option
     };
     let keys = match &file {
         Some(path) => {
-            let keys = agent_gossip::keyring_file::open(path, given.clone()).map_err(|error| failed(&error))?;
+            let keys = agent_gossip::keyring_file::open(path, given.clone()).map_err(StartError::Keyring)?;
             if given.is_some_and(|given| !keys.contains(&given)) {
                 let (keyring, file) = (if wan { "WAN" } else { "LAN" }, path.display());
                 tracing::warn!(target: "agent", keyring, %file, "keyring doesn't include key provided with -encrypt, using keyring");
@@ -491,8 +459,7 @@ fn backend(
 
 /// None while access control is off.
 fn access_settings(config: &Config) -> Result<Option<AccessSettings>, StartError> {
-    let what = if config.server { "server" } else { "client" };
-    let failed = |reason| StartError(format!("Failed to start Consul {what}: {reason}"));
+    let failed = |cause| StartError::AclPolicy { role: role(config), cause };
     // Consul: a wrong policy prevents the start even while access control is off.
     let (default_policy, down_policy) = config.acl.policies().map_err(failed)?;
     Ok(config.acl.enabled.then_some(AccessSettings {

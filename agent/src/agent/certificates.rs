@@ -33,13 +33,10 @@ pub(super) fn watch(certificates: Certificates, tasks: &Tasks) {
 }
 
 /// Why a server must not start: other servers would add it to the Raft configuration, and then never reach it.
-pub(super) fn server_refusal(config: &Config, certificates: &Certificates) -> Option<String> {
+pub(super) fn server_refusal(config: &Config, certificates: &Certificates) -> Option<OwnCertificateError> {
     let needs_name = config.server && !config.elects_itself() && config.tls.rpc.verify_server_hostname;
     match (certificates.check_own(false), certificates.check_own(true)) {
-        (None, Some(OwnCertificateError { file, cause })) if needs_name => Some(format!(
-            "Failed to start Consul server: {file} is not a server's certificate: it {cause}; \
-             use the folder of a server from `secure init`, or `tls cert create -server`"
-        )),
+        (None, Some(error)) if needs_name => Some(error),
         _ => None,
     }
 }

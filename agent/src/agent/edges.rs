@@ -8,6 +8,7 @@ use agent_backend::Backend;
 use agent_checks::Checks;
 use agent_config::Config;
 use agent_gossip::Gossip;
+use agent_http::ControlError;
 use agent_http::unix_socket::UnixSocket;
 use agent_local::Local;
 use agent_prepared_query::PreparedQueries;
@@ -18,9 +19,10 @@ use axum::http::{HeaderName, HeaderValue};
 use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
 
+use super::control::Control;
+use super::error::StartError;
 use super::start_context::StartContext;
 use super::web_view;
-use crate::control::Control;
 
 /// The bound sockets of the DNS and HTTP servers, and the resolved recursors.
 pub(super) struct Sockets {
@@ -90,7 +92,7 @@ pub(super) fn start(
     bus: &Bus,
     user_events: UserEvents,
     control: Control,
-) -> Result<Edges, String> {
+) -> Result<Edges, StartError> {
     let config = &start.config;
     let prepared_queries = prepared_queries(config, backend, lan);
     let dns_at = dns.iter().map(agent_dns::Sockets::local_addr).collect();
@@ -143,11 +145,10 @@ fn start_http(
     context: &Arc<agent_http::Context>,
     dns: Vec<SocketAddr>,
     edges: &Tasks,
-) -> Result<Addresses, String> {
-    let unnamed = |error: std::io::Error| format!("read a bound address: {error}");
+) -> Result<Addresses, StartError> {
     let mut addresses = Addresses { dns, http: Vec::new(), http_unix: Vec::new(), https: Vec::new() };
     for listener in http {
-        let address = listener.local_addr().map_err(unnamed)?;
+        let address = listener.local_addr().map_err(StartError::BoundAddress)?;
         tracing::info!(target: "agent", %address, network = "tcp", "Started HTTP server");
         addresses.http.push(address);
         edges.spawn("http", agent_http::serve(listener, Arc::clone(context), None, edges.clone()));
@@ -159,7 +160,7 @@ fn start_http(
         edges.spawn("http unix", agent_http::serve_unix(socket, Arc::clone(context), edges.clone()));
     }
     for listener in https {
-        let address = listener.local_addr().map_err(unnamed)?;
+        let address = listener.local_addr().map_err(StartError::BoundAddress)?;
         tracing::info!(target: "agent", %address, network = "tcp", "Started HTTPS server");
         addresses.https.push(address);
         let https = agent_http::Https::new(start.certificates.clone(), start.config.limits.https_handshake_timeout);
@@ -169,10 +170,10 @@ fn start_http(
 }
 
 /// Parses `http_config.response_headers`. An invalid header prevents the start.
-fn response_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
+fn response_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderValue)>, StartError> {
     let mut headers = Vec::new();
     for (name, value) in &config.http.response_headers {
-        let refused = || format!("http_config.response_headers: {name:?}: {value:?} is not a valid HTTP header");
+        let refused = || StartError::ResponseHeader { name: name.clone(), value: value.clone() };
         let name = HeaderName::try_from(name.as_str()).map_err(|_| refused())?;
         let value = HeaderValue::try_from(value.as_str()).map_err(|_| refused())?;
         headers.push((name, value));
@@ -181,11 +182,11 @@ fn response_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderValue)>, S
 }
 
 impl agent_http::Control for Control {
-    fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async move { Self::leave(self, lose_quorum).await.map_err(|refused| refused.0) })
+    fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), ControlError>> {
+        Box::pin(async move { Self::leave(self, lose_quorum).await.map_err(ControlError::from) })
     }
 
-    fn reload(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async move { Self::reload(self).await.map_err(|refused| refused.0) })
+    fn reload(&self) -> BoxFuture<'_, Result<(), ControlError>> {
+        Box::pin(async move { Self::reload(self).await.map_err(ControlError::from) })
     }
 }

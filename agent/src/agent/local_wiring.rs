@@ -7,7 +7,7 @@ use std::sync::Arc;
 use agent_backend::Backend;
 use agent_checks::{Checks, LocalChecks, NodeChecks};
 use agent_config::check_definition::Check;
-use agent_local::{CheckRunner, Local};
+use agent_local::{CheckRunner, DefinitionError, Local};
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{CheckStatus, NodeFields};
 use shared_events::Body;
@@ -21,10 +21,10 @@ pub(super) fn open(
     notices: mpsc::Sender<Body>,
     backend: &Backend,
     workers: &Tasks,
-) -> Result<(Local, Checks), String> {
+) -> Result<(Local, Checks), DefinitionError> {
     let local = local(start, notices);
     let checks = connect_checks(start, &local, backend, workers);
-    local.open(&start.config.services, &start.config.node_checks).map_err(|error| error.to_string())?;
+    local.open(&start.config.services, &start.config.node_checks)?;
     Ok((local, checks))
 }
 

@@ -5,10 +5,12 @@
 mod auto_reload;
 mod build;
 mod certificates;
+mod control;
 mod coordinate_updates;
 mod copied_server;
 mod descriptors;
 mod edges;
+mod error;
 mod local_wiring;
 mod protection;
 pub mod quorum;
@@ -37,11 +39,12 @@ use agent_tls::settings::Tls;
 use shared_events::{AgentEvent, Pool};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use self::build::{Running, StartError, build};
+use self::build::{Running, build};
+use self::control::{Refused, Request};
+use self::error::{ReloadError, StartError};
 use self::shutdown::Cause;
 use self::start_context::StartContext;
 use self::systemd::Systemd;
-use crate::control::{Refused, Request};
 use crate::datadir::DataDir;
 
 /// Why the agent did not start: the text for standard error and the exit code.
@@ -179,7 +182,7 @@ async fn try_serve(start: StartContext, arguments: &[String]) -> Result<u8, Star
     let mut signals = Signals::listen()?;
     let tasks = Tasks::new();
     // Before anything is bound.
-    let watches = watch_definitions(&start.config).map_err(StartError)?;
+    let watches = watch_definitions(&start.config)?;
     let mut running = build(&start, &tasks).await?;
     let joined = tokio::select! {
         joined = join(&start.config, &running, &start.logs) => Some(joined),
@@ -194,7 +197,7 @@ async fn try_serve(start: StartContext, arguments: &[String]) -> Result<u8, Star
     start_retry_join(&start.config, &running);
     running.watches.reload(watches);
     if let Some(raft) = &running.raft {
-        raft.start_first_election().await.map_err(|error| StartError(shared_text::error::chain(&error)))?;
+        raft.start_first_election().await.map_err(|error| StartError::FirstElection(Box::new(error)))?;
     }
     if let Some(bootstrap) = &running.bootstrap {
         bootstrap.clone().start(&running.workers);
@@ -209,10 +212,11 @@ async fn try_serve(start: StartContext, arguments: &[String]) -> Result<u8, Star
         let cause = match cause {
             Next::End(cause) => cause,
             Next::Reload(answer) => {
-                let done = reload(&mut config, &start, arguments, &mut running);
+                let done =
+                    async { reload(&mut config, &start, arguments, &mut running).await.inspect_err(ReloadError::log) };
                 let done = start.systemd.reloading(done).await;
                 if let Some(answer) = answer {
-                    let _ = answer.send(done.map_err(Refused));
+                    let _ = answer.send(done.map_err(Refused::Reload));
                 }
                 continue;
             }
@@ -237,7 +241,7 @@ async fn join(config: &Config, running: &Running, logs: &Logs) -> Result<(), Sta
     {
         let Some(gossip) = gossip.filter(|_| !start.is_empty()) else { continue };
         logs.print_line("==> Joining cluster...");
-        agent_discovery::start_join(gossip, start.clone()).await.map_err(|error| StartError(error.to_string()))?;
+        agent_discovery::start_join(gossip, start.clone()).await?;
     }
     Ok(())
 }
@@ -289,33 +293,15 @@ async fn reload(
     start: &StartContext,
     arguments: &[String],
     running: &mut Running,
-) -> Result<(), String> {
-    let loaded = agent_config::load(arguments, &agent_config::host()).map_err(|errors| {
-        let text = errors.plain();
-        tracing::error!(target: "agent", error = text, "Failed to reload the configuration, keeping the old one");
-        text
-    })?;
-    let watches = watch_definitions(&loaded.config).inspect_err(|error| {
-        tracing::error!(target: "agent", error, "Failed to reload the watches, keeping the old ones");
-    })?;
+) -> Result<(), ReloadError> {
+    let loaded = agent_config::load(arguments, &agent_config::host()).map_err(ReloadError::Config)?;
+    let watches = watch_definitions(&loaded.config)?;
     // The open ports are those of the start.
     let tls = Tls { needs_certificate: start.config.tls.needs_certificate, ..loaded.config.tls.clone() };
-    start.certificates.reload(&tls).map_err(|reason| {
-        // Consul: the text.
-        let error = format!("Failed reloading tls configuration: {reason}");
-        tracing::error!(target: "agent", error, "Reload config failed");
-        error
-    })?;
-    running.local.reload(&loaded.config.services, &loaded.config.node_checks).map_err(|error| {
-        tracing::error!(target: "agent", %error, "Failed to reload services and checks, keeping the old ones");
-        error.to_string()
-    })?;
+    start.certificates.reload(&tls).map_err(ReloadError::Tls)?;
+    running.local.reload(&loaded.config.services, &loaded.config.node_checks)?;
     if config.dns != loaded.config.dns {
-        let recursors = agent_dns::recursors(&loaded.config.dns.recursors).await.map_err(|reason| {
-            let error = format!("Failed reloading dns config : {reason}");
-            tracing::error!(target: "agent", error, "Reload config failed");
-            error
-        })?;
+        let recursors = agent_dns::recursors(&loaded.config.dns.recursors).await.map_err(ReloadError::Dns)?;
         running.names.iter().for_each(|names| names.reload(&loaded.config.dns, recursors.clone()));
         let (domain, alt_domain) = (config.dns.domain.clone(), config.dns.alt_domain.clone());
         config.dns = agent_config::Dns { domain, alt_domain, ..loaded.config.dns.clone() };
@@ -351,8 +337,8 @@ async fn reload(
 }
 
 /// Parses the watches, and warns of those in Consul's deprecated form.
-fn watch_definitions(config: &Config) -> Result<Vec<agent_watch::Definition>, String> {
-    let definitions = agent_watch::definition::parse_all(&config.watches).map_err(|error| error.to_string())?;
+fn watch_definitions(config: &Config) -> Result<Vec<agent_watch::Definition>, agent_watch::DefinitionError> {
+    let definitions = agent_watch::definition::parse_all(&config.watches)?;
     if definitions.iter().any(|definition| matches!(definition.handler, agent_watch::definition::Handler::Shell(_))) {
         tracing::warn!(target: "agent", "{}", agent_watch::definition::DEPRECATED_HANDLER);
     }
@@ -367,7 +353,7 @@ struct Signals {
 
 impl Signals {
     fn listen() -> Result<Self, StartError> {
-        let on = |kind| signal(kind).map_err(|error| StartError(format!("listen for signals: {error}")));
+        let on = |kind| signal(kind).map_err(StartError::Signals);
         Ok(Self {
             interrupt: on(SignalKind::interrupt())?,
             terminate: on(SignalKind::terminate())?,
@@ -391,7 +377,7 @@ impl PidFile {
     fn write(config: &Config) -> Result<Self, StartError> {
         if let Some(path) = &config.pid_file {
             std::fs::write(path, format!("{}\n", std::process::id()))
-                .map_err(|error| StartError(format!("Could not open pid file: open {}: {error}", path.display())))?;
+                .map_err(|cause| StartError::PidFile { path: path.clone(), cause })?;
         }
         Ok(Self(config.pid_file.clone()))
     }

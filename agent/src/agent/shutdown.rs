@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::build::Running;
+use super::control::Refused;
 use super::quorum::{LeaveImpact, Voters, leave_impact};
-use crate::control::Refused;
 
 /// Time for the handlers of watches to end.
 const WATCHERS_END: Duration = Duration::from_secs(3);
@@ -232,7 +232,7 @@ impl Running {
                 let impact = self.leave_impact();
                 if matches!(impact, LeaveImpact::LosesQuorum { .. }) && !lose_quorum {
                     tracing::warn!(target: "agent.server", "leave refused: {impact}");
-                    let _ = answer.send(Err(Refused(format!("leave refused: {impact}; ?lose-quorum=yes insists"))));
+                    let _ = answer.send(Err(Refused::LosesQuorum(impact)));
                     return Err(Box::new(self));
                 }
                 self.systemd.stopping();

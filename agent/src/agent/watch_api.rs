@@ -30,7 +30,7 @@ impl Api for InProcess {
             let refused = |reason: String| Response { status: 400, index: 0, body: reason.into_bytes() };
             let request = match to_http(&request, token.as_deref()) {
                 Ok(request) => request,
-                Err(error) => return refused(error),
+                Err(error) => return refused(error.to_string()),
             };
             let response =
                 agent_http::Caller { context: Arc::clone(&self.context), peer: PEER, stop: self.stop.clone() }
@@ -45,14 +45,14 @@ impl Api for InProcess {
     }
 }
 
-fn to_http(request: &Request, token: Option<&str>) -> Result<HttpRequest<Body>, String> {
+fn to_http(request: &Request, token: Option<&str>) -> Result<HttpRequest<Body>, axum::http::Error> {
     let parameters = request.parameters.iter();
     let parameters: Vec<_> = parameters.map(|(name, value)| format!("{name}={}", url::query(value))).collect();
     let mut http = HttpRequest::get(format!("{}?{}", url::path(&request.path), parameters.join("&")));
     if let Some(token) = token {
         http = http.header(HeaderName::from_static(query::TOKEN), token);
     }
-    http.body(Body::empty()).map_err(|error| error.to_string())
+    http.body(Body::empty())
 }
 
 fn index(headers: &HeaderMap) -> u64 {

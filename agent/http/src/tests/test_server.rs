@@ -27,17 +27,17 @@ use serde_json::Value;
 use shared_events::{Level, Pool};
 use tokio::sync::mpsc;
 
-use crate::{Context, Control, MemoryBudget, ResponseCache};
+use crate::{Context, Control, ControlError, MemoryBudget, ResponseCache};
 
 struct StubControl;
 
 impl Control for StubControl {
-    fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), String>> {
-        let refused = if lose_quorum { Ok(()) } else { Err("this would lose the quorum".to_owned()) };
+    fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), ControlError>> {
+        let refused = if lose_quorum { Ok(()) } else { Err("this would lose the quorum".into()) };
         std::future::ready(refused).boxed()
     }
 
-    fn reload(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn reload(&self) -> BoxFuture<'_, Result<(), ControlError>> {
         std::future::ready(Ok(())).boxed()
     }
 }
