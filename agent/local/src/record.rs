@@ -95,24 +95,40 @@ pub(super) struct Registrations {
     pub(super) checks: BTreeMap<String, Check>,
 }
 
+/// Why a line of the journal is skipped.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LineError {
+    #[error("the line is truncated")]
+    Truncated,
+    #[error("the line has no checksum")]
+    NoChecksum,
+    #[error("the checksum does not match")]
+    WrongChecksum,
+    #[error("format {0} is not supported, this version reads up to {FORMAT}")]
+    NewerFormat(u32),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    OlderFormat(#[from] agent_legacy::Error),
+}
+
 impl Registrations {
     /// Applies a line, with or without its line feed. An error changes nothing.
-    pub(super) fn apply_line(&mut self, line: &[u8]) -> Result<(), String> {
+    pub(super) fn apply_line(&mut self, line: &[u8]) -> Result<(), LineError> {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
-        let (checksum, text) = line.split_at_checked(CHECKSUM_DIGITS).ok_or("the line is truncated")?;
-        let text = text.strip_prefix(b" ").ok_or("the line has no checksum")?;
+        let (checksum, text) = line.split_at_checked(CHECKSUM_DIGITS).ok_or(LineError::Truncated)?;
+        let text = text.strip_prefix(b" ").ok_or(LineError::NoChecksum)?;
         let checksum = std::str::from_utf8(checksum).ok().and_then(|digits| u32::from_str_radix(digits, 16).ok());
         if checksum != Some(crc32fast::hash(text)) {
-            return Err("the checksum does not match".to_owned());
+            return Err(LineError::WrongChecksum);
         }
-        let Version { format } = serde_json::from_slice(text).map_err(|problem| problem.to_string())?;
+        let Version { format } = serde_json::from_slice(text)?;
         let text = match format.unwrap_or(1) {
             FORMAT => Cow::Borrowed(text),
-            ..FORMAT => Cow::Owned(agent_legacy::journal::upgrade(text).map_err(|problem| problem.to_string())?),
-            format => return Err(format!("format {format} is not supported, this version reads up to {FORMAT}")),
+            ..FORMAT => Cow::Owned(agent_legacy::journal::upgrade(text)?),
+            format => return Err(LineError::NewerFormat(format)),
         };
-        let record: Record<StoredService, Check> =
-            serde_json::from_slice(&text).map_err(|problem| problem.to_string())?;
+        let record: Record<StoredService, Check> = serde_json::from_slice(&text)?;
         for id in &record.gone_services {
             self.services.remove(id);
         }
@@ -207,7 +223,7 @@ mod tests {
         append_line(&RecordRef { services: vec![(&service("a", 1)).into()], ..RecordRef::default() }, &mut whole);
         let check = |line: &[u8], expected: &str| {
             let mut registrations = Registrations::default();
-            let error = registrations.apply_line(line).expect_err("refused");
+            let error = registrations.apply_line(line).expect_err("refused").to_string();
             assert!(error.contains(expected), "{error}");
             assert_eq!(registrations, Registrations::default());
         };
