@@ -5,7 +5,7 @@
 
 pub mod job;
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use agent_backend::calls::kv::KvGet;
 use agent_backend::{Backend, Consistency, ReadOptions};
 use agent_runtime::output_tail::Tail;
-use agent_runtime::subprocess::{Program, Subprocess, shell_words};
+use agent_runtime::subprocess::{self, Program, Subprocess, shell_words};
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{Command, KvCommand, LockFields, Outcome};
 use bytes::Bytes;
@@ -44,6 +44,36 @@ pub struct Settings {
     pub descriptors: Option<u64>,
 }
 
+/// Why a command did not run to its end, or its result was not stored. Nothing is retried.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("decode the event")]
+    InvalidEvent(#[source] serde_json::Error),
+    #[error("read the job")]
+    ReadJob(#[source] agent_backend::Error),
+    #[error("decode the job")]
+    InvalidJob(#[source] serde_json::Error),
+    #[error("the job is missing")]
+    MissingJob,
+    #[error("write the script")]
+    WriteScript(#[source] io::Error),
+    #[error(transparent)]
+    Program(#[from] subprocess::Error),
+    #[error("the command wrote more than {} MiB", (PARTS_MAX as usize * PART_BYTES) >> 20)]
+    OutputTooLong,
+    /// `name` is the last part of the key.
+    #[error("write {name}")]
+    Write { name: String, source: agent_backend::Error },
+    #[error("write {name}: the session has expired or was destroyed")]
+    SessionLost { name: String },
+}
+
+impl Error {
+    fn log(&self, event: &ConsulEvent) {
+        tracing::error!(target: "agent", id = %event.id, error = self as &dyn std::error::Error, "remote exec failed");
+    }
+}
+
 /// Starts the task that runs commands. It gets the events that announce them.
 pub fn start(settings: Settings, tasks: &Tasks) -> mpsc::Sender<ConsulEvent> {
     let (events, mut announced) = mpsc::channel::<ConsulEvent>(WAITING_MAX);
@@ -56,7 +86,7 @@ pub fn start(settings: Settings, tasks: &Tasks) -> mpsc::Sender<ConsulEvent> {
             let (host, token) = (Arc::clone(&host), token.clone());
             group.spawn("remote command", async move {
                 if let Some(Err(error)) = token.run_until_cancelled(host.handle(&event)).await {
-                    tracing::error!(target: "agent", id = %event.id, error, "remote exec failed");
+                    error.log(&event);
                 }
                 drop(slot);
             });
@@ -66,16 +96,15 @@ pub fn start(settings: Settings, tasks: &Tasks) -> mpsc::Sender<ConsulEvent> {
 }
 
 impl Settings {
-    async fn handle(&self, event: &ConsulEvent) -> Result<(), String> {
+    async fn handle(&self, event: &ConsulEvent) -> Result<(), Error> {
         tracing::debug!(target: "agent", id = %event.id, "received remote exec event");
-        let announcement: Announcement =
-            serde_json::from_slice(&event.payload).map_err(|error| format!("decode the event: {error}"))?;
+        let announcement: Announcement = serde_json::from_slice(&event.payload).map_err(Error::InvalidEvent)?;
         let job = self.job(&announcement).await?;
         self.answer(&announcement, "ack", Bytes::new()).await?;
         let code = match self.run(&announcement, &job).await {
             Ok(code) => code,
             Err(error) => {
-                tracing::error!(target: "agent", id = %event.id, error, "remote exec failed");
+                error.log(event);
                 NOT_RUN
             }
         };
@@ -83,28 +112,28 @@ impl Settings {
     }
 
     /// Reads the job from any server, and from the leader if that one does not have it yet.
-    async fn job(&self, announcement: &Announcement) -> Result<Job, String> {
+    async fn job(&self, announcement: &Announcement) -> Result<Job, Error> {
         for consistency in [Consistency::Stale, Consistency::Default] {
             let call = KvGet { key: announcement.job_key() };
             let reply = self.backend.call(call, ReadOptions { consistency, ..ReadOptions::default() }).await;
-            if let Some(entry) = reply.map_err(|error| format!("read the job: {error}"))?.answer {
-                return serde_json::from_slice(&entry.value).map_err(|error| format!("decode the job: {error}"));
+            if let Some(entry) = reply.map_err(Error::ReadJob)?.answer {
+                return serde_json::from_slice(&entry.value).map_err(Error::InvalidJob);
             }
         }
-        Err("the job is missing".to_owned())
+        Err(Error::MissingJob)
     }
 
-    async fn answer(&self, announcement: &Announcement, name: &str, value: Bytes) -> Result<(), String> {
+    async fn answer(&self, announcement: &Announcement, name: &str, value: Bytes) -> Result<(), Error> {
         let key = announcement.answer_key(&self.node_name, name);
         let fields = LockFields { key, value, flags: 0, session: announcement.session };
         match self.backend.write(Command::Kv(KvCommand::Lock(Box::new(fields)))).await {
             Ok((_, Outcome::Cas(true))) => Ok(()),
-            Ok(_) => Err(format!("write {name}: the session has ended")),
-            Err(error) => Err(format!("write {name}: {error}")),
+            Ok(_) => Err(Error::SessionLost { name: name.to_owned() }),
+            Err(source) => Err(Error::Write { name: name.to_owned(), source }),
         }
     }
 
-    async fn run(&self, announcement: &Announcement, job: &Job) -> Result<i32, String> {
+    async fn run(&self, announcement: &Announcement, job: &Job) -> Result<i32, Error> {
         let script = job.script().map(ScriptFile::create).transpose()?;
         let words = match &script {
             Some(ScriptFile(path)) => shell_words(&path.to_string_lossy()).to_vec(),
@@ -112,22 +141,15 @@ impl Settings {
             None => shell_words(&job.command).to_vec(),
         };
         tracing::info!(target: "agent", script = words.last().map_or("", String::as_str), "remote exec script");
-        let mut command = Program { words: &words, descriptors: self.descriptors, ..Program::default() }
-            .start()
-            .map_err(|error| error.to_string())?;
+        let mut command = Program { words: &words, descriptors: self.descriptors, ..Program::default() }.start()?;
         self.send_output(announcement, job, &mut command).await?;
-        let exit = command.ended(&mut Tail::new(0)).await.map_err(|error| error.to_string())?;
+        let exit = command.ended(&mut Tail::new(0)).await.map_err(subprocess::Error::Wait)?;
         // Go: -1 after a signal.
         Ok(exit.code().unwrap_or(-1))
     }
 
     /// Writes the output in parts. A quiet command sends empty ones, so that the caller knows that it runs.
-    async fn send_output(
-        &self,
-        announcement: &Announcement,
-        job: &Job,
-        command: &mut Subprocess,
-    ) -> Result<(), String> {
+    async fn send_output(&self, announcement: &Announcement, job: &Job, command: &mut Subprocess) -> Result<(), Error> {
         let mut part = Vec::with_capacity(PART_BYTES);
         let mut chunk = [0; PART_BYTES];
         let mut is_over = false;
@@ -146,7 +168,7 @@ impl Settings {
             self.answer(announcement, &output_name(number), std::mem::take(&mut part).into()).await?;
         }
         metrics::counter!("quorate.remote_exec.output_over_limit").increment(1);
-        Err(format!("the command wrote more than {} MiB", (PARTS_MAX as usize * PART_BYTES) >> 20))
+        Err(Error::OutputTooLong)
     }
 }
 
@@ -154,12 +176,12 @@ impl Settings {
 struct ScriptFile(PathBuf);
 
 impl ScriptFile {
-    fn create(script: Vec<u8>) -> Result<Self, String> {
+    fn create(script: Vec<u8>) -> Result<Self, Error> {
         let path = std::env::temp_dir().join(format!("rexec-{}", uuid::Uuid::new_v4()));
         let mut options = std::fs::OpenOptions::new();
         let file = options.write(true).create_new(true).mode(0o700).open(&path);
         let file = file.and_then(|mut file| file.write_all(&script));
-        file.map(|()| Self(path)).map_err(|error| format!("write the script: {error}"))
+        file.map(|()| Self(path)).map_err(Error::WriteScript)
     }
 }
 
