@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use agent_store::Store;
-use agent_store::Topic;
 use agent_store::command::{self, AclCommand, Command, KvCommand, Outcome, RestoreCommand};
 use agent_store::restore::PieceWriter;
+use agent_store::{Store, Topic};
 use shared_api::registration::UNREGISTERED_META;
 use shared_time::WallTime;
 use uuid::Uuid;

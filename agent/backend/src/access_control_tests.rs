@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use agent_acl::{Access, AclTokens, DefaultPolicy, DownPolicy, Resource};
 use agent_runtime::tasks::Tasks;
-use agent_store::command::Command;
 use agent_store::command::{
-    AclBuiltin, AclCommand, AclDraft, AclPolicyFields, AclReference, AclTokenDraft, NodeFields, PreparedQueryCommand,
-    PreparedQueryFields, Registration, ServiceFields,
+    AclBuiltin, AclCommand, AclDraft, AclPolicyFields, AclReference, AclTokenDraft, Command, NodeFields,
+    PreparedQueryCommand, PreparedQueryFields, Registration, ServiceFields,
 };
 use futures_util::FutureExt;
 use parking_lot::Mutex;

@@ -145,10 +145,7 @@ impl Backend {
             let route = route::route(&role, kind, origin, last.as_ref(), is_time_up);
             let attempt = match (route, &self.local) {
                 (Route::Fail(error), _) => return Err(error),
-                (Route::Local, Some(server)) => {
-                    self.check_servers(server, exchange.command_format())?;
-                    exchange.execute_here(server, hold_until, self.rights()).await
-                }
+                (Route::Local, Some(server)) => exchange.execute_here(server, hold_until, self.rights()).await,
                 (Route::Wait, Some(server)) => {
                     // The next round of the loop handles a time-out.
                     let _ = timeout(hold_until.since(now), server.role_changed(&role).boxed()).await;
@@ -184,16 +181,6 @@ impl Backend {
         // 0 would mean the default.
         *wait = remaining.max(Duration::from_millis(1));
         remaining
-    }
-
-    /// Refuses a command that not every server of the cluster can read. Once such a command was applied, all can.
-    fn check_servers(&self, server: &LocalServer, command_format: Option<u32>) -> Result<(), Error> {
-        match command_format {
-            Some(format) if format > server.state_format() => {
-                server.check_servers(format, |id| self.servers.format_of(id))
-            }
-            _ => Ok(()),
-        }
     }
 
     fn role(&self) -> LocalRole {

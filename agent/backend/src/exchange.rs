@@ -26,9 +26,6 @@ pub(crate) trait Exchange: Send + Sync {
     /// The wait of a blocking query, which a retry shortens.
     fn wait(&mut self) -> Option<&mut Duration>;
 
-    /// The command's format, if this is a write to the log.
-    fn command_format(&self) -> Option<u32>;
-
     fn execute_here(
         &self,
         server: &LocalServer,
@@ -65,10 +62,6 @@ impl<C: Call> Exchange for Reading<'_, C> {
 
     fn wait(&mut self) -> Option<&mut Duration> {
         (self.options.min_index > 0).then_some(&mut self.options.wait)
-    }
-
-    fn command_format(&self) -> Option<u32> {
-        None
     }
 
     fn execute_here(
@@ -112,10 +105,6 @@ impl Exchange for Request {
 
     fn wait(&mut self) -> Option<&mut Duration> {
         None
-    }
-
-    fn command_format(&self) -> Option<u32> {
-        if let Self::Write(command) = self { Some(command.format()) } else { None }
     }
 
     fn execute_here(

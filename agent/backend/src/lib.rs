@@ -291,7 +291,7 @@ pub struct Backend {
 impl Backend {
     /// Raft must have been opened with [`Watches::on_applied`] of these `watches`.
     pub fn server(raft: Raft, watches: Watches, servers: ServerPool, options: Options, access: AccessControl) -> Self {
-        let local = Some(Arc::new(LocalServer::new(raft, watches, options)));
+        let local = Some(Arc::new(LocalServer::new(raft, watches, servers.clone(), options)));
         Self { local, ..Self::client(servers, options, access) }
     }
 

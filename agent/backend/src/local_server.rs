@@ -38,7 +38,7 @@ use super::permission::Permission;
 use super::route::{AttemptError, LocalRole};
 use super::session_timers::SessionTimers;
 use super::snapshot_export::Exports;
-use super::token_expiry::expire_by_wall_clock;
+use super::token_expiry::date_tokens;
 use super::watches::WAITING_MAX;
 use super::wire::{Request, Response};
 use super::{
@@ -54,6 +54,7 @@ pub(super) struct LocalServer {
     raft: Raft,
     state: watch::Receiver<RaftState>,
     watches: Watches,
+    servers: super::ServerPool,
     options: Options,
     /// The last term that this server led in and in which it applied everything acknowledged before.
     caught_up_term: Arc<AtomicU64>,
@@ -71,13 +72,14 @@ fn millis(span: Duration) -> f64 {
 }
 
 impl LocalServer {
-    pub(super) fn new(raft: Raft, watches: Watches, options: Options) -> Self {
+    pub(super) fn new(raft: Raft, watches: Watches, servers: super::ServerPool, options: Options) -> Self {
         let state = raft.state();
         let (health, _) = watch::channel(None);
         Self {
             raft,
             state,
             watches,
+            servers,
             options,
             caught_up_term: Arc::default(),
             rng: Arc::new(Mutex::new(SmallRng::from_os_rng())),
@@ -319,18 +321,18 @@ impl LocalServer {
         self.watches.session_timers()
     }
 
-    /// The newest format of a command that was applied here.
-    pub(super) fn state_format(&self) -> u32 {
-        self.raft.store().format()
-    }
-
-    /// Returns an error unless every server of the Raft configuration reads commands of this format.
-    pub(super) fn check_servers(&self, format: u32, format_of: impl Fn(&str) -> Option<u32>) -> Result<(), Error> {
+    /// Refuses a command that not every server of the cluster can read. Once such a command was applied, all can.
+    fn check_servers(&self, format: u32) -> Result<(), Error> {
+        if format <= self.store().format() {
+            return Ok(());
+        }
         let peers = &self.state.borrow().peers;
-        compatibility::check_servers(format, &self.raft.id().to_string(), peers, format_of)
+        compatibility::check_servers(format, &self.raft.id().to_string(), peers, |id| self.servers.format_of(id))
     }
 
     pub(super) async fn write(&self, mut command: Command) -> Result<Response, AttemptError> {
+        date_tokens(&mut command, self.store().time(), clock::wall());
+        self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
         let (start, latency) = (clock::now(), self.latencies.of(&command));
         let key = match &command {
             Command::Kv(KvCommand::Lock(fields)) => fields.key.clone(),
@@ -342,11 +344,6 @@ impl LocalServer {
             return Err(AttemptError::Permanent(Error::Refused(reason)));
         }
         self.store().check_command(&command).map_err(too_large)?;
-        if let Command::Acl(acl) = &mut command
-            && let AclCommand::CreateToken(draft) = &mut **acl
-        {
-            expire_by_wall_clock(draft, self.store().time(), clock::wall()).map_err(refused)?;
-        }
         match timeout(WRITE_TIME_MAX, self.raft.write(command)).await {
             Ok(Ok((_, Outcome::Refused(reason)))) => Err(AttemptError::Permanent(Error::Refused(reason))),
             Ok(Ok((index, outcome))) => {

@@ -422,11 +422,11 @@ fn response_time_max(request: &Request, options: &Options) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use crate::released::Query;
     use shared_events::MemberStatus;
 
     use super::super::server_rotation::tests::member;
     use super::*;
+    use crate::released::Query;
 
     /// A server that is lost at once, answers after `after_ms` and may respond to probes, on a paused clock.
     #[track_caller]

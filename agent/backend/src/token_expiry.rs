@@ -1,47 +1,46 @@
-//! The expiration time of a new token, when the log's time is not that of the wall clock.
+//! The time from which tokens expire, when the log's time is not that of the wall clock.
 
-use agent_store::command::AclTokenDraft;
+use agent_store::command::{AclCommand, Command};
 use shared_time::WallTime;
 
 /// Less is the usual difference between the clocks of servers.
 const LOG_AHEAD_MICROS_MAX: i64 = 10_000_000;
 
-#[derive(Debug, thiserror::Error)]
-#[error("the time of the Raft log is {0}, since the clock of a leader was wrong: a new token must expire later")]
-pub(super) struct LogAhead(WallTime);
-
-/// The state counts the TTL of a new token from the log's time, and agents compare the result with their wall clocks. If
-/// the log is ahead, since a clock was wrong, this sets the expiration time by the wall clock instead.
-pub(super) fn expire_by_wall_clock(draft: &mut AclTokenDraft, log: WallTime, wall: WallTime) -> Result<(), LogAhead> {
-    let expires_at = match (draft.ttl, draft.expires_at) {
-        _ if log.micros() - wall.micros() < LOG_AHEAD_MICROS_MAX => return Ok(()),
-        (1.., None) => wall.micros().saturating_add(draft.ttl / 1_000),
-        (0, Some(at)) => at,
-        _ => return Ok(()),
-    };
-    if expires_at <= log.micros() {
-        return Err(LogAhead(log));
+/// The state counts the lifetime of a token from the log's time, and agents compare the result with their wall clocks.
+/// If the log is ahead, since a clock was wrong, this gives the command the time of the wall clock.
+pub(super) fn date_tokens(command: &mut Command, log: WallTime, wall: WallTime) {
+    if let Command::Acl(acl) = command
+        && let AclCommand::CreateToken(draft) | AclCommand::UpdateToken(draft) = &mut **acl
+    {
+        draft.now = (log.micros() - wall.micros() >= LOG_AHEAD_MICROS_MAX).then_some(wall.micros());
     }
-    (draft.ttl, draft.expires_at) = (0, Some(expires_at));
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use agent_store::Store;
+    use agent_store::command::{AclOutcome, AclTokenDraft, Outcome};
+    use uuid::Uuid;
+
     use super::*;
 
     #[test]
-    fn a_token_expires_by_the_wall_clock_when_the_log_is_ahead() {
+    fn a_token_expires_by_the_wall_clock_and_can_be_changed_when_the_log_is_ahead() {
         const HOUR: i64 = 3_600_000_000;
         let wall = WallTime::from_micros(1_000 * HOUR);
-        let expiration = |ahead: i64, ttl: i64| {
-            let mut draft = AclTokenDraft { ttl: ttl * 1_000, ..AclTokenDraft::default() };
-            let log = WallTime::from_micros(wall.micros() + ahead);
-            expire_by_wall_clock(&mut draft, log, wall).ok().map(|()| (draft.ttl, draft.expires_at))
-        };
-        assert_eq!(expiration(1_000_000, HOUR), Some((HOUR * 1_000, None)));
-        assert_eq!(expiration(HOUR, 2 * HOUR), Some((0, Some(wall.micros() + 2 * HOUR))));
-        assert_eq!(expiration(24 * HOUR, HOUR), None);
-        assert_eq!(expiration(24 * HOUR, 0), Some((0, None)));
+        for (ahead, expected) in [(1_000_000, HOUR + 1_000_000), (24 * HOUR, HOUR)] {
+            let (mut store, log) = (Store::default(), WallTime::from_micros(wall.micros() + ahead));
+            let (accessor, secret) = (Uuid::from_u128(u128::MAX), Uuid::from_u128(u128::MAX - 1).to_string());
+            let draft = AclTokenDraft { accessor, secret: secret.as_str().into(), ..AclTokenDraft::default() };
+            let create = AclCommand::CreateToken(AclTokenDraft { ttl: HOUR * 1_000, ..draft.clone() });
+            for (index, command) in [(1, create), (2, AclCommand::UpdateToken(draft))] {
+                let mut command = Command::from(command);
+                date_tokens(&mut command, log, wall);
+                let (outcome, _) = store.apply(index, log, command);
+                let Outcome::Acl(outcome) = outcome else { panic!("{outcome:?}") };
+                let AclOutcome::Token(row) = *outcome else { panic!("no token") };
+                assert_eq!(row.token.fields.expires_at, Some(wall.micros() + expected));
+            }
+        }
     }
 }

@@ -50,6 +50,7 @@ impl Backend {
             is_local: of.is_local,
             ttl: 0,
             expires_at: of.expires_at,
+            now: None,
         })
     }
 

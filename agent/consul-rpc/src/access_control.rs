@@ -189,5 +189,6 @@ fn token_draft(token: record::AclToken, is_new: bool) -> Result<AclTokenDraft, M
         is_local: token.local,
         ttl: token.expiration_ttl,
         expires_at: token.expiration_time.as_deref().map(to_micros).transpose().map_err(MethodError::rejected)?,
+        now: None,
     })
 }

@@ -9,11 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use agent_backend::Consistency;
 use agent_backend::calls::Call;
 use agent_backend::calls::catalog::{AtAddress, CatalogNode};
 use agent_backend::calls::health::ServiceHealth;
-use agent_backend::{Backend, ReadOptions, Reply};
+use agent_backend::{Backend, Consistency, ReadOptions, Reply};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
 use arc_swap::ArcSwap;

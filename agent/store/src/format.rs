@@ -12,7 +12,7 @@ use super::command::{AclCommand, Command, KvCommand, RestoreCommand, ServiceFiel
 /// 1. Nodes, services, checks, keys and the autopilot configuration.
 /// 2. Sessions, locks, transactions and prepared queries.
 /// 3. Tokens, policies and roles.
-/// 4. Tagged pieces of a restore, and accessors in upper case.
+/// 4. Tagged pieces of a restore, accessors in upper case, and tokens dated by the wall clock.
 pub const FORMAT: u32 = 4;
 
 impl Command {
@@ -43,7 +43,11 @@ fn of_service(service: &ServiceFields) -> u32 {
 
 fn of_acl(command: &AclCommand) -> u32 {
     match command {
-        AclCommand::CreateToken(draft) | AclCommand::UpdateToken(draft) if !draft.spelling.is_empty() => 4,
+        AclCommand::CreateToken(draft) | AclCommand::UpdateToken(draft)
+            if !draft.spelling.is_empty() || draft.now.is_some() =>
+        {
+            4
+        }
         AclCommand::Adopt(adopted) if adopted.tokens.iter().any(|token| !token.fields.spelling.is_empty()) => 4,
         _ => 3,
     }

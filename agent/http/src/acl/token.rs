@@ -179,6 +179,7 @@ fn token_draft(
         is_local: fields.bool("Local"),
         ttl: fields.number("ExpirationTTL"),
         expires_at,
+        now: None,
     })
 }
 

@@ -59,14 +59,15 @@ impl Acl {
             };
             return Err(format!("Invalid Token: {fault}"));
         }
-        let expires_at = expiration(at.time, &draft)?;
-        let fields = self.token_fields(draft, at.time, expires_at)?;
+        let now = draft.now.unwrap_or(at.time);
+        let expires_at = expiration(now, &draft)?;
+        let fields = self.token_fields(draft, now, expires_at)?;
         Ok(self.store_token(at, fields, at.index))
     }
 
     pub(super) fn update_token(&mut self, at: LogPosition, mut draft: AclTokenDraft) -> Result<Change, String> {
         let accessor = draft.accessor;
-        let old = self.tokens.get(&accessor).filter(|old| !is_expired(old, at.time)).cloned();
+        let old = self.tokens.get(&accessor).filter(|old| !is_expired(old, draft.now.unwrap_or(at.time))).cloned();
         let Some(old) = old else { return Err(format!("Cannot find token \"{accessor}\"")) };
         if draft.secret.as_str().is_empty() {
             draft.secret = old.fields.secret.clone();

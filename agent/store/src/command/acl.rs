@@ -108,6 +108,9 @@ pub struct AclTokenDraft {
     pub ttl: i64,
     /// In microseconds.
     pub expires_at: Option<i64>,
+    /// The leader's wall clock in microseconds, if the log's time is ahead of it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub now: Option<i64>,
 }
 
 impl AclTokenDraft {

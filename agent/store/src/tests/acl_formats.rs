@@ -44,6 +44,7 @@ fn token() -> AclTokenDraft {
         is_local: false,
         ttl: 3_600_000_000_000,
         expires_at: None,
+        now: None,
     }
 }
 
