@@ -6,57 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agent_store::command::NodeFields;
 use agent_store::query::{Check, InstanceHealth, Node as StoredNode, NodeHealth, Service};
 use serde::{Deserialize, Serialize};
+use shared_api::catalog::Node;
 use shared_api::service_options::{InServiceNode, ServiceOptions};
 
 use super::export::{from_check, from_service};
 use super::import::{to_check, to_service};
 use super::record::{self, Texts};
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Node {
-    address: String,
-    create_index: u64,
-    datacenter: String,
-    #[serde(rename = "ID")]
-    id: String,
-    meta: Texts,
-    modify_index: u64,
-    node: String,
-    tagged_addresses: Texts,
-}
-
-impl Node {
-    pub fn new(stored: &StoredNode) -> Self {
-        let fields = &stored.fields;
-        let texts = |texts: &BTreeMap<String, String>| (!texts.is_empty()).then(|| texts.clone());
-        Self {
-            address: fields.address.clone(),
-            create_index: stored.create_index,
-            datacenter: fields.datacenter.clone(),
-            id: fields.id.clone(),
-            meta: texts(&fields.meta),
-            modify_index: stored.modify_index,
-            node: fields.name.clone(),
-            tagged_addresses: texts(&fields.tagged_addresses),
-        }
-    }
-
-    pub fn into_stored(self) -> Arc<StoredNode> {
-        let fields = NodeFields {
-            name: self.node,
-            id: self.id,
-            address: self.address,
-            datacenter: self.datacenter,
-            tagged_addresses: self.tagged_addresses.unwrap_or_default(),
-            meta: self.meta.unwrap_or_default(),
-        };
-        Arc::new(StoredNode { fields, create_index: self.create_index, modify_index: self.modify_index })
-    }
-}
 
 /// `Services` is a list or a map by ID.
 #[derive(Debug, Serialize, Deserialize)]
@@ -97,7 +54,7 @@ pub struct ServiceNode {
 
 impl ServiceNode {
     pub fn new(node: &StoredNode, service: &Service) -> Self {
-        let (node, service) = (Node::new(node), from_service(service));
+        let (node, service) = (Node::from(node), from_service(service));
         Self {
             id: node.id,
             node: node.node,
@@ -154,7 +111,7 @@ impl ServiceNode {
             weights: self.service_weights,
         };
         let service = to_service(service, &node.node)?;
-        Ok((node.into_stored(), Arc::new(service)))
+        Ok((Arc::new(node.into()), Arc::new(service)))
     }
 }
 
@@ -171,7 +128,7 @@ impl Instance {
     pub fn new(stored: &InstanceHealth) -> Self {
         let services = std::slice::from_ref(&stored.service);
         Self {
-            node: Node::new(&stored.node),
+            node: Node::from(&*stored.node),
             service: from_service(&stored.service),
             checks: Some(stored.checks.iter().map(|stored| check(stored, services)).collect()),
         }
@@ -181,7 +138,7 @@ impl Instance {
         let service = Arc::new(to_service(self.service, &self.node.node)?);
         let checks =
             self.checks.into_iter().flatten().map(|check| Arc::new(to_check(check, &self.node.node))).collect();
-        Ok(InstanceHealth { node: self.node.into_stored(), service, checks })
+        Ok(InstanceHealth { node: Arc::new(self.node.into()), service, checks })
     }
 }
 
@@ -200,7 +157,7 @@ pub struct NodeInfo {
 
 impl NodeInfo {
     pub fn new(stored: &NodeHealth) -> Self {
-        let node = Node::new(&stored.node);
+        let node = Node::from(&*stored.node);
         Self {
             address: node.address,
             checks: Some(stored.checks.iter().map(|one| check(one, &stored.services)).collect()),
@@ -220,7 +177,7 @@ impl NodeInfo {
         let checks = checks.into_iter().flatten().map(|check| Arc::new(to_check(check, &name))).collect();
         let datacenter = datacenter.to_owned();
         let node = Node { address, datacenter, id, meta, node: name, tagged_addresses, ..Node::default() };
-        Ok(NodeHealth { node: node.into_stored(), services, checks })
+        Ok(NodeHealth { node: Arc::new(node.into()), services, checks })
     }
 }
 

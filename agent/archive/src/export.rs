@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_store::command::SessionBehavior;
 use agent_store::query::{
     AclPolicy, AclRoleRow, AclTokenRow, AutopilotEntry, Check, KvEntry, Node, NodeHealth, PreparedQuery, Service,
     Session,
@@ -79,13 +78,13 @@ impl Export {
             records.map(|(kind, value)| Record::Other(*kind, value.clone()))
         };
         for session in &self.sessions {
-            out.write(&Record::Session(from_session(session)))?;
+            out.write(&Record::Session((&**session).into()))?;
         }
         for entry in &self.keys {
             out.write(&Record::Key(from_key(entry)))?;
         }
         for query in &self.prepared_queries {
-            out.write(&Record::PreparedQuery(Box::new(from_prepared_query(query))))?;
+            out.write(&Record::PreparedQuery(Box::new((&**query).into())))?;
         }
         if let Some(entry) = &self.autopilot {
             out.write(&Record::Autopilot(from_autopilot(entry)))?;
@@ -187,31 +186,6 @@ pub fn from_check(check: &Check) -> record::Check {
     }
 }
 
-pub fn from_session(session: &Session) -> record::Session {
-    let fields = &session.fields;
-    let service_check = |check: &agent_store::command::ServiceCheck| record::ServiceCheck {
-        id: check.id.clone(),
-        namespace: check.namespace.clone(),
-    };
-    let behavior = match fields.behavior {
-        SessionBehavior::Release => "release",
-        SessionBehavior::Delete => "delete",
-    };
-    record::Session {
-        behavior: behavior.to_owned(),
-        checks: fields.checks.clone(),
-        create_index: session.create_index,
-        id: fields.id.to_string(),
-        lock_delay: nanos(fields.lock_delay),
-        modify_index: session.modify_index,
-        name: fields.name.clone(),
-        node: fields.node.clone(),
-        node_checks: fields.node_checks.clone(),
-        service_checks: fields.service_checks.as_ref().map(|checks| checks.iter().map(service_check).collect()),
-        ttl: fields.ttl.clone(),
-    }
-}
-
 pub fn from_key(entry: &KvEntry) -> KeyEntry {
     KeyEntry {
         create_index: entry.create_index,
@@ -221,36 +195,6 @@ pub fn from_key(entry: &KvEntry) -> KeyEntry {
         modify_index: entry.modify_index,
         session: entry.session.map(|session| session.to_string()).unwrap_or_default(),
         value: (!entry.value.is_empty()).then(|| entry.value.clone()),
-    }
-}
-
-pub fn from_prepared_query(query: &PreparedQuery) -> record::PreparedQuery {
-    let fields = &query.fields;
-    let (template, service) = (&fields.template, &fields.service);
-    record::PreparedQuery {
-        create_index: query.create_index,
-        dns: record::QueryDns { ttl: fields.dns_ttl.clone() },
-        id: fields.id.to_string(),
-        modify_index: query.modify_index,
-        name: fields.name.clone(),
-        service: record::QueryService {
-            connect: service.connect,
-            failover: record::QueryFailover { datacenters: service.datacenters.clone(), nearest_n: service.nearest_n },
-            ignore_check_ids: service.ignore_check_ids.clone(),
-            near: service.near.clone(),
-            node_meta: service.node_meta.clone(),
-            only_passing: service.only_passing,
-            service: service.service.clone(),
-            service_meta: service.service_meta.clone(),
-            tags: service.tags.clone(),
-        },
-        session: fields.session.map(|session| session.to_string()).unwrap_or_default(),
-        template: record::QueryTemplate {
-            regexp: template.regexp.clone(),
-            remove_empty_tags: template.remove_empty_tags,
-            kind: template.kind.clone(),
-        },
-        token: fields.token.clone(),
     }
 }
 

@@ -328,8 +328,8 @@ pub fn to_key(entry: KeyEntry) -> Result<Option<KvEntry>, String> {
     }))
 }
 
-pub fn to_session(session: record::Session) -> Result<Session, String> {
-    let check = |check: record::ServiceCheck| ServiceCheck { id: check.id, namespace: check.namespace };
+pub fn to_session(session: shared_api::session::Session) -> Result<Session, String> {
+    let check = |check: shared_api::session::ServiceCheck| ServiceCheck { id: check.id, namespace: check.namespace };
     let fields = SessionFields {
         id: to_uuid(&session.id, "session")?,
         name: session.name,
@@ -339,12 +339,12 @@ pub fn to_session(session: record::Session) -> Result<Session, String> {
         ttl: session.ttl,
         node_checks: session.node_checks,
         service_checks: session.service_checks.map(|checks| checks.into_iter().map(check).collect()),
-        checks: session.checks,
+        checks: Some(session.checks).filter(|checks| !checks.is_empty()),
     };
     Ok(Session { fields, create_index: session.create_index, modify_index: session.modify_index })
 }
 
-pub fn to_prepared_query(query: record::PreparedQuery) -> Result<PreparedQuery, String> {
+pub fn to_prepared_query(query: shared_api::prepared_query::PreparedQuery) -> Result<PreparedQuery, String> {
     let (template, service) = (query.template, query.service);
     let fields = PreparedQueryFields {
         id: to_uuid(&query.id, "prepared query")?,

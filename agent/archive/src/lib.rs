@@ -24,7 +24,7 @@ pub use self::access_control::{
     adoption, from_micros, from_policy, from_role, from_token, to_micros, to_policy, to_role, to_token,
 };
 pub use self::container::{Error, Metadata, Server, read, write};
-pub use self::export::{Export, from_autopilot, from_check, from_key, from_prepared_query, from_service, from_session};
+pub use self::export::{Export, from_autopilot, from_check, from_key, from_service};
 pub use self::import::{
     Contents, Unused, convert, to_autopilot, to_check, to_key, to_prepared_query, to_service, to_session,
 };

@@ -1,4 +1,5 @@
-//! The records of `state.bin`, with the names and types of Consul's structs.
+//! The records of `state.bin`, with the names and types of Consul's structs. Sessions and prepared queries are
+//! those of `shared_api`.
 //!
 //! Go tells an absent list or map (nil) from an empty one, so those are options. Missing fields have Go's zero value,
 //! unknown ones are ignored.
@@ -96,34 +97,6 @@ pub struct Check {
     pub kind: String,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Session {
-    pub behavior: String,
-    /// The checks as older clients name them; `node_checks` has them too.
-    pub checks: Option<Vec<String>>,
-    pub create_index: u64,
-    #[serde(rename = "ID")]
-    pub id: String,
-    /// Nanoseconds.
-    pub lock_delay: i64,
-    pub modify_index: u64,
-    pub name: String,
-    pub node: String,
-    pub node_checks: Option<Vec<String>>,
-    pub service_checks: Option<Vec<ServiceCheck>>,
-    #[serde(rename = "TTL")]
-    pub ttl: String,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct ServiceCheck {
-    #[serde(rename = "ID")]
-    pub id: String,
-    pub namespace: String,
-}
-
 /// A key, or the tombstone of a deleted one, of which only key and modify index are set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -141,60 +114,6 @@ pub struct KeyEntry {
 /// The name of a key, which is a text in most cases and may be any bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Key(pub Bytes);
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct PreparedQuery {
-    pub create_index: u64,
-    #[serde(rename = "DNS")]
-    pub dns: QueryDns,
-    #[serde(rename = "ID")]
-    pub id: String,
-    pub modify_index: u64,
-    pub name: String,
-    pub service: QueryService,
-    pub session: String,
-    pub template: QueryTemplate,
-    pub token: String,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct QueryDns {
-    #[serde(rename = "TTL")]
-    pub ttl: String,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct QueryService {
-    pub connect: bool,
-    pub failover: QueryFailover,
-    #[serde(rename = "IgnoreCheckIDs")]
-    pub ignore_check_ids: Option<Vec<String>>,
-    pub near: String,
-    pub node_meta: Texts,
-    pub only_passing: bool,
-    pub service: String,
-    pub service_meta: Texts,
-    pub tags: Option<Vec<String>>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct QueryFailover {
-    pub datacenters: Option<Vec<String>>,
-    pub nearest_n: i64,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct QueryTemplate {
-    pub regexp: String,
-    pub remove_empty_tags: bool,
-    #[serde(rename = "Type")]
-    pub kind: String,
-}
 
 /// Durations are in nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,10 +8,10 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use shared_api::prepared_query::PreparedQuery;
+use shared_api::session::Session;
 
-use super::record::{
-    AclPolicy, AclRole, AclToken, Autopilot, KeyEntry, PreparedQuery, Registration, Session, TableIndex,
-};
+use super::record::{AclPolicy, AclRole, AclToken, Autopilot, KeyEntry, Registration, TableIndex};
 
 /// The length of a record, which has one value of a key at most.
 const RECORD_BYTES_MAX: usize = 64 << 20;

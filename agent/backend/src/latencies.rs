@@ -36,10 +36,10 @@ impl Latencies {
             Command::Kv(_) => Some(&self.kv),
             Command::Register(_) => Some(&self.register),
             Command::Deregister(_) => Some(&self.deregister),
-            Command::Autopilot(_) | Command::Restore(_) | Command::Acl(_) => None,
             Command::Session(_) => Some(&self.session),
             Command::Txn(_) => Some(&self.txn),
             Command::PreparedQuery(_) => Some(&self.prepared_query),
+            _ => None,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use agent_acl::{Access, Resource};
 use agent_archive::catalog_rows::Instance;
-use agent_archive::{from_prepared_query, from_session, record, to_prepared_query, to_session};
+use agent_archive::{record, to_prepared_query, to_session};
 use agent_backend::ReadOptions;
 use agent_backend::calls::catalog::{NodeDump, NodeInfo};
 use agent_backend::calls::session::SessionGet;
@@ -21,6 +21,8 @@ use agent_user_events::payload::serf_name;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shared_api::coordinate::Coordinate;
+use shared_api::prepared_query::PreparedQuery as ConsulQuery;
+use shared_api::session::Session as ConsulSession;
 use uuid::Uuid;
 
 use super::Context;
@@ -94,7 +96,7 @@ pub(super) async fn write_key(_: &Context, mut incoming: Incoming) -> Answered {
 #[serde(rename_all = "PascalCase", default)]
 struct SessionWrite {
     op: String,
-    session: record::Session,
+    session: ConsulSession,
 }
 
 pub(super) async fn write_session(_: &Context, mut incoming: Incoming) -> Answered {
@@ -131,7 +133,7 @@ pub(super) async fn renew_session(_: &Context, mut incoming: Incoming) -> Answer
     let SessionGet { id } = SessionGet::from_arguments(&mut incoming)?;
     let session = incoming.backend.renew_session(id).await?;
     let index = session.as_ref().map_or(1, |session| session.modify_index);
-    let sessions = session.map(|session| [from_session(&session)]);
+    let sessions = session.map(|session| [ConsulSession::from(&*session)]);
     Ok(Meta { index, known_leader: true, last_contact_ms: 0 }.with("Sessions", &sessions))
 }
 
@@ -139,7 +141,7 @@ pub(super) async fn renew_session(_: &Context, mut incoming: Incoming) -> Answer
 #[serde(rename_all = "PascalCase", default)]
 struct PreparedQueryWrite {
     op: String,
-    query: record::PreparedQuery,
+    query: ConsulQuery,
 }
 
 pub(super) async fn write_prepared_query(_: &Context, mut incoming: Incoming) -> Answered {
@@ -213,7 +215,7 @@ pub(super) async fn explain(context: &Context, mut incoming: Incoming) -> Answer
     let options = incoming.args.without_blocking();
     let resolved = queries(context, &incoming, agent).resolve(&id_or_name, options).await.map_err(failed)?;
     incoming.require(Resource::Query, &resolved.query.fields.name, Access::Read).await?;
-    Ok(meta(&resolved).with("Query", &from_prepared_query(&resolved.query)))
+    Ok(meta(&resolved).with("Query", &ConsulQuery::from(&resolved.query)))
 }
 
 pub(super) async fn execute(context: &Context, mut incoming: Incoming) -> Answered {

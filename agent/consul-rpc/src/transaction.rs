@@ -1,6 +1,5 @@
 //! Transactions: `Txn.Apply`, and `Txn.Read` for those that change nothing.
 
-use agent_archive::catalog_rows::Node;
 use agent_archive::{from_check, from_key, from_service, record};
 use agent_backend::calls::txn::ReadOnlyTxn;
 use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
@@ -11,6 +10,7 @@ use agent_store::command::{TxnOp, TxnOutcome, TxnRead, TxnResult};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use shared_api::catalog::Node;
 use shared_api::txn::TxnError;
 
 use super::Context;
@@ -54,7 +54,7 @@ impl OperationResult {
     fn new(result: &TxnResult) -> Self {
         match result {
             TxnResult::Kv(entry) => Self { kv: Some(from_key(entry)), ..Self::default() },
-            TxnResult::Node(node) => Self { node: Some(Node::new(node)), ..Self::default() },
+            TxnResult::Node(node) => Self { node: Some(Node::from(&**node)), ..Self::default() },
             TxnResult::Service(service) => Self { service: Some(from_service(service)), ..Self::default() },
             TxnResult::Check(check) => Self { check: Some(from_check(check)), ..Self::default() },
         }

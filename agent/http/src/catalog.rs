@@ -9,7 +9,7 @@ use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_gossip::Gossip;
 use agent_store::query as stored;
 use axum::response::Response;
-use shared_api::catalog::{NodeService, NodeServiceList, NodeServices};
+use shared_api::catalog::{Node, NodeService, NodeServiceList, NodeServices};
 
 use super::catalog_read::{CatalogRead, RowRenderer};
 use super::convert;
@@ -51,7 +51,7 @@ pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse
     let params = request.read_params()?;
     let render = |mut nodes: Vec<Arc<stored::Node>>, renderer: &RowRenderer| {
         renderer.sort(&mut nodes, |node| &node.fields.name);
-        renderer.rows(nodes.iter().map(|node| convert::node(node)))
+        renderer.rows(nodes.iter().map(|node| Node::from(&**node)))
     };
     let call = ListNodes { node_meta: request.node_meta() };
     request.read_rows(params, CatalogRead { view: "nodes", call, schema: Some(&NODE), render: &render }).await
@@ -107,7 +107,7 @@ async fn read_node(
 pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let (meta, found, renderer) = read_node(&request).await?;
     let found = found.map(|found| NodeServices {
-        node: convert::node(&found.node),
+        node: Node::from(&*found.node),
         services: services_of(&found, &renderer).map(|service| (service.id.clone(), service)).collect(),
     });
     Ok(response::json_bytes(meta, renderer.json(&found)?, false))
@@ -125,7 +125,7 @@ pub(super) async fn node_services(request: ApiRequest) -> Result<Response, Error
     let list = match found {
         // Consul: an empty list is null, unless a filter was applied.
         Some(found) => NodeServiceList {
-            node: Some(convert::node(&found.node)),
+            node: Some(Node::from(&*found.node)),
             services: (renderer.has_filter() || !found.services.is_empty())
                 .then(|| services_of(&found, &renderer).collect()),
         },

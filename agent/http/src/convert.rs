@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use agent_archive::normal_form;
-use agent_store::command::{self, ServiceFields, SessionBehavior};
+use agent_store::command::ServiceFields;
 use agent_store::query as stored;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,8 +12,6 @@ use shared_api::agent::AgentMember;
 use shared_api::catalog::{MeshSettings, Node, NodeService, ServiceAddress, ServiceNode, Weights};
 use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::kv::KvPair;
-use shared_api::prepared_query::{PreparedQuery, QueryDns, QueryFailover, QueryTemplate, ServiceQuery};
-use shared_api::session::{ServiceCheck, Session};
 use shared_events::consul_server::ADDED_TAGS;
 use shared_events::{MemberState, MemberStatus};
 
@@ -44,20 +42,6 @@ fn mesh_settings<D: Default>(json: &str) -> MeshSettings<D> {
 /// Consul tells metadata that were registered as `{}` from absent ones.
 fn service_meta(fields: &ServiceFields) -> Option<BTreeMap<String, String>> {
     (fields.has_empty_meta || !fields.meta.is_empty()).then(|| fields.meta.clone())
-}
-
-pub(super) fn node(stored: &stored::Node) -> Node {
-    let fields = &stored.fields;
-    Node {
-        id: fields.id.clone(),
-        node: fields.name.clone(),
-        address: fields.address.clone(),
-        datacenter: fields.datacenter.clone(),
-        tagged_addresses: null_if_empty(&fields.tagged_addresses),
-        meta: null_if_empty(&fields.meta),
-        create_index: stored.create_index,
-        modify_index: stored.modify_index,
-    }
 }
 
 pub(super) fn service(stored: &stored::Service) -> NodeService {
@@ -132,7 +116,7 @@ pub(super) fn check(stored: &stored::Check) -> HealthCheck {
 
 pub(super) fn entry(stored: &stored::InstanceHealth) -> ServiceEntry {
     ServiceEntry {
-        node: node(&stored.node),
+        node: Node::from(&*stored.node),
         service: service(&stored.service),
         checks: stored.checks.iter().map(|stored| check(stored)).collect(),
     }
@@ -145,62 +129,6 @@ pub(super) fn kv_pair(stored: &stored::KvEntry) -> KvPair {
         flags: stored.flags,
         value: (!stored.value.is_empty()).then(|| STANDARD.encode(&stored.value)),
         session: stored.session.map(|session| session.to_string()),
-        create_index: stored.create_index,
-        modify_index: stored.modify_index,
-    }
-}
-
-pub(super) fn session(stored: &stored::Session) -> Session {
-    let fields = &stored.fields;
-    let check =
-        |check: &command::ServiceCheck| ServiceCheck { id: check.id.clone(), namespace: check.namespace.clone() };
-    Session {
-        id: fields.id.to_string(),
-        name: fields.name.clone(),
-        node: fields.node.clone(),
-        lock_delay: i64::try_from(fields.lock_delay.as_nanos()).unwrap_or(i64::MAX),
-        behavior: behavior_name(fields.behavior).to_owned(),
-        ttl: fields.ttl.clone(),
-        node_checks: fields.node_checks.clone(),
-        service_checks: fields.service_checks.as_ref().map(|checks| checks.iter().map(check).collect()),
-        checks: fields.checks.clone().unwrap_or_default(),
-        create_index: stored.create_index,
-        modify_index: stored.modify_index,
-    }
-}
-
-pub(super) fn behavior_name(behavior: SessionBehavior) -> &'static str {
-    match behavior {
-        SessionBehavior::Release => "release",
-        SessionBehavior::Delete => "delete",
-    }
-}
-
-pub(super) fn prepared_query(stored: &stored::PreparedQuery) -> PreparedQuery {
-    let fields = &stored.fields;
-    let (template, service) = (&fields.template, &fields.service);
-    PreparedQuery {
-        id: fields.id.to_string(),
-        name: fields.name.clone(),
-        session: fields.session.map(|session| session.to_string()).unwrap_or_default(),
-        token: fields.token.clone(),
-        template: QueryTemplate {
-            kind: template.kind.clone(),
-            regexp: template.regexp.clone(),
-            remove_empty_tags: template.remove_empty_tags,
-        },
-        service: ServiceQuery {
-            service: service.service.clone(),
-            failover: QueryFailover { nearest_n: service.nearest_n, datacenters: service.datacenters.clone() },
-            only_passing: service.only_passing,
-            ignore_check_ids: service.ignore_check_ids.clone(),
-            near: service.near.clone(),
-            tags: service.tags.clone(),
-            node_meta: service.node_meta.clone(),
-            service_meta: service.service_meta.clone(),
-            connect: service.connect,
-        },
-        dns: QueryDns { ttl: fields.dns_ttl.clone() },
         create_index: stored.create_index,
         modify_index: stored.modify_index,
     }
@@ -227,7 +155,7 @@ pub(super) fn check_as_stored(stored: &stored::Check) -> Value {
 pub(super) fn entry_as_stored(stored: &stored::InstanceHealth) -> Value {
     let checks: Vec<_> = stored.checks.iter().map(|stored| check_as_stored(stored)).collect();
     let checks = Some(checks).filter(|checks| !checks.is_empty());
-    json!({"Node": node(&stored.node), "Service": service_as_stored(&stored.service), "Checks": checks})
+    json!({"Node": Node::from(&*stored.node), "Service": service_as_stored(&stored.service), "Checks": checks})
 }
 
 /// Consul has no status for suspected members and reports them as alive.

@@ -9,7 +9,7 @@ use agent_store::command::{
 };
 use axum::http::Method;
 use axum::response::Response;
-use shared_api::prepared_query::{QueryDns, QueryExplanation, QueryResult};
+use shared_api::prepared_query::{self as api, QueryDns, QueryExplanation, QueryResult};
 use shared_api::session::Created;
 use uuid::Uuid;
 
@@ -125,7 +125,7 @@ fn not_allowed(request: &ApiRequest, allowed: &'static str) -> ErrorResponse {
 
 async fn list(request: &ApiRequest) -> Result<Response, ErrorResponse> {
     let (meta, queries) = request.read_catalog(QueryList, request.read_params()?).await?;
-    let queries: Vec<_> = queries.iter().map(|query| convert::prepared_query(query)).collect();
+    let queries: Vec<_> = queries.iter().map(|query| api::PreparedQuery::from(&**query)).collect();
     response::json_with_meta(request, meta, &queries)
 }
 
@@ -133,7 +133,7 @@ async fn info(request: &ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
     let id = uuid_param::parse(&request.tail, "prepared query").map_err(|error| request.server_error(error))?;
     let (meta, query) = request.read_catalog(QueryGet { id }, params).await?;
-    response::json_with_meta(request, meta, &[convert::prepared_query(&*query.ok_or_else(|| not_found(request))?)])
+    response::json_with_meta(request, meta, &[api::PreparedQuery::from(&*query.ok_or_else(|| not_found(request))?)])
 }
 
 fn not_found(request: &ApiRequest) -> Error {
@@ -277,7 +277,7 @@ async fn explain(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
     let is_allowed = request.require(Resource::Query, &resolved.query.fields.name, Access::Read).await;
     is_allowed.map_err(|error| request.as_leader_error(error))?;
     let meta = meta(&resolved, params);
-    let query = convert::prepared_query(&resolved.query);
+    let query = api::PreparedQuery::from(&resolved.query);
     let body = QueryExplanation { query, meta: meta.in_body(params.consistency.as_str()) };
     response::json_with_meta(request, meta, &body)
 }

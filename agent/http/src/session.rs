@@ -10,14 +10,14 @@ use agent_store::SERF_HEALTH;
 use agent_store::command::{Command, Outcome, ServiceCheck, SessionBehavior, SessionCommand, SessionFields};
 use agent_store::query::Session;
 use axum::response::Response;
-use shared_api::session::Created;
+use shared_api::session::{self as api, Created};
 use uuid::Uuid;
 
 use super::error::{Error, ErrorResponse};
 use super::go_json::decode::{self, Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, field};
 use super::request::ApiRequest;
 use super::response::{self, QueryMeta};
-use super::{convert, uuid_param};
+use super::uuid_param;
 
 /// Far above the size of a session.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -151,7 +151,7 @@ pub(super) async fn renew(request: ApiRequest) -> Result<Response, ErrorResponse
     request.require_tail("session")?;
     let id = id(&request).await?;
     match request.backend.renew_session(id).await? {
-        Some(session) => response::json(&request, &[convert::session(&session)]),
+        Some(session) => response::json(&request, &[api::Session::from(&*session)]),
         None => Err(Error::UnknownSession(request.tail.clone()).into()),
     }
 }
@@ -180,7 +180,7 @@ async fn list_of<C: Call<Reply: IntoIterator<Item = Arc<Session>>>>(
     let params = request.read_params()?;
     let reply = request.read(call, params).await.map_err(ErrorResponse::with_query_meta)?;
     let meta = QueryMeta::new(&reply);
-    let sessions: Vec<_> = reply.answer.into_iter().map(|session| convert::session(&session)).collect();
+    let sessions: Vec<_> = reply.answer.into_iter().map(|session| api::Session::from(&*session)).collect();
     response::json_with_meta(request, meta, &sessions)
 }
 
@@ -198,7 +198,7 @@ mod tests {
             let fields = decode::parse(body.as_bytes(), &SESSION).expect("a valid body");
             let node = node_of(&fields, "one").expect("a node");
             let fields = SessionFields { id: Uuid::nil(), ..session(&fields, &node).expect("a session") };
-            let session = convert::session(&query::Session { fields, ..query::Session::default() });
+            let session = api::Session::from(&query::Session { fields, ..query::Session::default() });
             let mut expected = json!({
                 "ID": Uuid::nil(), "Name": "", "Node": "one", "LockDelay": 15_000_000_000_i64, "Behavior": "release",
                 "TTL": "", "NodeChecks": ["serfHealth"], "ServiceChecks": null, "CreateIndex": 0, "ModifyIndex": 0,

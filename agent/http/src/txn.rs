@@ -83,7 +83,7 @@ fn to_api(outcome: TxnOutcome) -> Result<Vec<TxnResult>, Vec<TxnError>> {
 fn result(result: &TxnResult) -> OperationResult {
     match result {
         TxnResult::Kv(entry) => OperationResult::Kv(convert::kv_pair(entry)),
-        TxnResult::Node(node) => OperationResult::Node(convert::node(node)),
+        TxnResult::Node(node) => OperationResult::Node((&**node).into()),
         TxnResult::Service(service) => OperationResult::Service(convert::service_as_stored(service)),
         TxnResult::Check(check) => OperationResult::Check(convert::check_as_stored(check)),
     }

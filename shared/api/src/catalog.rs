@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::service_options::{InService, InServiceNode, ServiceOptions};
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+/// As JSON, and in Consul's RPC.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Node {
     #[serde(rename = "ID")]
     pub id: String,

@@ -1,4 +1,4 @@
-//! JSON bodies of `/v1/query…`.
+//! JSON bodies of `/v1/query…`. Consul's RPC and archives have the same query.
 //!
 //! Lists and maps are optional where Consul tells null from empty.
 

@@ -1,9 +1,9 @@
-//! JSON bodies of `/v1/session/…`.
+//! JSON bodies of `/v1/session/…`. Consul's RPC and archives have the same session.
 
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Session {
     #[serde(rename = "ID")]
     pub id: String,
@@ -19,18 +19,17 @@ pub struct Session {
     pub node_checks: Option<Vec<String>>,
     pub service_checks: Option<Vec<ServiceCheck>>,
     /// The old name of `NodeChecks`.
-    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_empty")]
     pub checks: Vec<String>,
     pub create_index: u64,
     pub modify_index: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ServiceCheck {
     #[serde(rename = "ID")]
     pub id: String,
-    #[serde(default)]
     pub namespace: String,
 }
 
@@ -39,4 +38,8 @@ pub struct ServiceCheck {
 pub struct Created {
     #[serde(rename = "ID")]
     pub id: String,
+}
+
+fn null_as_empty<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
+    Option::deserialize(input).map(Option::unwrap_or_default)
 }

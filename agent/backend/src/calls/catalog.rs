@@ -11,6 +11,7 @@ use agent_rpc::document::StructWriter;
 use agent_store::query::{Node, NodeHealth, NodeMeta, NodeServices, Service};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};
+use shared_api::catalog as api;
 
 use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
 use crate::consul::{ReplyError, Server, reply};
@@ -56,15 +57,15 @@ impl ConsulMethod for ListNodes {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        let nodes = reply::field::<Vec<rows::Node>>(body, "Nodes")?;
-        Ok(nodes.map(|nodes| nodes.into_iter().map(rows::Node::into_stored).collect()))
+        let nodes = reply::field::<Vec<api::Node>>(body, "Nodes")?;
+        Ok(nodes.map(|nodes| nodes.into_iter().map(|node: api::Node| Arc::new(node.into())).collect()))
     }
 
     async fn serve(incoming: Incoming) -> Answered {
         let filter = incoming.filter(&NODE)?;
         let (meta, mut nodes) = incoming.read(Self { node_meta: incoming.args.node_meta() }).await?;
         incoming.sort(&mut nodes, |node| &node.fields.name).await;
-        Ok(meta.with("Nodes", &filter.select(nodes.iter().map(|node| rows::Node::new(node)))))
+        Ok(meta.with("Nodes", &filter.select(nodes.iter().map(|node| api::Node::from(&**node)))))
     }
 }
 
@@ -154,7 +155,7 @@ impl ConsulMethod for CatalogNode {
         type Found = rows::NodeServices<BTreeMap<String, record::Service>>;
         reply::field::<Option<Found>>(body, "NodeServices")?.try_map(|found| {
             let Some(Found { node: Some(node), services }) = found else { return Ok(None) };
-            let node = node.into_stored();
+            let node = Arc::new(Node::from(node));
             let services = services.into_iter().flatten().map(|(_, service)| to_service(service, &node.fields.name));
             let services = services.map(|service| service.map(Arc::new).map_err(ReplyError::record));
             Ok(Some(NodeServices { services: services.collect::<Result<_, _>>()?, node }))
@@ -167,7 +168,7 @@ impl ConsulMethod for CatalogNode {
         let found = found.map(|found| {
             let services = selected_services(&found, &filter).unwrap_or_default().into_iter();
             let services: BTreeMap<_, _> = services.map(|service| (service.id.clone(), service)).collect();
-            rows::NodeServices { node: Some(rows::Node::new(&found.node)), services: Some(services) }
+            rows::NodeServices { node: Some(api::Node::from(&*found.node)), services: Some(services) }
         });
         Ok(meta.with("NodeServices", &found))
     }
@@ -184,7 +185,7 @@ impl CatalogNode {
         {
             found.node = info.node;
         }
-        let node = found.as_ref().map(|found| rows::Node::new(&found.node));
+        let node = found.as_ref().map(|found| api::Node::from(&*found.node));
         let services = found.and_then(|found| selected_services(&found, &filter));
         Ok(meta.with("NodeServices", &rows::NodeServices { node, services }))
     }

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use agent_acl::{Access, Authorizer, Resource};
-use agent_archive::{from_prepared_query, to_prepared_query};
+use agent_archive::to_prepared_query;
 use agent_rpc::document::StructWriter;
 use agent_store::command::Secret;
 use agent_store::query::PreparedQuery;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
+use shared_api::prepared_query as api;
 use uuid::Uuid;
 
 use super::{Attempt, Composed, ConsulMethod, Read, calls};
@@ -183,5 +184,5 @@ fn without_secret(mut query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {
 }
 
 fn encode_queries(meta: Meta, queries: &[Arc<PreparedQuery>]) -> Vec<u8> {
-    meta.with("Queries", &queries.iter().map(|query| from_prepared_query(query)).collect::<Vec<_>>())
+    meta.with("Queries", &queries.iter().map(|query| api::PreparedQuery::from(&**query)).collect::<Vec<_>>())
 }

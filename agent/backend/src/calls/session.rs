@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use agent_acl::{Authorizer, Resource};
-use agent_archive::{from_session, to_session};
+use agent_archive::to_session;
 use agent_rpc::document::StructWriter;
 use agent_store::query::Session;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
+use shared_api::session as api;
 use uuid::Uuid;
 
 use super::{ConsulMethod, Read, calls, retained};
@@ -166,5 +167,5 @@ pub(crate) fn decode_sessions(body: &[u8]) -> Result<Reply<Vec<Arc<Session>>>, R
 }
 
 fn encode_sessions(meta: Meta, sessions: &[Arc<Session>]) -> Vec<u8> {
-    meta.with("Sessions", &sessions.iter().map(|session| from_session(session)).collect::<Vec<_>>())
+    meta.with("Sessions", &sessions.iter().map(|session| api::Session::from(&**session)).collect::<Vec<_>>())
 }

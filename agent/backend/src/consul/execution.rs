@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use agent_archive::catalog_rows::Instance;
-use agent_archive::record;
 use agent_rpc::document::{StructWriter, decode};
 use serde::Deserialize;
+use shared_api::prepared_query::QueryDns;
 
 use super::reply::to_millis;
 use super::{Caller, ReplyError};
@@ -27,7 +27,7 @@ pub(super) fn arguments(caller: Caller<'_>, query: &QueryExecution, options: Rea
 struct Executed {
     service: String,
     #[serde(rename = "DNS")]
-    dns: record::QueryDns,
+    dns: QueryDns,
     nodes: Option<Vec<Instance>>,
     #[serde(default)]
     known_leader: bool,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use agent_archive::catalog_rows::Node;
 use agent_archive::record::{self, Key, KeyEntry};
 use agent_archive::{to_check as check_of, to_key, to_service as service_of};
 use agent_rpc::document::decode;
@@ -11,6 +10,7 @@ use agent_store::command::{
 };
 use agent_store::query::Node as StoredNode;
 use serde::{Deserialize, Serialize};
+use shared_api::catalog::Node;
 use shared_api::txn::TxnError as FailedOperation;
 
 use super::ReplyError;
@@ -67,7 +67,7 @@ impl Operation {
 
     fn node(verb: &'static str, fields: &NodeFields, index: Option<u64>) -> Self {
         let modify_index = index.unwrap_or(0);
-        let node = Node::new(&StoredNode { fields: fields.clone(), create_index: 0, modify_index });
+        let node = Node::from(&StoredNode { fields: fields.clone(), create_index: 0, modify_index });
         Self { node: Some(NodeOperation { verb, node }), ..Self::default() }
     }
 
@@ -204,7 +204,7 @@ impl Row {
             Self { kv: Some(entry), .. } => {
                 to_key(entry).map_err(ReplyError::record)?.map(|entry| TxnResult::Kv(Arc::new(entry)))
             }
-            Self { node: Some(node), .. } => Some(TxnResult::Node(node.into_stored())),
+            Self { node: Some(node), .. } => Some(TxnResult::Node(Arc::new(node.into()))),
             Self { service: Some(service), .. } => {
                 Some(TxnResult::Service(Arc::new(service_of(service, "").map_err(ReplyError::record)?)))
             }

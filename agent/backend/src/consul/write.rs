@@ -1,11 +1,13 @@
 //! PURE: commands as calls, and their outcomes.
 
-use agent_archive::{from_autopilot, from_prepared_query, from_session, record};
+use agent_archive::{from_autopilot, record};
 use agent_rpc::document::{decode, encode};
 use agent_store::command::{
     AutopilotCommand, Command, Deregistration, KvCommand, Outcome, PreparedQueryCommand, Registration, SessionCommand,
 };
 use agent_store::query::{AutopilotEntry, PreparedQuery, Session};
+use shared_api::prepared_query::PreparedQuery as ConsulQuery;
+use shared_api::session::Session as ConsulSession;
 use uuid::Uuid;
 
 use super::records::{key_operation, to_check, to_service};
@@ -43,13 +45,13 @@ pub(super) fn call(caller: Caller<'_>, command: &Command) -> Result<MethodCall, 
             ("Operator.AutopilotSetConfiguration", out.field("Config", &config).field("CAS", &index.is_some()))
         }
         Command::Session(SessionCommand::Create(fields)) => {
-            let session = from_session(&Session { fields: (**fields).clone(), ..Session::default() });
+            let session = ConsulSession::from(&Session { fields: (**fields).clone(), ..Session::default() });
             // The server chooses the ID.
-            let session = record::Session { id: String::new(), ..session };
+            let session = ConsulSession { id: String::new(), ..session };
             ("Session.Apply", out.field("Op", "create").field("Session", &session))
         }
         Command::Session(SessionCommand::Destroy { id }) => {
-            let session = record::Session { id: id.to_string(), ..record::Session::default() };
+            let session = ConsulSession { id: id.to_string(), ..ConsulSession::default() };
             ("Session.Apply", out.field("Op", "destroy").field("Session", &session))
         }
         Command::PreparedQuery(command) => {
@@ -86,16 +88,15 @@ fn to_registration(caller: Caller<'_>, registration: &Registration) -> record::R
     }
 }
 
-fn prepared_query(command: &PreparedQueryCommand) -> (&'static str, record::PreparedQuery) {
+fn prepared_query(command: &PreparedQueryCommand) -> (&'static str, ConsulQuery) {
     let (op, fields) = match command {
         PreparedQueryCommand::Create(fields) => ("create", fields),
         PreparedQueryCommand::Update(fields) => ("update", fields),
         PreparedQueryCommand::Delete { id } => {
-            return ("delete", record::PreparedQuery { id: id.to_string(), ..record::PreparedQuery::default() });
+            return ("delete", ConsulQuery { id: id.to_string(), ..ConsulQuery::default() });
         }
     };
-    let mut query =
-        from_prepared_query(&PreparedQuery { fields: (**fields).clone(), create_index: 0, modify_index: 0 });
+    let mut query = ConsulQuery::from(&PreparedQuery { fields: (**fields).clone(), create_index: 0, modify_index: 0 });
     if op == "create" {
         // The server chooses the ID.
         query.id.clear();

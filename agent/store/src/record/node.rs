@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+use shared_api::catalog as api;
 
 use super::address::ip;
 
@@ -29,5 +30,37 @@ impl Node {
     /// None when the address is a name.
     pub fn ip(&self) -> Option<IpAddr> {
         ip(&self.fields.address)
+    }
+}
+
+impl From<&Node> for api::Node {
+    fn from(stored: &Node) -> Self {
+        // Go encodes a nil map as null.
+        let null_if_empty = |map: &BTreeMap<String, String>| (!map.is_empty()).then(|| map.clone());
+        let fields = &stored.fields;
+        Self {
+            id: fields.id.clone(),
+            node: fields.name.clone(),
+            address: fields.address.clone(),
+            datacenter: fields.datacenter.clone(),
+            tagged_addresses: null_if_empty(&fields.tagged_addresses),
+            meta: null_if_empty(&fields.meta),
+            create_index: stored.create_index,
+            modify_index: stored.modify_index,
+        }
+    }
+}
+
+impl From<api::Node> for Node {
+    fn from(node: api::Node) -> Self {
+        let fields = NodeFields {
+            name: node.node,
+            id: node.id,
+            address: node.address,
+            datacenter: node.datacenter,
+            tagged_addresses: node.tagged_addresses.unwrap_or_default(),
+            meta: node.meta.unwrap_or_default(),
+        };
+        Self { fields, create_index: node.create_index, modify_index: node.modify_index }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use shared_api::prepared_query as api;
 use uuid::Uuid;
 
 /// `None` in a list or map is shown as `null`.
@@ -65,6 +66,38 @@ pub struct PreparedQuery {
     pub fields: PreparedQueryFields,
     pub create_index: u64,
     pub modify_index: u64,
+}
+
+impl From<&PreparedQuery> for api::PreparedQuery {
+    fn from(stored: &PreparedQuery) -> Self {
+        let fields = &stored.fields;
+        let (template, service) = (&fields.template, &fields.service);
+        Self {
+            id: fields.id.to_string(),
+            name: fields.name.clone(),
+            session: fields.session.map(|session| session.to_string()).unwrap_or_default(),
+            token: fields.token.clone(),
+            template: api::QueryTemplate {
+                kind: template.kind.clone(),
+                regexp: template.regexp.clone(),
+                remove_empty_tags: template.remove_empty_tags,
+            },
+            service: api::ServiceQuery {
+                service: service.service.clone(),
+                failover: api::QueryFailover { nearest_n: service.nearest_n, datacenters: service.datacenters.clone() },
+                only_passing: service.only_passing,
+                ignore_check_ids: service.ignore_check_ids.clone(),
+                near: service.near.clone(),
+                tags: service.tags.clone(),
+                node_meta: service.node_meta.clone(),
+                service_meta: service.service_meta.clone(),
+                connect: service.connect,
+            },
+            dns: api::QueryDns { ttl: fields.dns_ttl.clone() },
+            create_index: stored.create_index,
+            modify_index: stored.modify_index,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use shared_api::session as api;
 use uuid::Uuid;
 
 /// The keys of a session that ended cannot be locked for this long at most, whatever its lock delay.
@@ -55,9 +56,39 @@ pub enum SessionBehavior {
     Delete,
 }
 
+impl SessionBehavior {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Release => "release",
+            Self::Delete => "delete",
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
     pub fields: SessionFields,
     pub create_index: u64,
     pub modify_index: u64,
+}
+
+impl From<&Session> for api::Session {
+    fn from(stored: &Session) -> Self {
+        let fields = &stored.fields;
+        let check =
+            |check: &ServiceCheck| api::ServiceCheck { id: check.id.clone(), namespace: check.namespace.clone() };
+        Self {
+            id: fields.id.to_string(),
+            name: fields.name.clone(),
+            node: fields.node.clone(),
+            lock_delay: i64::try_from(fields.lock_delay.as_nanos()).unwrap_or(i64::MAX),
+            behavior: fields.behavior.as_str().to_owned(),
+            ttl: fields.ttl.clone(),
+            node_checks: fields.node_checks.clone(),
+            service_checks: fields.service_checks.as_ref().map(|checks| checks.iter().map(check).collect()),
+            checks: fields.checks.clone().unwrap_or_default(),
+            create_index: stored.create_index,
+            modify_index: stored.modify_index,
+        }
+    }
 }
