@@ -125,7 +125,9 @@ fn a_running_cluster_switches_to_tls_server_by_server_without_a_failed_write() {
             for agent in servers.iter().chain([&client]) {
                 assert_eq!(agent.put("/v1/agent/reload", "").status, 200);
                 // Some writes between two servers.
-                std::thread::sleep(Duration::from_millis(100));
+                let keys = || servers[0].get("/v1/kv/?keys").json().as_array().map_or(0, Vec::len);
+                let before = keys();
+                eventually("two more writes", keys, |now| *now >= before + 2 || writer.is_finished());
             }
         }
         drop(guard);

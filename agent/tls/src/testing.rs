@@ -17,6 +17,7 @@ pub struct Files {
 }
 
 impl Files {
+    #[expect(clippy::new_without_default, reason = "it makes a CA and files")]
     pub fn new() -> Self {
         let validity = Validity { now: agent_runtime::clock::wall(), days: 30 };
         let ca = pki::create_ca(None, validity).expect("a CA");
