@@ -43,6 +43,7 @@ pub mod testing;
 mod tests;
 mod token_expiry;
 mod tokens;
+pub mod topology;
 mod watches;
 mod wire;
 pub mod writes;

@@ -203,7 +203,7 @@ fn check(check: &Check) -> Value {
         "FailuresBeforeCritical": check.failures_before_critical,
     });
     if let Some(fields) = body.as_object_mut() {
-        fields.retain(|_, value| !agent_config::is_off(value) && *value != "0s");
+        fields.retain(|_, value| !shared_go::unmarshal::is_zero(value) && *value != "0s");
     }
     body
 }

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use agent_store::command::VALUE_BYTES_MAX;
+use shared_go::unmarshal::is_zero;
 
 use super::errors::{Form, Problem};
 use super::join_target::without_secrets;
-use super::key::{Kind, Support, is_off};
+use super::key::{Kind, Support};
 use super::settings::Settings;
 use super::table::KEYS;
 use super::values::Values;
@@ -110,7 +111,7 @@ fn unix_sockets(v: &Values<'_>) -> UnixSockets {
 fn refuse_unsupported_keys(v: &mut Values<'_>) {
     for (key, setting) in v.settings.keys() {
         let Support::Refused(why) = key.support else { continue };
-        if is_off(&setting.value) || v.problems.iter().any(|problem| problem.key == key.path) {
+        if is_zero(&setting.value) || v.problems.iter().any(|problem| problem.key == key.path) {
             continue;
         }
         let text = match key.path {

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use agent_store::command::{CheckStatus, Secret, ServiceFields};
 use serde_json::{Value, json};
+use shared_go::unmarshal::is_zero;
 
 use super::definition_schema::{CHECK, CHECKS, SERVICE, SERVICES};
-use super::key::{Key, Support, is_off};
+use super::key::{Key, Support};
 use super::table::NO_MESH;
 use super::validate::{MetadataError, metadata_error};
 use super::values::Values;
@@ -77,7 +78,7 @@ fn mesh_notice(service: &Value) -> Option<Notice> {
 
 /// The first key of a definition that asks for a feature which is not implemented.
 fn unsupported_key(value: &Value, table: &[Key]) -> Option<&'static str> {
-    let is_refused = |key: &&Key| matches!(key.support, Support::Refused(_)) && !is_off(&value[key.path]);
+    let is_refused = |key: &&Key| matches!(key.support, Support::Refused(_)) && !is_zero(&value[key.path]);
     table.iter().find(is_refused).map(|key| key.path)
 }
 

@@ -3,8 +3,6 @@
 //! `table.rs` has a row for each key of a file, `definition_schema.rs` for each key of a service or check
 //! definition. Validation, defaults, `-help` and `assets/docs/configuration.md` are all derived from these rows.
 
-use serde_json::Value;
-
 /// The type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -49,7 +47,7 @@ pub(super) enum Support {
     Deprecated,
     /// Accepted, but the requested feature is missing. A warning gives the reason.
     Ignored(&'static str),
-    /// The agent does not start unless the value switches the feature off (see [`is_off`]).
+    /// The agent does not start unless the value switches the feature off (see `is_zero`).
     Refused(&'static str),
 }
 
@@ -116,16 +114,4 @@ pub(super) const fn ignored(path: &'static str, kind: Kind, why: &'static str) -
 
 pub(super) const fn refused(path: &'static str, kind: Kind, why: &'static str) -> Key {
     Key::new(path, kind, Support::Refused(why))
-}
-
-/// Whether a value switches its feature off, so that even an unsupported key may have it.
-pub fn is_off(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Bool(on) => !on,
-        Value::Number(number) => number.as_f64().is_some_and(|n| n <= 0.0),
-        Value::String(text) => text.is_empty(),
-        Value::Array(list) => list.iter().all(is_off),
-        Value::Object(map) => map.values().all(is_off),
-    }
 }

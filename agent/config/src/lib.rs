@@ -53,7 +53,6 @@ pub use files::{CERTIFICATES_DIR, FileStamps, file_stamps};
 pub use join_error::{ArgumentError, JoinTargetError};
 pub use join_provider::parse_bool;
 pub use join_target::{JoinTarget, ProviderEntry};
-pub use key::is_off;
 pub use load::{Loaded, Notice, load, load_services, validate};
 pub use sections::*;
 pub use settings::Settings;

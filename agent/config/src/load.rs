@@ -5,12 +5,14 @@
 
 use std::fmt;
 
+use shared_go::unmarshal::is_zero;
+
 use super::agent_flags::{self, Flags};
 use super::convert::Format;
 use super::document::{self, Document};
 use super::errors::{Errors, Refusal};
 use super::files::{self, FileStamps, file_stamps};
-use super::key::{Support, is_off};
+use super::key::Support;
 use super::settings::Settings;
 use super::values::Values;
 use super::{Checks, Config, Host, builder, definition_parser, lookup};
@@ -165,7 +167,7 @@ fn atlas_notice(flags: &Flags) -> Option<Notice> {
 /// Notices for keys without full support. Keys with the same reason share one.
 fn support_notices(settings: &Settings) -> Vec<Notice> {
     let mut groups: Vec<(Support, Vec<&str>, Vec<&str>)> = Vec::new();
-    for (key, setting) in settings.keys().filter(|(_, setting)| !is_off(&setting.value)) {
+    for (key, setting) in settings.keys().filter(|(_, setting)| !is_zero(&setting.value)) {
         if !matches!(key.support, Support::Unneeded(_) | Support::Ignored(_)) {
             continue;
         }

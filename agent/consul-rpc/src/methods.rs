@@ -11,8 +11,9 @@ use agent_backend::calls::catalog::{NodeDump, NodeInfo};
 use agent_backend::calls::session::SessionGet;
 use agent_backend::id::{self, InvalidId};
 use agent_backend::incoming::{Answered, Incoming, Meta, MethodError, Source};
+use agent_backend::topology;
+use agent_definitions::{catalog, txn};
 use agent_filter::INSTANCE;
-use agent_http::server_methods as shared_with_http;
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_rpc::document::{EMPTY, Json, encode};
 use agent_store::command::{Command, PreparedQueryCommand, SessionCommand, TxnOp, TxnRead};
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use shared_api::coordinate::Coordinate;
 use shared_api::prepared_query::PreparedQuery as ConsulQuery;
 use shared_api::session::Session as ConsulSession;
+use shared_go::unmarshal::Fields;
 use uuid::Uuid;
 
 use super::Context;
@@ -34,18 +36,20 @@ pub(super) async fn nothing(_: &Context, _: Incoming) -> Answered {
 }
 
 pub(super) async fn datacenters(context: &Context, _: Incoming) -> Answered {
-    Ok(encode(&shared_with_http::datacenters(&context.datacenter, context.wan.as_ref())))
+    Ok(encode(&topology::datacenters(&context.datacenter, context.wan.as_ref())))
 }
 
 pub(super) async fn register(context: &Context, mut incoming: Incoming) -> Answered {
     let Json(definition) = incoming.take_arguments()?;
-    write(&incoming.backend, shared_with_http::registration(definition, &context.datacenter)?).await?;
+    let registration = catalog::registration(&Fields::from(definition), &context.datacenter);
+    write(&incoming.backend, registration.map_err(MethodError::rejected)?.into()).await?;
     Ok(EMPTY.to_vec())
 }
 
 pub(super) async fn deregister(_: &Context, mut incoming: Incoming) -> Answered {
     let Json(definition) = incoming.take_arguments()?;
-    write(&incoming.backend, shared_with_http::deregistration(definition)?).await?;
+    let what = catalog::deregistration(&Fields::from(definition)).map_err(MethodError::rejected)?;
+    write(&incoming.backend, Command::Deregister(what)).await?;
     Ok(EMPTY.to_vec())
 }
 
@@ -80,7 +84,7 @@ pub(super) async fn write_key(_: &Context, mut incoming: Incoming) -> Answered {
     let KeyWrite { op, dir_ent } = incoming.take_arguments()?;
     let (fields, value) = key_fields(&op, dir_ent)?;
     let has_session = fields["Session"] != "";
-    match shared_with_http::key_operation(&op, fields, value)? {
+    match txn::parse_kv(&Fields::from(fields), &op, value).map_err(MethodError::rejected)? {
         TxnOp::Kv(command) => {
             // Consul: only the outcome of a condition or a lock counts.
             Ok(encode(&apply(&incoming.backend, command).await?.unwrap_or(false)))
@@ -256,7 +260,7 @@ pub(super) async fn update_coordinate(context: &Context, mut incoming: Incoming)
 }
 
 pub(super) async fn server_coordinates(context: &Context, _: Incoming) -> Answered {
-    Ok(encode(&shared_with_http::server_coordinates(context.wan.as_ref().unwrap_or(&context.lan)).await))
+    Ok(encode(&topology::server_coordinates(context.wan.as_ref().unwrap_or(&context.lan)).await))
 }
 
 pub(super) async fn node_coordinates(context: &Context, mut incoming: Incoming) -> Answered {
@@ -270,7 +274,7 @@ pub(super) async fn coordinates(context: &Context, incoming: Incoming, node: Opt
     if min_index > 0 {
         context.lan.coordinates_after(min_index, incoming.backend.options().wait(wait)).await;
     }
-    let (index, mut entries) = shared_with_http::coordinates(&context.lan, &context.backend).await;
+    let (index, mut entries) = topology::node_coordinates(&context.lan, &context.backend).await;
     let token = incoming.backend.authorizer().await?;
     entries.retain(|entry| node.as_ref().is_none_or(|node| entry.node == *node));
     entries.retain(|entry| token.allows(Resource::Node, &entry.node, Access::Read));

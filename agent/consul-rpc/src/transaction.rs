@@ -4,7 +4,7 @@ use agent_archive::{from_check, from_key, from_service, record};
 use agent_backend::calls::txn::ReadOnlyTxn;
 use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
 use agent_backend::writes::Txn;
-use agent_http::server_methods;
+use agent_definitions::txn;
 use agent_rpc::document::{Json, StructWriter};
 use agent_store::command::{TxnOp, TxnOutcome, TxnRead, TxnResult};
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shared_api::catalog::Node;
 use shared_api::txn::TxnError;
+use shared_go::unmarshal::Fields;
 
 use super::Context;
 use super::request::apply;
@@ -83,8 +84,12 @@ fn parse(context: &Context, incoming: &mut Incoming) -> Result<Result<Vec<TxnOp>
             None => (json!({"Node": node.0, "Service": service.0, "Check": check.0}), Bytes::new()),
         })
     };
-    let operations = ops.unwrap_or_default().into_iter().map(fields).collect::<Result<Vec<_>, _>>()?;
-    Ok(server_methods::transaction(operations, &context.datacenter))
+    let mut parsed = txn::Transaction::default();
+    for operation in ops.unwrap_or_default() {
+        let (fields, value) = fields(operation)?;
+        parsed.add(Fields::from(fields), value, &context.datacenter);
+    }
+    Ok(if parsed.errors.is_empty() { Ok(parsed.operations) } else { Err(parsed.errors) })
 }
 
 fn finish(out: StructWriter, outcome: Result<Vec<OperationResult>, Vec<TxnError>>) -> Vec<u8> {

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use agent_config::check_definition::{Check, assign_to_service};
 use agent_config::metadata_error;
 use agent_config::service_definition::{ServiceDefinition, validate_weights, with_ip_family_tags};
+use agent_definitions::mesh;
 use agent_store::command::{CheckStatus, ServiceFields};
 use shared_api::service_options::ServiceOptions;
+use shared_go::unmarshal::Fields;
 
 use super::error::Error;
-use super::go_json::decode::Fields;
-use super::mesh_definition;
 
 fn invalid(text: impl Into<String>) -> Error {
     Error::InvalidDefinition(text.into())
@@ -32,7 +32,7 @@ pub(super) fn service_name(fields: &Fields) -> Result<String, Error> {
 pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
     let name = service_name(fields)?;
     let address = fields.text("Address");
-    if mesh_definition::has_sidecar(fields) {
+    if mesh::has_sidecar(fields) {
         return Err(invalid("Connect.SidecarService is not supported: this agent has no service mesh"));
     }
     let weights = match fields.object("Weights") {
@@ -64,8 +64,8 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
         options: ServiceOptions::from_consul(fields.as_map()),
         ..ServiceFields::default()
     };
-    mesh_definition::apply(fields, "service", &mut service);
-    if let Some(fault) = mesh_definition::fault(&service) {
+    mesh::apply(fields, "service", &mut service);
+    if let Some(fault) = mesh::fault(&service) {
         return Err(invalid(fault));
     }
     let checks = service_checks(fields)?;

@@ -2,14 +2,14 @@
 //! checks of this agent, updates TTL checks and switches maintenance mode. `agent_definition` parses the bodies.
 
 use agent_acl::{Access, Resource};
+use agent_definitions::service_schema::{AGENT_CHECK, AGENT_SERVICE};
 use agent_local::Change;
 use agent_store::command::CheckStatus;
 use axum::response::Response;
+use shared_go::unmarshal::{Decoding, Struct, TEXT, field};
 
 use super::error::{Error, ErrorResponse};
-use super::go_json::decode::{self, Decoding, Struct, TEXT, field};
 use super::request::{ApiRequest, parse_bool};
-use super::service_schema::{AGENT_CHECK, AGENT_SERVICE};
 use super::{agent_definition, response};
 
 /// Size limit of a request body. Definitions are far smaller; every server stores them.
@@ -23,7 +23,7 @@ static CHECK_UPDATE: Struct = Struct {
 };
 
 pub(super) async fn register_service(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &AGENT_SERVICE).await?;
+    let fields = request.take_fields(BODY_BYTES_MAX, &AGENT_SERVICE).await?;
     agent_definition::service_name(&fields)?;
     // Consul: an unknown token is refused before the rest is validated.
     request.authorizer().await?;
@@ -90,7 +90,7 @@ async fn set_maintenance(
 }
 
 pub(super) async fn register_check(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &AGENT_CHECK).await?;
+    let fields = request.take_fields(BODY_BYTES_MAX, &AGENT_CHECK).await?;
     agent_definition::check_name(&fields)?;
     // Consul: as for a service.
     request.authorizer().await?;
@@ -127,7 +127,7 @@ pub(super) async fn fail(request: ApiRequest) -> Result<Response, ErrorResponse>
 }
 
 pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &CHECK_UPDATE).await?;
+    let fields = request.take_fields(BODY_BYTES_MAX, &CHECK_UPDATE).await?;
     let text = fields.text("Status");
     let status = agent_definition::parse_status(&text).flatten();
     let status = status.ok_or_else(|| Error::InvalidDefinition(format!("Invalid check status: '{text}'")))?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use agent_acl::{Access, Resource};
+use agent_definitions::mesh;
 use agent_filter::Filter;
 use agent_store::command::ServiceFields;
 use axum::http::{HeaderName, HeaderValue};
@@ -14,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;
-use super::{content_hash, mesh_definition, response};
+use super::{content_hash, response};
 
 const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
 
@@ -117,7 +118,7 @@ pub(super) fn agent_service(service: ServiceFields) -> AgentService {
     let (passing, warning) = service.weights;
     let address = |(tag, (address, port))| (tag, ServiceAddress { address, port });
     AgentService {
-        proxy: mesh_definition::agent_proxy(&service),
+        proxy: mesh::agent_proxy(&service),
         connect: serde_json::from_str(&service.connect).ok(),
         kind: service.kind,
         id: service.id,

@@ -2,9 +2,9 @@
 
 use agent_backend::agent_tokens::TokenKind;
 use axum::response::Response;
+use shared_go::unmarshal::{Decoding, Struct, TEXT, field};
 
 use super::error::{Error, ErrorResponse};
-use super::go_json::decode::{self, Decoding, Struct, TEXT, field};
 use super::request::ApiRequest;
 use super::response;
 
@@ -22,7 +22,7 @@ pub(super) async fn set(mut request: ApiRequest) -> Result<Response, ErrorRespon
     if !request.backend.has_access_control() {
         return Err(Error::AclsDisabled.into());
     }
-    let body = decode::read_body(&mut request, BODY_BYTES_MAX, &BODY).await.map_err(|error| match error {
+    let body = request.take_fields(BODY_BYTES_MAX, &BODY).await.map_err(|error| match error {
         Error::DecodeBody(_) => Error::BadRequest(error.to_string()),
         other => other,
     })?;

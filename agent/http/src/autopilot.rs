@@ -10,10 +10,10 @@ use axum::response::Response;
 use serde_json::Value;
 use shared_api::operator::AutopilotConfiguration;
 use shared_go::duration;
+use shared_go::json as encode;
+use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
 
 use super::error::{Error, ErrorResponse};
-use super::go_json::decode::{self, Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
-use super::go_json::encode;
 use super::request::ApiRequest;
 use super::response;
 
@@ -53,7 +53,7 @@ async fn get(request: &ApiRequest) -> Result<Response, ErrorResponse> {
 
 async fn set(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let invalid = |what: &str, reason: &dyn fmt::Display| Error::BadRequest(format!("Error parsing {what}: {reason}"));
-    let body = decode::read_body(&mut request, BODY_BYTES_MAX, &CONFIGURATION).await;
+    let body = request.take_fields(BODY_BYTES_MAX, &CONFIGURATION).await;
     let fields = body.and_then(|body| to_fields(&body).map_err(Error::DecodeBody)).map_err(|error| match error {
         Error::DecodeBody(reason) => invalid("autopilot config", &reason),
         other => other,
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     fn parse(body: &[u8]) -> Result<AutopilotFields, String> {
-        to_fields(&decode::parse(body, &CONFIGURATION).map_err(|error| error.to_string())?)
+        to_fields(&shared_go::unmarshal::parse(body, &CONFIGURATION).map_err(|error| error.to_string())?)
     }
 
     #[track_caller]

@@ -1,12 +1,11 @@
 //! `/v1/catalog/…`: the read endpoints. `catalog_register` has the writes.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent_acl::{Access, Resource};
 use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, ServiceNodes, has_tags};
+use agent_backend::topology;
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
-use agent_gossip::Gossip;
 use agent_store::query as stored;
 use axum::response::Response;
 use shared_api::catalog::{Node, NodeService, NodeServiceList, NodeServices};
@@ -35,16 +34,7 @@ pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorRe
     request.check_consistency()?;
     // A client agent is only in the LAN pool, whose servers are in its own datacenter.
     request.check_servers()?;
-    response::json(&request, &datacenters_known(&request.context.datacenter, request.context.wan.as_ref()))
-}
-
-/// The own datacenter and those of the servers in the WAN pool.
-pub(super) fn datacenters_known(own: &str, wan: Option<&Gossip>) -> BTreeSet<String> {
-    let mut names = BTreeSet::from([own.to_owned()]);
-    if let Some(wan) = wan {
-        names.extend(wan.members().borrow().iter().filter_map(|member| member.tags.get("dc").cloned()));
-    }
-    names
+    response::json(&request, &topology::datacenters(&request.context.datacenter, request.context.wan.as_ref()))
 }
 
 pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse> {

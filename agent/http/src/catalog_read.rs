@@ -13,10 +13,10 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use serde::Serialize;
+use shared_go::json as encode;
 
 use super::coordinate;
 use super::error::{Error, ErrorResponse};
-use super::go_json::encode;
 use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
 

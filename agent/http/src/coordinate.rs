@@ -3,21 +3,18 @@
 //! The gossip pools of this agent provide the coordinates, since members exchange them while probing. Nodes outside the
 //! pool have the coordinates that clients set here.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use agent_acl::{Access, Resource};
-use agent_backend::calls::catalog::ListNodes;
-use agent_backend::{Backend, Consistency, ReadOptions};
-use agent_gossip::{Distances, Gossip};
+use agent_backend::Consistency;
+use agent_backend::topology;
+use agent_gossip::Distances;
 use axum::http::StatusCode;
 use axum::response::Response;
-use shared_api::coordinate::{Coordinate, CoordinateEntry, DIMENSIONS, DatacenterCoordinates};
-use shared_events::MemberStatus;
-use shared_events::consul_server::ConsulServer;
+use shared_api::coordinate::{Coordinate, CoordinateEntry, DIMENSIONS};
+use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, field};
 
 use super::error::{Error, ErrorResponse};
-use super::go_json::decode::{self, Decoding, Fields, GoType, Struct, TEXT, field};
 use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
 
@@ -40,31 +37,10 @@ async fn entries(request: &ApiRequest, params: ReadParams) -> (QueryMeta, Vec<Co
             () = request.stop.cancelled() => {}
         }
     }
-    let (index, entries) = of_nodes(lan, &request.backend).await;
+    let (index, entries) = topology::node_coordinates(lan, &request.backend).await;
     let peers = tokio::time::timeout(LEADER_TIME_MAX, request.backend.raft_peers(Consistency::Stale)).await;
     let has_leader = matches!(peers, Ok(Ok(raft)) if !raft.leader.is_empty());
     (QueryMeta::of_gossip(index, has_leader), entries)
-}
-
-/// The coordinates of all nodes, and their index.
-pub(super) async fn of_nodes(lan: &Gossip, backend: &Backend) -> (u64, Vec<CoordinateEntry>) {
-    let coordinates = lan.coordinates().await;
-    let mut all: BTreeMap<String, Coordinate> = coordinates.members.into_iter().collect();
-    if !coordinates.non_members.is_empty() {
-        let known = catalog_nodes(backend).await;
-        all.extend(coordinates.non_members.into_iter().filter(|(name, _)| known.contains(&name.to_lowercase())));
-    }
-    let entry = |(node, coord)| CoordinateEntry { node, segment: String::new(), coord };
-    (coordinates.index, all.into_iter().map(entry).collect())
-}
-
-/// Names of registered nodes in lower case. Only these have a coordinate without being members.
-async fn catalog_nodes(backend: &Backend) -> HashSet<String> {
-    match backend.call(ListNodes::default(), ReadOptions::STALE).await {
-        Ok(nodes) => nodes.answer.iter().map(|node| node.fields.name.to_lowercase()).collect(),
-        // Without a catalog, nodes outside the pool are omitted.
-        Err(_) => HashSet::new(),
-    }
 }
 
 /// Whether `?segment=` names another segment than the only one, whose name is empty.
@@ -106,26 +82,7 @@ pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorRe
     request.check_servers()?;
     // A client agent is only in the LAN pool, which has the servers of its own datacenter.
     let pool = request.context.wan.as_ref().unwrap_or(&request.context.lan);
-    response::json(&request, &of_servers(pool).await)
-}
-
-/// The coordinates of the servers in a pool, by datacenter.
-pub(super) async fn of_servers(pool: &Gossip) -> Vec<DatacenterCoordinates> {
-    let coordinates: HashMap<String, Coordinate> = pool.coordinates().await.members.into_iter().collect();
-    let mut by_datacenter: BTreeMap<String, Vec<CoordinateEntry>> = BTreeMap::new();
-    let members = pool.members().borrow().clone();
-    let servers = members.iter().filter_map(ConsulServer::from_member);
-    for ConsulServer { member, tags } in servers.filter(|server| server.member.status != MemberStatus::Left) {
-        let datacenter = tags.datacenter;
-        let Some(coord) = coordinates.get(&member.name) else { continue };
-        let node = member.name.strip_suffix(&format!(".{datacenter}")).unwrap_or(&member.name).to_owned();
-        let entry = CoordinateEntry { node, segment: String::new(), coord: *coord };
-        by_datacenter.entry(datacenter.to_owned()).or_default().push(entry);
-    }
-    by_datacenter
-        .into_iter()
-        .map(|(datacenter, coordinates)| DatacenterCoordinates { datacenter, area_id: "wan".to_owned(), coordinates })
-        .collect()
+    response::json(&request, &topology::server_coordinates(pool).await)
 }
 
 static UPDATE: Struct = Struct {
@@ -167,7 +124,7 @@ fn to_coordinate(fields: &Fields) -> Result<Coordinate, Error> {
 
 pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     check_coordinates_enabled(&request)?;
-    let update = decode::read_body(&mut request, UPDATE_BYTES_MAX, &UPDATE).await?;
+    let update = request.take_fields(UPDATE_BYTES_MAX, &UPDATE).await?;
     let coordinate = update.object("Coord").ok_or(Error::InvalidCoordinate("invalid coordinate"));
     let coordinate = coordinate.and_then(|fields| to_coordinate(&fields));
     let coordinate = coordinate.map_err(|error| request.as_leader_error(error))?;

@@ -2,10 +2,10 @@
 //!
 //! Handlers return an [`ErrorResponse`] with `?`. Only `router` and `event_stream` reject some requests with status codes of their own.
 
+use agent_definitions::txn::BodyError;
 use agent_gossip::ForceLeaveError;
 use axum::http::StatusCode;
-
-use super::go_json::error::JsonError;
+use shared_go::unmarshal::JsonError;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
@@ -63,11 +63,8 @@ pub(super) enum Error {
         "Request body too large, max size: {0} bytes. See https://www.consul.io/docs/agent/options.html#txn_max_req_len."
     )]
     TxnBodyTooLarge(usize),
-    #[error("Transaction contains too many operations ({count} > {limit})")]
-    TooManyOperations { count: usize, limit: usize },
-    /// The body of a transaction, with the reason.
-    #[error("Failed to parse body: {0}")]
-    ParseBody(String),
+    #[error(transparent)]
+    TxnBody(#[from] BodyError),
     #[error("Could not receive the request body: {0}")]
     ReceiveBody(String),
     #[error("too many large requests and responses are in progress, try again later")]
@@ -202,7 +199,7 @@ impl Error {
             | Self::ConflictingFlags(_)
             | Self::ReceiveBody(_)
             | Self::DecodeBody(_)
-            | Self::ParseBody(_)
+            | Self::TxnBody(BodyError::Json(_) | BodyError::Value(_))
             | Self::InvalidDefinition(_)
             | Self::BadRequest(_)
             | Self::KeyNotText
@@ -214,7 +211,7 @@ impl Error {
             | Self::DefinitionTooLarge(_)
             | Self::TxnTooLarge { .. }
             | Self::TxnBodyTooLarge(_)
-            | Self::TooManyOperations { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            | Self::TxnBody(BodyError::TooManyOperations(_)) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::NotImplemented(_) => StatusCode::NOT_IMPLEMENTED,
             Self::ShuttingDown | Self::Registration(agent_local::RegistrationError::ShuttingDown) => {
                 StatusCode::SERVICE_UNAVAILABLE

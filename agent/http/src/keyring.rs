@@ -8,9 +8,9 @@ use agent_swim::key_query::KeyAction;
 use axum::http::Method;
 use axum::response::Response;
 use shared_api::operator::KeyringResponse;
+use shared_go::unmarshal::{Decoding, GoType, Struct, TEXT, field};
 
 use super::error::{Error, ErrorResponse};
-use super::go_json::decode::{self, Decoding, GoType, Struct, TEXT, field};
 use super::request::{ApiRequest, parse_bool};
 use super::response;
 
@@ -40,7 +40,7 @@ pub(super) async fn keyring(mut request: ApiRequest) -> Result<Response, ErrorRe
     };
     let mut key = String::new();
     if action != KeyAction::List {
-        let body = decode::read_body(&mut request, BODY_BYTES_MAX, &BODY).await.map_err(|error| match error {
+        let body = request.take_fields(BODY_BYTES_MAX, &BODY).await.map_err(|error| match error {
             Error::DecodeBody(_) => Error::BadRequest(error.to_string()),
             other => other,
         })?;
@@ -170,8 +170,9 @@ mod tests {
     #[test]
     fn key_is_read_from_the_body() {
         let check = |body: &str, expected: Result<&str, &str>| {
-            let read =
-                decode::parse(body.as_bytes(), &BODY).map(|body| body.text("Key")).map_err(|error| error.to_string());
+            let read = shared_go::unmarshal::parse(body.as_bytes(), &BODY)
+                .map(|body| body.text("Key"))
+                .map_err(|error| error.to_string());
             assert_eq!(read, expected.map(str::to_owned).map_err(str::to_owned), "{body}");
         };
         check(r#"{"kEY":"a","Token":"x","RelayFactor":5,"LocalOnly":false}"#, Ok("a"));

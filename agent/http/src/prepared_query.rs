@@ -11,11 +11,11 @@ use axum::http::Method;
 use axum::response::Response;
 use shared_api::prepared_query::{self as api, QueryDns, QueryExplanation, QueryResult};
 use shared_api::session::Created;
+use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
 use uuid::Uuid;
 
 use super::catalog::insert_cache_header;
 use super::error::{Error, ErrorResponse};
-use super::go_json::decode::{self, Decoding, Fields, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
 use super::request::{ApiRequest, ReadParams, parse_bool};
 use super::response::{self, QueryMeta};
 use super::{convert, uuid_param};
@@ -83,7 +83,7 @@ pub(super) async fn queries(mut request: ApiRequest) -> Result<Response, ErrorRe
     if request.method == Method::GET {
         return list(&request).await;
     }
-    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &QUERY).await?;
+    let fields = request.take_fields(BODY_BYTES_MAX, &QUERY).await?;
     if !fields.text("ID").is_empty() {
         let reason = "ID must be empty when creating a new prepared query";
         return Err(request.as_leader_error(Error::RejectedByServer(reason.to_owned())).into());
@@ -172,7 +172,7 @@ async fn id_to_change(request: &ApiRequest, fields: &Fields) -> Result<Uuid, Err
 }
 
 async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let fields = decode::read_body(&mut request, BODY_BYTES_MAX, &QUERY).await?;
+    let fields = request.take_fields(BODY_BYTES_MAX, &QUERY).await?;
     let id = id_to_change(&request, &fields).await?;
     let query = match validate(authorized(&request, &fields, id).await?, &fields) {
         Ok(query) => query,

@@ -14,6 +14,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, HeaderMap};
 use futures_util::FutureExt;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use parking_lot::Mutex;
+use shared_go::unmarshal::{self, Fields, Struct};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -292,6 +293,15 @@ impl ApiRequest {
         let (body, reserved) = receive(body, limit, expected, &self.context.memory.receiving).await?;
         self.reserved[0] = reserved;
         Ok(body)
+    }
+
+    /// Receives and parses the body.
+    pub(super) async fn take_fields(&mut self, bytes_max: usize, target: &'static Struct) -> Result<Fields, Error> {
+        let body = self.take_json(bytes_max).await.map_err(|error| match error {
+            Error::ValueTooLarge { .. } | Error::BodyTooLarge(_) => Error::DefinitionTooLarge(bytes_max),
+            other => other,
+        })?;
+        Ok(unmarshal::parse(&body, target)?)
     }
 
     /// Like [`Self::take_body`], for a body that will be decoded.

@@ -16,9 +16,9 @@ use flate2::write::GzEncoder;
 use serde::Serialize;
 use shared_api::prepared_query::BodyMeta;
 use shared_api::query;
+use shared_go::json as encode;
 
 use super::error::{Error, ErrorResponse};
-use super::go_json::encode;
 use super::request::{ApiRequest, ConsistencyMode};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");

@@ -11,10 +11,10 @@ use agent_store::command::{Command, Outcome, ServiceCheck, SessionBehavior, Sess
 use agent_store::query::Session;
 use axum::response::Response;
 use shared_api::session::{self as api, Created};
+use shared_go::unmarshal::{self, Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, field};
 use uuid::Uuid;
 
 use super::error::{Error, ErrorResponse};
-use super::go_json::decode::{self, Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, field};
 use super::request::ApiRequest;
 use super::response::{self, QueryMeta};
 use super::uuid_param;
@@ -52,7 +52,7 @@ pub(super) async fn create(mut request: ApiRequest) -> Result<Response, ErrorRes
     let body = request.take_json(BODY_BYTES_MAX).await?;
     let fields = match &*body {
         b"" => Fields::default(),
-        body => decode::parse(body, &SESSION).map_err(Error::from)?,
+        body => unmarshal::parse(body, &SESSION).map_err(Error::from)?,
     };
     let node = node_of(&fields, &request.context.node_name).map_err(|error| request.as_leader_error(error))?;
     let session = match session(&fields, &node) {
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn fields_have_consuls_defaults() {
         let check = |body: &str, changed: Value| {
-            let fields = decode::parse(body.as_bytes(), &SESSION).expect("a valid body");
+            let fields = unmarshal::parse(body.as_bytes(), &SESSION).expect("a valid body");
             let node = node_of(&fields, "one").expect("a node");
             let fields = SessionFields { id: Uuid::nil(), ..session(&fields, &node).expect("a session") };
             let session = api::Session::from(&query::Session { fields, ..query::Session::default() });
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn invalid_fields_are_refused() {
         let check = |body: &str, expected: &str| {
-            let fields = decode::parse(body.as_bytes(), &SESSION).expect("a valid body");
+            let fields = unmarshal::parse(body.as_bytes(), &SESSION).expect("a valid body");
             let session = node_of(&fields, "one").and_then(|node| session(&fields, &node));
             assert_eq!(session.map_err(|error| error.to_string()), Err(expected.to_owned()), "{body}");
         };

@@ -2,6 +2,7 @@
 
 use agent_backend::calls::txn::ReadOnlyTxn;
 use agent_backend::writes::Txn;
+use agent_definitions::txn::{self, Transaction};
 use agent_store::command::{TxnOp, TxnOutcome, TxnRead, TxnResult};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -15,7 +16,6 @@ use shared_api::txn::TxnError;
 use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;
 use super::response::QueryMeta;
-use super::txn_definition::{self, Transaction};
 use super::{convert, large_json, request};
 
 /// An operation's result, under the name of its kind.
@@ -46,7 +46,7 @@ pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorRespon
         Error::BodyTooLarge(limit) => Error::TxnBodyTooLarge(limit),
         other => other,
     })?;
-    let transaction = txn_definition::parse(&body, &request.context.datacenter)?;
+    let transaction = txn::parse(&body, &request.context.datacenter)?;
     drop(body);
     if transaction.is_query { query(&request, transaction).await } else { write(&request, transaction).await }
 }

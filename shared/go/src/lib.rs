@@ -9,4 +9,5 @@ pub mod json;
 pub mod network;
 pub mod os;
 pub mod quote;
+pub mod unmarshal;
 pub mod url;

@@ -20,6 +20,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use shared_api::acl;
+use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, field, parse};
 use uuid::Uuid;
 
 pub(super) use self::bootstrap::bootstrap;
@@ -29,7 +30,6 @@ pub(super) use self::rules::{authorize, translate};
 pub(super) use self::token::{put_token, self_token, token, tokens};
 pub(super) use self::unused::{auth_method, binding_rule, empty_list, legacy, replication};
 use super::error::{Error, ErrorResponse};
-use super::go_json::decode::{Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, field, parse};
 use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
 use super::uuid_param;

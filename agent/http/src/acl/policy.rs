@@ -11,11 +11,11 @@ use agent_store::query::AclPolicy;
 use axum::http::Method;
 use axum::response::Response;
 use shared_api::acl;
+use shared_go::unmarshal::{Decoding, Fields, INDEX, Struct, TEXT, TEXT_LIST, field};
 use uuid::Uuid;
 
 use super::{check_tail, delete, id, one, read, read_body, read_by_id, require_write, to_base64};
 use crate::error::{Error, ErrorResponse};
-use crate::go_json::decode::{Decoding, Fields, INDEX, Struct, TEXT, TEXT_LIST, field};
 use crate::request::ApiRequest;
 use crate::response::{self, QueryMeta};
 use crate::uuid_param;

@@ -8,6 +8,7 @@ use agent_store::query::AclRoleRow;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use shared_api::acl;
+use shared_go::unmarshal::{Decoding, Fields, INDEX, Struct, TEXT, field};
 use uuid::Uuid;
 
 use super::{
@@ -15,7 +16,6 @@ use super::{
     require_write, to_base64, to_links, to_node_identities, to_service_identities,
 };
 use crate::error::{Error, ErrorResponse};
-use crate::go_json::decode::{Decoding, Fields, INDEX, Struct, TEXT, field};
 use crate::request::ApiRequest;
 use crate::response::{self, QueryMeta};
 use crate::uuid_param;

@@ -4,10 +4,10 @@ use agent_acl::{Access, Authorizer, Resource, Scope};
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Serialize;
+use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, field, parse_list};
 
 use super::BODY_BYTES_MAX;
 use crate::error::{Error, ErrorResponse};
-use crate::go_json::decode::{Decoding, Fields, GoType, Struct, TEXT, field, parse_list};
 use crate::request::ApiRequest;
 use crate::response;
 

@@ -9,6 +9,7 @@ use axum::http::Method;
 use axum::response::Response;
 use jiff::Timestamp;
 use shared_api::acl;
+use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
 use uuid::Uuid;
 
 use super::{
@@ -16,7 +17,6 @@ use super::{
     references, require_write, to_base64, to_links, to_node_identities, to_service_identities, to_time,
 };
 use crate::error::{Error, ErrorResponse};
-use crate::go_json::decode::{Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
 use crate::request::ApiRequest;
 use crate::response::{self, QueryMeta};
 use crate::uuid_param;

@@ -4,8 +4,7 @@
 use agent_archive::normal_form::{self, default_proxy, is_empty};
 use agent_store::command::ServiceFields;
 use serde_json::{Value, json};
-
-use super::go_json::decode::{Decoding, Fields, GoType, INT, Struct, TEXT, aliased, field};
+use shared_go::unmarshal::{Decoding, Fields, GoType, INT, Struct, TEXT, aliased, field};
 
 pub(super) static PROXY: Struct = Struct {
     name: "ConnectProxyConfig",
@@ -82,7 +81,7 @@ const CONNECT_PROXY: &str = "connect-proxy";
 
 /// The proxy settings as Consul's agent API shows them: only for proxies and gateways, and without empty fields of
 /// upstreams.
-pub(super) fn agent_proxy(service: &ServiceFields) -> Option<Value> {
+pub fn agent_proxy(service: &ServiceFields) -> Option<Value> {
     if !matches!(&*service.kind, CONNECT_PROXY | "mesh-gateway" | "terminating-gateway" | "ingress-gateway") {
         return None;
     }
@@ -98,7 +97,7 @@ pub(super) fn agent_proxy(service: &ServiceFields) -> Option<Value> {
 
 /// Takes the three fields from a service's definition. The default settings become empty texts. Upstreams without a
 /// type get `upstream_type`.
-pub(super) fn apply(given: &Fields, upstream_type: &str, service: &mut ServiceFields) {
+pub fn apply(given: &Fields, upstream_type: &str, service: &mut ServiceFields) {
     service.kind = given.text("Kind").replace('\0', "");
     let proxy = given.object("Proxy").map(|proxy| normal_form::proxy(proxy.as_map(), upstream_type));
     service.proxy = proxy.filter(|proxy| *proxy != default_proxy()).map_or_else(String::new, |json| json.to_string());
@@ -107,12 +106,12 @@ pub(super) fn apply(given: &Fields, upstream_type: &str, service: &mut ServiceFi
 }
 
 /// Whether the definition asks for a sidecar proxy.
-pub(super) fn has_sidecar(given: &Fields) -> bool {
+pub fn has_sidecar(given: &Fields) -> bool {
     given.object("Connect").is_some_and(|connect| connect.get("SidecarService").is_some())
 }
 
 /// Returns Consul's error for settings that contradict each other.
-pub(super) fn fault(service: &ServiceFields) -> Option<String> {
+pub fn fault(service: &ServiceFields) -> Option<String> {
     let mut faults = Vec::new();
     let proxy: Value = serde_json::from_str(&service.proxy).unwrap_or_else(|_| default_proxy());
     if service.kind == CONNECT_PROXY {
@@ -150,7 +149,7 @@ pub(super) fn fault(service: &ServiceFields) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::go_json::decode;
+    use shared_go::unmarshal;
 
     static SERVICE: Struct = Struct {
         name: "NodeService",
@@ -165,7 +164,7 @@ mod tests {
 
     fn service(body: &Value) -> ServiceFields {
         let mut service = ServiceFields { port: 5, ..ServiceFields::default() };
-        apply(&decode::parse(body.to_string().as_bytes(), &SERVICE).expect("a valid body"), "", &mut service);
+        apply(&unmarshal::parse(body.to_string().as_bytes(), &SERVICE).expect("a valid body"), "", &mut service);
         service
     }
 

@@ -1,9 +1,9 @@
 //! Why a JSON body is refused, with the texts of Go.
 
-use shared_go::quote::Quoted;
+use crate::quote::Quoted;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum JsonError {
+pub enum JsonError {
     #[error("EOF")]
     Empty,
     #[error("unexpected EOF")]
@@ -25,7 +25,7 @@ pub(crate) enum JsonError {
     Duration(String),
     /// `cause` quotes the text without its sign, Go's error with it.
     #[error("{}", with_sign(.text, .cause))]
-    DurationSyntax { text: String, cause: shared_go::duration::ParseError },
+    DurationSyntax { text: String, cause: crate::duration::ParseError },
     #[error("strconv.ParseFloat: parsing {}: {reason}", Quoted(.literal))]
     Float { literal: String, reason: &'static str },
 }
@@ -39,7 +39,7 @@ fn shown(byte: u8) -> String {
     }
 }
 
-fn with_sign(text: &str, cause: &shared_go::duration::ParseError) -> String {
+fn with_sign(text: &str, cause: &crate::duration::ParseError) -> String {
     let magnitude = text.strip_prefix('-').unwrap_or(text);
     cause.to_string().replace(&format!("{magnitude:?}"), &format!("\"{text}\""))
 }

@@ -4,18 +4,20 @@
 //! An endpoint describes its body as a [`Struct`] and gets [`Fields`], keyed by exactly the declared names. Knows no
 //! endpoint.
 
+mod error;
+mod fields;
+mod parser;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
-use super::error::JsonError;
-pub(crate) use super::fields::Fields;
-use super::parser::{self, Json, OutOfRange};
-use crate::error::Error;
-use crate::request::ApiRequest;
+pub use self::error::JsonError;
+pub use self::fields::Fields;
+use self::parser::{Json, OutOfRange};
 
 /// The Go type of a value. The names appear in error messages.
-pub(crate) enum GoType {
+pub enum GoType {
     Text(&'static str),
     /// Name, minimum and maximum.
     Integer(&'static str, i128, i128),
@@ -38,25 +40,25 @@ pub(crate) enum GoType {
 }
 
 const BYTE: GoType = GoType::Integer("uint8", 0, 255);
-pub(crate) const TEXT: GoType = GoType::Text("string");
-pub(crate) const INT: GoType = GoType::Integer("int", i64::MIN as i128, i64::MAX as i128);
-pub(crate) const INDEX: GoType = GoType::Integer("uint64", 0, u64::MAX as i128);
-pub(crate) const TEXT_LIST: GoType = GoType::List("[]string", &TEXT);
-pub(crate) const TEXT_MAP: GoType = GoType::Map("map[string]string", &TEXT);
-pub(crate) const TEXT_LIST_MAP: GoType = GoType::Map("map[string][]string", &TEXT_LIST);
+pub const TEXT: GoType = GoType::Text("string");
+pub const INT: GoType = GoType::Integer("int", i64::MIN as i128, i64::MAX as i128);
+pub const INDEX: GoType = GoType::Integer("uint64", 0, u64::MAX as i128);
+pub const TEXT_LIST: GoType = GoType::List("[]string", &TEXT);
+pub const TEXT_MAP: GoType = GoType::Map("map[string]string", &TEXT);
+pub const TEXT_LIST_MAP: GoType = GoType::Map("map[string][]string", &TEXT_LIST);
 
-pub(crate) struct Struct {
+pub struct Struct {
     /// The struct's name in errors about its fields.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The struct's type in errors about the whole value.
-    pub(crate) go_type: &'static str,
-    pub(crate) fields: &'static [Field],
-    pub(crate) decoding: Decoding,
+    pub go_type: &'static str,
+    pub fields: &'static [Field],
+    pub decoding: Decoding,
 }
 
 /// How Consul decodes a struct, which decides the order and the text of errors.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Decoding {
+pub enum Decoding {
     /// Together with the enclosing struct.
     Inline,
     /// By an `UnmarshalJSON` of its own: its errors precede those of the enclosing struct, and do not name its fields.
@@ -65,36 +67,23 @@ pub(crate) enum Decoding {
     Lenient,
 }
 
-pub(crate) struct Field {
-    pub(crate) name: &'static str,
+pub struct Field {
+    pub name: &'static str,
     /// Alternative names. They apply if the value under `name` is absent or empty.
     aliases: &'static [&'static str],
     of: GoType,
 }
 
-pub(crate) const fn field(name: &'static str, of: GoType) -> Field {
+pub const fn field(name: &'static str, of: GoType) -> Field {
     Field { name, aliases: &[], of }
 }
 
-pub(crate) const fn aliased(name: &'static str, aliases: &'static [&'static str], of: GoType) -> Field {
+pub const fn aliased(name: &'static str, aliases: &'static [&'static str], of: GoType) -> Field {
     Field { name, aliases, of }
 }
 
-/// Receives and parses the body of a request.
-pub(crate) async fn read_body(
-    request: &mut ApiRequest,
-    bytes_max: usize,
-    target: &'static Struct,
-) -> Result<Fields, Error> {
-    let body = request.take_json(bytes_max).await.map_err(|error| match error {
-        Error::ValueTooLarge { .. } | Error::BodyTooLarge(_) => Error::DefinitionTooLarge(bytes_max),
-        other => other,
-    })?;
-    Ok(parse(&body, target)?)
-}
-
 /// Parses the first value of a body. Go ignores what follows it.
-pub(crate) fn parse(body: &[u8], target: &'static Struct) -> Result<Fields, JsonError> {
+pub fn parse(body: &[u8], target: &'static Struct) -> Result<Fields, JsonError> {
     let json = parser::first_value(body)?;
     let root = FieldPath::default();
     // Go decodes null to an empty struct.
@@ -102,7 +91,7 @@ pub(crate) fn parse(body: &[u8], target: &'static Struct) -> Result<Fields, Json
 }
 
 /// Parses a list of structs like [`parse`].
-pub(crate) fn parse_list(body: &[u8], target: &'static GoType) -> Result<Vec<Fields>, JsonError> {
+pub fn parse_list(body: &[u8], target: &'static GoType) -> Result<Vec<Fields>, JsonError> {
     let mut decoder = Decoder::default();
     let root = FieldPath::default();
     let list = decoder.decode_value(parser::first_value(body)?, target, &root)?;
@@ -110,6 +99,18 @@ pub(crate) fn parse_list(body: &[u8], target: &'static GoType) -> Result<Vec<Fie
         (Some(error), _) => Err(error),
         (None, Some(Value::Array(list))) => Ok(list.into_iter().map(Fields::from).collect()),
         (None, _) => Ok(Vec::new()),
+    }
+}
+
+/// Whether a value is Go's zero value, a negative number, or holds only such values.
+pub fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(on) => !on,
+        Value::Number(number) => number.as_f64().is_some_and(|n| n <= 0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(list) => list.iter().all(is_zero),
+        Value::Object(map) => map.values().all(is_zero),
     }
 }
 
@@ -205,7 +206,7 @@ impl Decoder {
         for (key, json) in members {
             let Some((name, of)) = target.find(&key) else {
                 if target.decoding != Decoding::Lenient {
-                    self.first_error.get_or_insert_with(|| JsonError::UnknownField(key));
+                    self.first_error.get_or_insert(JsonError::UnknownField(key));
                 }
                 continue;
             };
@@ -276,7 +277,7 @@ impl Field {
     fn finish(&self, decoded: &mut Map<String, Value>, is_valid: bool) -> Result<(), JsonError> {
         for alias in self.aliases {
             let Some(value) = decoded.remove(*alias) else { continue };
-            if decoded.get(self.name).is_none_or(agent_config::is_off) {
+            if decoded.get(self.name).is_none_or(is_zero) {
                 decoded.insert(self.name.to_owned(), value);
             }
         }
@@ -308,7 +309,7 @@ fn parse_duration(text: &str) -> Result<i64, JsonError> {
     if sign < 0 && (magnitude.is_empty() || magnitude.starts_with('+')) {
         return Err(invalid());
     }
-    let magnitude = shared_go::duration::parse(magnitude)
+    let magnitude = crate::duration::parse(magnitude)
         .map_err(|cause| JsonError::DurationSyntax { text: text.to_owned(), cause })?;
     i64::try_from(magnitude.as_nanos()).map(|nanos| sign * nanos).map_err(|_| invalid())
 }

@@ -3,8 +3,7 @@
 
 use agent_archive::normal_form;
 use serde_json::{Map, Value};
-
-use super::go_json::decode::{Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, field};
+use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, field};
 
 pub(super) static DEFINITION: Struct = Struct {
     name: "HealthCheckDefinition",
@@ -75,11 +74,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::go_json::decode;
+    use shared_go::unmarshal;
 
     #[track_caller]
     fn check(given: Value, kind: &'static str, definition: &str) {
-        let fields = decode::parse(given.to_string().as_bytes(), &DEFINITION).map(|fields| normalize(Some(&fields)));
+        let fields = unmarshal::parse(given.to_string().as_bytes(), &DEFINITION).map(|fields| normalize(Some(&fields)));
         assert_eq!(fields, Ok(CheckDefinition { kind, json: definition.to_owned() }), "{given}");
     }
 

@@ -1,9 +1,10 @@
 //! The Go structs into which Consul decodes the services of requests, with the checks of an agent's services.
 
-use super::go_json::decode::{
+use shared_go::unmarshal::{
     Decoding, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, TEXT_MAP, aliased, field,
 };
-use super::mesh_definition::{CONNECT, PROXY};
+
+use super::mesh::{CONNECT, PROXY};
 
 const PORT: GoType = GoType::Integer("int", 0, u16::MAX as i128);
 
@@ -93,7 +94,7 @@ static SERVICE_CHECK: Struct = Struct {
 };
 
 /// A standalone check. Go decodes it, like a service, to an anonymous struct.
-pub(super) static AGENT_CHECK: Struct = Struct {
+pub static AGENT_CHECK: Struct = Struct {
     name: "",
     go_type: "structs.CheckDefinition",
     decoding: Decoding::Separate,
@@ -101,7 +102,7 @@ pub(super) static AGENT_CHECK: Struct = Struct {
 };
 
 /// A service as an agent takes it.
-pub(super) static AGENT_SERVICE: Struct = Struct {
+pub static AGENT_SERVICE: Struct = Struct {
     name: "",
     go_type: "structs.ServiceDefinition",
     decoding: Decoding::Separate,

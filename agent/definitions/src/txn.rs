@@ -1,13 +1,11 @@
 //! Parses the operations of a transaction, and finds the errors that Consul reports before it tries any of them.
-//! `txn` sends them to the state.
 
 use agent_store::command::{Deregistration, KvCommand, LockFields, NodeFields, TxnOp, TxnRead};
 use bytes::Bytes;
 use shared_api::txn::TxnError;
+use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, JsonError, Struct, TEXT, TEXT_MAP, field, parse_list};
 
-use super::error::Error;
-use super::go_json::decode::{Decoding, Fields, GoType, INDEX, Struct, TEXT, TEXT_MAP, field, parse_list};
-use super::{catalog_register, uuid_param};
+use super::{DefinitionError, catalog};
 
 const OPERATIONS_MAX: usize = 64;
 
@@ -78,30 +76,41 @@ static CHECK: Struct = Struct {
     name: "CheckTxnOp",
     go_type: "api.CheckTxnOp",
     decoding: Decoding::Inline,
-    fields: &[field("Verb", GoType::Text("api.CheckOp")), field("Check", GoType::Struct(&catalog_register::CHECK))],
+    fields: &[field("Verb", GoType::Text("api.CheckOp")), field("Check", GoType::Struct(&catalog::CHECK))],
 };
 
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Transaction {
-    pub(super) operations: Vec<TxnOp>,
+pub struct Transaction {
+    pub operations: Vec<TxnOp>,
     /// Errors that end the transaction before any operation is tried.
-    pub(super) errors: Vec<TxnError>,
+    pub errors: Vec<TxnError>,
     /// Whether Consul runs it as a query. It then has the query's parameters and answers.
-    pub(super) is_query: bool,
+    pub is_query: bool,
 }
 
 /// An operation, or the error that prevents the whole transaction.
-pub(super) type Parsed = Result<TxnOp, String>;
+type Parsed = Result<TxnOp, DefinitionError>;
 
-pub(super) fn parse(body: &[u8], datacenter: &str) -> Result<Transaction, Error> {
-    let list = parse_list(body, &OPERATIONS).map_err(|error| Error::ParseBody(error.to_string()))?;
+/// Why a body is no transaction.
+#[derive(Debug, thiserror::Error)]
+pub enum BodyError {
+    #[error("Failed to parse body: {0}")]
+    Json(#[from] JsonError),
+    #[error("Failed to parse body: {0}")]
+    Value(#[from] shared_go::base64::Error),
+    #[error("Transaction contains too many operations ({0} > {OPERATIONS_MAX})")]
+    TooManyOperations(usize),
+}
+
+pub fn parse(body: &[u8], datacenter: &str) -> Result<Transaction, BodyError> {
+    let list = parse_list(body, &OPERATIONS)?;
     if list.len() > OPERATIONS_MAX {
-        return Err(Error::TooManyOperations { count: list.len(), limit: OPERATIONS_MAX });
+        return Err(BodyError::TooManyOperations(list.len()));
     }
     let mut transaction = Transaction { is_query: true, ..Transaction::default() };
     for fields in list {
         let value = fields.get("KV").and_then(|kv| kv["Value"].as_str()).unwrap_or_default();
-        let value = shared_go::base64::decode(value.as_bytes()).map_err(|error| Error::ParseBody(error.to_string()))?;
+        let value = shared_go::base64::decode(value.as_bytes())?;
         transaction.add(fields, value.into(), datacenter);
     }
     Ok(transaction)
@@ -110,7 +119,7 @@ pub(super) fn parse(body: &[u8], datacenter: &str) -> Result<Transaction, Error>
 impl Transaction {
     /// Adds an operation. `value` is that of its key. Consul: the first part counts, and an operation without any is
     /// skipped.
-    pub(super) fn add(&mut self, mut fields: Fields, value: Bytes, datacenter: &str) {
+    pub fn add(&mut self, mut fields: Fields, value: Bytes, datacenter: &str) {
         let (parsed, is_query) = if let Some(kv) = fields.take_object("KV") {
             let verb = kv.str("Verb");
             (parse_kv(&kv, verb, value), !is_kv_write(verb))
@@ -125,9 +134,9 @@ impl Transaction {
         };
         let op_index = self.operations.len();
         self.is_query &= is_query;
-        self.operations.push(parsed.unwrap_or_else(|what| {
-            self.errors.push(TxnError { op_index, what: what.clone() });
-            invalid(what)
+        self.operations.push(parsed.unwrap_or_else(|error| {
+            self.errors.push(TxnError { op_index, what: error.to_string() });
+            invalid(error.to_string())
         }));
     }
 }
@@ -144,11 +153,11 @@ fn is_kv_write(verb: &str) -> bool {
     matches!(verb, "set" | "cas" | "lock" | "unlock" | "delete" | "delete-cas" | "delete-tree")
 }
 
-pub(super) fn parse_kv(fields: &Fields, verb: &str, value: Bytes) -> Parsed {
+pub fn parse_kv(fields: &Fields, verb: &str, value: Bytes) -> Parsed {
     let (key, session) = (fields.text("Key"), fields.text("Session"));
     let (flags, index) = (fields.number("Flags"), fields.number("Index"));
     if key.is_empty() && verb != "delete-tree" {
-        return Err("Must provide key".to_owned());
+        return Err(DefinitionError::Invalid("Must provide key".to_owned()));
     }
     let command = match verb {
         GET => return Ok(TxnOp::Read(TxnRead::Get { key })),
@@ -162,7 +171,7 @@ pub(super) fn parse_kv(fields: &Fields, verb: &str, value: Bytes) -> Parsed {
         "delete-cas" => KvCommand::DeleteCas { key, index },
         "delete-tree" => KvCommand::DeleteTree { prefix: key },
         "lock" | "unlock" if session.is_empty() => return Ok(invalid("missing session")),
-        "lock" | "unlock" => match uuid_param::parse(&session, "session") {
+        "lock" | "unlock" => match agent_backend::id::parse(&session, "session") {
             Ok(session) if verb == "lock" => KvCommand::Lock(Box::new(LockFields { key, value, flags, session })),
             Ok(session) => KvCommand::Unlock(Box::new(LockFields { key, value, flags, session })),
             Err(error) if verb == "lock" => return Ok(invalid(error.to_string())),
@@ -180,7 +189,7 @@ fn parse_node(fields: &Fields, datacenter: &str) -> Parsed {
     let verb = fields.text("Verb");
     let fields = fields.object("Node").unwrap_or_default();
     let (id, name) = (fields.text("ID"), fields.text("Node"));
-    let id_fault = catalog_register::node_id_error(&id);
+    let id_fault = catalog::node_id_error(&id);
     if verb == GET {
         return Ok(match id_fault {
             Some(reason) => invalid(format!("node lookup by ID failed, wrong UUID: {reason} for '{id}'")),
@@ -188,10 +197,10 @@ fn parse_node(fields: &Fields, datacenter: &str) -> Parsed {
         });
     }
     if name.is_empty() {
-        return Err("Must provide node".to_owned());
+        return Err(DefinitionError::Invalid("Must provide node".to_owned()));
     }
     if let Some(reason) = id_fault {
-        return Err(format!("Bad node ID: {reason}"));
+        return Err(DefinitionError::Invalid(format!("Bad node ID: {reason}")));
     }
     let given = fields.text("Datacenter");
     let node = NodeFields {
@@ -217,14 +226,14 @@ fn parse_service(fields: &Fields) -> Parsed {
         return Ok(TxnOp::Read(TxnRead::Service { node, id }));
     }
     if name.is_empty() && !id.is_empty() {
-        return Err("Must provide service name with ID".to_owned());
+        return Err(DefinitionError::Invalid("Must provide service name with ID".to_owned()));
     }
     let index = condition(&verb, &fields);
     Ok(match write_of(&verb) {
         Some(Write::Set) if name.is_empty() => invalid("failed inserting service: object missing primary index"),
         Some(Write::Set) => {
-            let service = Box::new(catalog_register::service(&fields).map_err(reason)?);
-            match catalog_register::service_meta_error(&node, &service) {
+            let service = Box::new(catalog::service(&fields)?);
+            match catalog::service_meta_error(&node, &service) {
                 Some(reason) => invalid(reason),
                 None => TxnOp::Service { node, service, index },
             }
@@ -248,9 +257,9 @@ fn parse_check(fields: &Fields) -> Parsed {
     let index = condition(&verb, &fields);
     Ok(match write_of(&verb) {
         Some(Write::Set) if check_id.is_empty() => invalid("failed inserting check: object missing primary index"),
-        Some(Write::Set) => match catalog_register::check(&fields, &node) {
+        Some(Write::Set) => match catalog::check(&fields, &node) {
             Ok(check) => TxnOp::Check { node, check: Box::new(check), index },
-            Err(error) => invalid(reason(error)),
+            Err(error) => invalid(error.to_string()),
         },
         Some(Write::Delete) => TxnOp::Deregister { what: Deregistration::Check { node, check_id }, index },
         None => invalid(format!("unknown Check verb {verb:?}")),
@@ -273,12 +282,4 @@ fn write_of(verb: &str) -> Option<Write> {
 /// The modify index that the object must have. None if the verb has no condition.
 fn condition(verb: &str, fields: &Fields) -> Option<u64> {
     matches!(verb, "cas" | "delete-cas").then(|| fields.number("ModifyIndex"))
-}
-
-/// The reason alone, since the error of an operation is no error of the request.
-pub(super) fn reason(error: Error) -> String {
-    match error {
-        Error::DecodeBody(reason) => reason,
-        other => other.to_string(),
-    }
 }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 /// Decoded fields. Fields that were null count as missing, except for [`Fields::is_null`].
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Fields(Map<String, Value>);
+pub struct Fields(Map<String, Value>);
 
 impl From<Value> for Fields {
     fn from(value: Value) -> Self {
@@ -19,94 +19,94 @@ impl From<Value> for Fields {
 }
 
 impl Fields {
-    pub(crate) fn is_null(&self, name: &str) -> bool {
+    pub fn is_null(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(Value::is_null)
     }
 
-    pub(crate) fn as_map(&self) -> &Map<String, Value> {
+    pub fn as_map(&self) -> &Map<String, Value> {
         &self.0
     }
 
-    pub(crate) fn text(&self, name: &str) -> String {
+    pub fn text(&self, name: &str) -> String {
         self.str(name).to_owned()
     }
 
-    pub(crate) fn str(&self, name: &str) -> &str {
+    pub fn str(&self, name: &str) -> &str {
         self.0.get(name).and_then(Value::as_str).unwrap_or_default()
     }
 
     /// 0 if the number is absent or out of range for `N`.
-    pub(crate) fn number<N: TryFrom<i128> + Default>(&self, name: &str) -> N {
+    pub fn number<N: TryFrom<i128> + Default>(&self, name: &str) -> N {
         let number = self.0.get(name);
         let number = number.and_then(|number| number.as_i64().map(i128::from).or(number.as_u64().map(i128::from)));
         number.and_then(|number| number.try_into().ok()).unwrap_or_default()
     }
 
-    pub(crate) fn float(&self, name: &str) -> f64 {
+    pub fn float(&self, name: &str) -> f64 {
         self.0.get(name).and_then(Value::as_f64).unwrap_or_default()
     }
 
-    pub(crate) fn floats(&self, name: &str) -> Vec<f64> {
+    pub fn floats(&self, name: &str) -> Vec<f64> {
         self.list(name).filter_map(Value::as_f64).collect()
     }
 
-    pub(crate) fn bool(&self, name: &str) -> bool {
+    pub fn bool(&self, name: &str) -> bool {
         self.0.get(name).and_then(Value::as_bool).unwrap_or(false)
     }
 
-    pub(crate) fn text_list(&self, name: &str) -> Vec<String> {
+    pub fn text_list(&self, name: &str) -> Vec<String> {
         self.optional_text_list(name).unwrap_or_default()
     }
 
     /// None if the list is absent, which is not the same as empty.
-    pub(crate) fn optional_text_list(&self, name: &str) -> Option<Vec<String>> {
+    pub fn optional_text_list(&self, name: &str) -> Option<Vec<String>> {
         self.get(name).map(to_texts)
     }
 
     /// Zero if the duration is absent or negative.
-    pub(crate) fn duration(&self, name: &str) -> Duration {
+    pub fn duration(&self, name: &str) -> Duration {
         Duration::from_nanos(self.number(name))
     }
 
-    pub(crate) fn text_map(&self, name: &str) -> BTreeMap<String, String> {
+    pub fn text_map(&self, name: &str) -> BTreeMap<String, String> {
         self.map(name).map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned())).collect()
     }
 
     /// None if the map is absent, which is not the same as empty.
-    pub(crate) fn optional_text_map(&self, name: &str) -> Option<BTreeMap<String, String>> {
+    pub fn optional_text_map(&self, name: &str) -> Option<BTreeMap<String, String>> {
         self.get(name).map(|_| self.text_map(name))
     }
 
-    pub(crate) fn text_lists(&self, name: &str) -> BTreeMap<String, Vec<String>> {
+    pub fn text_lists(&self, name: &str) -> BTreeMap<String, Vec<String>> {
         self.map(name).map(|(key, value)| (key.clone(), to_texts(value))).collect()
     }
 
-    pub(crate) fn object(&self, name: &str) -> Option<Self> {
+    pub fn object(&self, name: &str) -> Option<Self> {
         self.0.get(name).and_then(Value::as_object).cloned().map(Self)
     }
 
     /// The same as [`Fields::object`], without a copy.
-    pub(crate) fn take_object(&mut self, name: &str) -> Option<Self> {
+    pub fn take_object(&mut self, name: &str) -> Option<Self> {
         match self.0.remove(name) {
             Some(Value::Object(fields)) => Some(Self(fields)),
             _ => None,
         }
     }
 
-    pub(crate) fn objects(&self, name: &str) -> Vec<Self> {
+    pub fn objects(&self, name: &str) -> Vec<Self> {
         self.list(name).filter_map(Value::as_object).cloned().map(Self).collect()
     }
 
-    pub(crate) fn object_map(&self, name: &str) -> Vec<(String, Self)> {
+    pub fn object_map(&self, name: &str) -> Vec<(String, Self)> {
         self.map(name).map(|(key, one)| (key.clone(), Self(one.as_object().cloned().unwrap_or_default()))).collect()
     }
 
     /// Whether any number or duration is negative.
-    pub(crate) fn has_negative(&self) -> bool {
+    pub fn has_negative(&self) -> bool {
         self.0.values().any(|value| value.as_i64().is_some_and(|number| number < 0))
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<&Value> {
+    pub fn get(&self, name: &str) -> Option<&Value> {
         self.0.get(name).filter(|value| !value.is_null())
     }
 

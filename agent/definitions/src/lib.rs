@@ -1,0 +1,26 @@
+//! The definitions of nodes, services, checks and transactions in requests: their fields, their validation with Consul's
+//! errors, and the commands that they become.
+//!
+//! The HTTP API and Consul's RPC both use it, so that a request has the same effect whichever agent received it.
+
+pub mod catalog;
+mod check;
+pub mod mesh;
+pub mod service_schema;
+pub mod txn;
+
+/// Why a definition is refused, in Consul's words. Nothing changed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DefinitionError {
+    /// A field has a value that its type does not have.
+    #[error("{0}")]
+    Malformed(String),
+    /// Consul's servers find it before they check permissions.
+    #[error("{0}")]
+    Invalid(String),
+    /// Consul's state finds it, after the permissions were checked.
+    #[error("{0}")]
+    InvalidInState(String),
+    #[error("{0} are not supported by this agent yet")]
+    Unsupported(&'static str),
+}
