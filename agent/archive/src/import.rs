@@ -62,7 +62,7 @@ impl Unused {
         }
         if self.switched_off > 0 {
             parts.push(format!(
-                "access control is off, so that the tokens, policies and roles of the snapshot ({}) have no effect",
+                "ACLs are disabled, so the tokens, policies and roles of the snapshot ({}) have no effect",
                 self.switched_off
             ));
         }

@@ -64,7 +64,7 @@ struct Inner {
     settings: Option<AccessSettings>,
     datacenter: String,
     tokens: AgentTokens,
-    /// The rights of the token that only this agent knows.
+    /// The permissions of the token that only this agent knows.
     of_agent: Arc<Authorizer>,
     unrestricted: Arc<Authorizer>,
     remembered: Mutex<Remembered>,
@@ -201,7 +201,7 @@ impl AccessControl {
         Arc::clone(&self.0.unrestricted)
     }
 
-    /// The rights of the token that only this agent knows, if `secret` is that one.
+    /// The permissions of the token that only this agent knows, if `secret` is that one.
     pub(super) fn of_agent(&self, secret: &str) -> Option<Arc<Authorizer>> {
         let known = &self.0.tokens.current().agent_master;
         (!known.is_empty() && agent_acl::is_same_secret(known, secret)).then(|| Arc::clone(&self.0.of_agent))

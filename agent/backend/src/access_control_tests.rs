@@ -193,9 +193,9 @@ async fn a_server_judges_what_a_client_forwards() {
     assert_eq!(write(TOKEN, "b").await, "rpc error making call: Permission denied");
     assert_eq!(write("", "a/b").await, "rpc error making call: Permission denied");
     assert_eq!(write("nobody", "a/b").await, "rpc error making call: ACL not found");
-    // The token that only the agent knows has no rights elsewhere.
+    // The token that only the agent knows has no permissions elsewhere.
     assert_eq!(write("master", "a/b").await, "rpc error making call: ACL not found");
-    // An agent has no more rights than its token.
+    // An agent has no more permissions than its token.
     assert!(client.write(set("a/b", "v")).await.is_err());
     cluster.server.backend.write(AclCommand::DeleteToken { accessor: ID }.into()).await.expect("written");
     assert_eq!(write(TOKEN, "a/b").await, "rpc error making call: ACL not found");

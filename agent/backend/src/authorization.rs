@@ -20,7 +20,7 @@ use super::wire::Request;
 pub(super) enum Decision {
     Allowed,
     Denied,
-    /// The rights depend on something that does not exist.
+    /// The permissions depend on something that does not exist.
     Refused(String),
     /// Nothing is written, and this is the outcome.
     Outcome(Outcome),
@@ -142,7 +142,7 @@ fn may_replace_check(node: &str, id: &str, view: &Store, token: &Authorizer) -> 
     is_free || writes_on_node(Resource::Node, node, view, token)
 }
 
-/// Consul: a registration needs the rights for what it changes, so that services can be registered together with their
+/// Consul: a registration needs the permissions for what it changes, so that services can be registered together with their
 /// node by a token that may not change the node.
 fn register_decision(registration: &Registration, view: &Store, token: &Authorizer) -> Decision {
     let Registration { node: fields, skip_node_update, service, checks } = registration;
@@ -221,7 +221,7 @@ fn may_change_query(command: &PreparedQueryCommand, view: &Store, token: &Author
     }
 }
 
-/// Whether one of the operations registers this service. That one needs the rights for it.
+/// Whether one of the operations registers this service. That one needs the permissions for it.
 fn registers(operations: &[TxnOp], name: &str, id: &str) -> bool {
     operations.iter().any(|operation| match operation {
         TxnOp::Service { node, service, .. } => is_same_name(node, name) && is_same_name(&service.id, id),

@@ -72,12 +72,12 @@ impl Backend {
     /// its `last_contact_ms`. None when the answer changed, when the token may read only a part of it, or when only a
     /// read can tell.
     pub fn revalidate(&self, call: &impl Read, index: u64) -> Option<u64> {
-        self.local.as_ref()?.revalidate(call, index, self.rights())
+        self.local.as_ref()?.revalidate(call, index, self.permissions())
     }
 
     /// Whether the token may read the whole answer to a call, as far as this server knows. False on a client.
     pub fn reads_whole(&self, call: &impl Read) -> bool {
-        self.local.as_ref().is_some_and(|server| server.reads_whole(call.permission(), self.rights()))
+        self.local.as_ref().is_some_and(|server| server.reads_whole(call.permission(), self.permissions()))
     }
 
     pub(crate) async fn call_for<C: Call>(
@@ -145,7 +145,7 @@ impl Backend {
             let route = route::route(&role, kind, origin, last.as_ref(), is_time_up);
             let attempt = match (route, &self.local) {
                 (Route::Fail(error), _) => return Err(error),
-                (Route::Local, Some(server)) => exchange.execute_here(server, hold_until, self.rights()).await,
+                (Route::Local, Some(server)) => exchange.execute_here(server, hold_until, self.permissions()).await,
                 (Route::Wait, Some(server)) => {
                     // The next round of the loop handles a time-out.
                     let _ = timeout(hold_until.since(now), server.role_changed(&role).boxed()).await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-/// The token with whose rights a request is sent.
+/// The token with whose permissions a request is sent.
 pub(super) struct Credentials {
     /// Empty: the anonymous token.
     pub(super) secret: Arc<str>,

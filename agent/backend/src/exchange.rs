@@ -12,7 +12,7 @@ use agent_rpc::payload;
 use shared_time::Moment;
 
 use crate::calls::Call;
-use crate::identity::Rights;
+use crate::identity::Permissions;
 use crate::local_server::LocalServer;
 use crate::route::{AttemptError, RequestKind};
 use crate::wire::{CALL_FORMAT, Request, Response};
@@ -30,7 +30,7 @@ pub(crate) trait Exchange: Send + Sync {
         &self,
         server: &LocalServer,
         hold_until: Moment,
-        rights: Rights<'_>,
+        permissions: Permissions<'_>,
     ) -> impl Future<Output = Result<Self::Output, AttemptError>> + Send;
 
     /// The request for one of our servers that reads this format of the state.
@@ -68,9 +68,9 @@ impl<C: Call> Exchange for Reading<'_, C> {
         &self,
         server: &LocalServer,
         hold_until: Moment,
-        rights: Rights<'_>,
+        permissions: Permissions<'_>,
     ) -> impl Future<Output = Result<Self::Output, AttemptError>> + Send {
-        server.read(self, hold_until, rights)
+        server.read(self, hold_until, permissions)
     }
 
     fn request(&self, format: u32) -> Cow<'_, Request> {
@@ -111,9 +111,9 @@ impl Exchange for Request {
         &self,
         server: &LocalServer,
         hold_until: Moment,
-        rights: Rights<'_>,
+        permissions: Permissions<'_>,
     ) -> impl Future<Output = Result<Response, AttemptError>> + Send {
-        server.execute(self, hold_until, rights)
+        server.execute(self, hold_until, permissions)
     }
 
     fn request(&self, _: u32) -> Cow<'_, Request> {

@@ -20,7 +20,7 @@ use crate::query_rules;
 pub(super) enum Identity {
     /// The agent itself. On this server it may do everything; other servers judge it by the agent's token.
     Agent,
-    /// The agent itself, with no more rights than its token has.
+    /// The agent itself, with no more permissions than its token has.
     AgentToken,
     /// A client without a token: the agent's `default` token counts, or else the anonymous one.
     NoToken,
@@ -53,9 +53,9 @@ impl Identity {
     }
 }
 
-/// An identity with what decides about its rights on this server.
+/// An identity with what decides about its permissions on this server.
 #[derive(Clone, Copy)]
-pub(super) struct Rights<'a>(Option<(&'a Identity, &'a AccessControl)>);
+pub(super) struct Permissions<'a>(Option<(&'a Identity, &'a AccessControl)>);
 
 /// How much of a reply a caller gets.
 pub(super) enum Grant {
@@ -67,7 +67,7 @@ pub(super) enum Grant {
     },
 }
 
-impl Rights<'_> {
+impl Permissions<'_> {
     /// Everything is allowed.
     pub(super) const ALL: Self = Self(None);
 
@@ -117,15 +117,15 @@ impl Rights<'_> {
 }
 
 impl Backend {
-    pub(super) fn rights(&self) -> Rights<'_> {
+    pub(super) fn permissions(&self) -> Permissions<'_> {
         match self.identity {
-            _ if self.access.settings().is_none() => Rights::ALL,
-            Identity::Agent => Rights::ALL,
+            _ if self.access.settings().is_none() => Permissions::ALL,
+            Identity::Agent => Permissions::ALL,
             Identity::AgentToken
             | Identity::NoToken
             | Identity::Dns
             | Identity::Token(_)
-            | Identity::Execution { .. } => Rights(Some((&self.identity, &self.access))),
+            | Identity::Execution { .. } => Permissions(Some((&self.identity, &self.access))),
         }
     }
 
@@ -138,18 +138,18 @@ impl Backend {
         Credentials { secret: self.identity.secret(&self.access), execution, is_required }
     }
 
-    /// The same backend with the rights of a token. Empty: those of a client without one.
+    /// The same backend with the permissions of a token. Empty: those of a client without one.
     pub fn with_token(&self, secret: &str) -> Self {
         let identity = if secret.is_empty() { Identity::NoToken } else { Identity::Token(secret.into()) };
         Self { identity, ..self.clone() }
     }
 
-    /// The same backend with the rights of DNS queries.
+    /// The same backend with the permissions of DNS queries.
     pub fn for_dns(&self) -> Self {
         Self { identity: Identity::Dns, ..self.clone() }
     }
 
-    /// The same backend with the rights of a token that another agent sent. Empty: the anonymous one.
+    /// The same backend with the permissions of a token that another agent sent. Empty: the anonymous one.
     pub fn with_sent_token(&self, secret: &str) -> Self {
         Self { identity: Identity::sent(secret, None), ..self.clone() }
     }
@@ -159,7 +159,7 @@ impl Backend {
         self.identity.secret(&self.access)
     }
 
-    /// The same backend with the rights to read the service of a prepared query that the token executes under `name`.
+    /// The same backend with the permissions to read the service of a prepared query that the token executes under `name`.
     pub fn executing(&self, query: &PreparedQueryFields, name: &str) -> Self {
         let execution = (!query.token.is_empty()).then(|| Execution { query: query.id, name: name.into() });
         Self { identity: Identity::sent(&self.secret(), execution), ..self.clone() }
@@ -170,12 +170,12 @@ impl Backend {
         Self { identity: Identity::Agent, ..self.clone() }
     }
 
-    /// The same backend with the rights of the agent's own token, for work that others asked for.
+    /// The same backend with the permissions of the agent's own token, for work that others asked for.
     pub fn with_agent_token(&self) -> Self {
         Self { identity: Identity::AgentToken, ..self.clone() }
     }
 
-    /// The rights of the token on this agent. A client asks the servers, unless it remembers.
+    /// The permissions of the token on this agent. A client asks the servers, unless it remembers.
     pub async fn authorizer(&self) -> Result<Arc<Authorizer>, Error> {
         self.check_path()?;
         if self.access.settings().is_none() || matches!(self.identity, Identity::Agent) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use agent_acl::{Access, Resource};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Gossip;
-use agent_rpc::document::{DecodeError, StructWriter, decode};
+use agent_rpc::msgpack::{DecodeError, StructWriter, decode};
 use agent_store::command::Secret;
 use agent_store::query::NodeMeta;
 use bytes::Bytes;

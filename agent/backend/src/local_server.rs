@@ -31,7 +31,7 @@ use super::authorization::{self, Decision};
 use super::calls::Read;
 use super::calls::txn::readable_results;
 use super::exchange::Reading;
-use super::identity::{Grant, Rights};
+use super::identity::{Grant, Permissions};
 use super::incoming::MethodError;
 use super::latencies::Latencies;
 use super::permission::Permission;
@@ -96,9 +96,9 @@ impl LocalServer {
         &self,
         request: &Request,
         hold_until: Moment,
-        rights: Rights<'_>,
+        permissions: Permissions<'_>,
     ) -> Result<Response, AttemptError> {
-        if rights.is_secondary() && authorization::is_bootstrap(request) {
+        if permissions.is_secondary() && authorization::is_bootstrap(request) {
             tracing::warn!(
                 target: "agent.server.acl",
                 "ACL bootstrap refused: primary_datacenter names another datacenter; set acl.tokens.initial_management"
@@ -106,9 +106,9 @@ impl LocalServer {
             // Consul: the text.
             return Err(refused(MethodError::AclDisabled));
         }
-        let rights = if authorization::is_public(request) { Rights::ALL } else { rights };
+        let permissions = if authorization::is_public(request) { Permissions::ALL } else { permissions };
         let view = self.store();
-        let authorizer = rights.authorizer(&view).map_err(AttemptError::Permanent)?;
+        let authorizer = permissions.authorizer(&view).map_err(AttemptError::Permanent)?;
         match authorizer.as_ref().map_or(Decision::Allowed, |token| authorization::decide(request, &view, token)) {
             Decision::Allowed => {}
             Decision::Denied => return Err(AttemptError::Permanent(Error::PermissionDenied)),
@@ -166,10 +166,10 @@ impl LocalServer {
         &self,
         reading: &Reading<'_, R>,
         hold_until: Moment,
-        rights: Rights<'_>,
+        permissions: Permissions<'_>,
     ) -> Result<Reply<LazyAnswer<R>>, AttemptError> {
         let Reading { call, options, shared } = *reading;
-        let grant = |view: &Store| rights.grant(view, call.permission()).map_err(AttemptError::Permanent);
+        let grant = |view: &Store| permissions.grant(view, call.permission()).map_err(AttemptError::Permanent);
         if let Err(error) = call.check_size(&self.store()) {
             // An unknown token learns nothing of the state.
             grant(&self.store())?;
@@ -426,14 +426,14 @@ impl LocalServer {
         RaftPeers { peers: peers.into_iter().map(peer).collect(), leader }
     }
 
-    pub(super) fn revalidate(&self, call: &impl Read, index: u64, rights: Rights<'_>) -> Option<u64> {
+    pub(super) fn revalidate(&self, call: &impl Read, index: u64, permissions: Permissions<'_>) -> Option<u64> {
         let is_same = self.has_state() && call.index(&self.store()) == index;
-        (is_same && self.reads_whole(call.permission(), rights)).then(|| self.contact().1)
+        (is_same && self.reads_whole(call.permission(), permissions)).then(|| self.contact().1)
     }
 
     /// Whether the token may read the whole answer, as the agent itself does.
-    pub(super) fn reads_whole(&self, permission: Permission<'_>, rights: Rights<'_>) -> bool {
-        matches!(rights.grant(&self.store(), permission), Ok(Grant::Whole))
+    pub(super) fn reads_whole(&self, permission: Permission<'_>, permissions: Permissions<'_>) -> bool {
+        matches!(permissions.grant(&self.store(), permission), Ok(Grant::Whole))
     }
 
     pub(super) fn store(&self) -> Arc<Store> {

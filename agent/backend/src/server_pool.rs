@@ -214,7 +214,7 @@ impl ServerPool {
         response
     }
 
-    /// Sends the request to the server at `address`. Without `credentials` it needs no rights.
+    /// Sends the request to the server at `address`. Without `credentials` it needs no permissions.
     pub(super) async fn send(
         &self,
         address: SocketAddr,

@@ -117,7 +117,7 @@ impl Backend {
 
     async fn send_to_server(&self, id: Uuid, request: &Request) -> Result<Response, AttemptError> {
         if let Some(server) = self.local.as_ref().filter(|server| server.id() == id) {
-            return server.execute(request, clock::now(), self.rights()).await;
+            return server.execute(request, clock::now(), self.permissions()).await;
         }
         let address = self.servers.address_of(&id.to_string()).ok_or(AttemptError::NotApplied(Error::NoServers))?;
         self.servers.send(address, false, request, Some(self.credentials()), &self.options).await

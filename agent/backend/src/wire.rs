@@ -64,7 +64,7 @@ pub(super) enum Request {
         id: Uuid,
         number: u32,
     },
-    /// A request with the rights of a token. Empty: the anonymous one. To servers of format 3.
+    /// A request with the permissions of a token. Empty: the anonymous one. To servers of format 3.
     WithToken {
         token: Secret,
         /// The prepared query that this is a part of.

@@ -12,7 +12,7 @@ use agent_backend::id::{self, InvalidId};
 use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
 use agent_backend::writes::{AclSet, Bootstrap};
 use agent_backend::{Error, ReadOptions};
-use agent_rpc::document::encode;
+use agent_rpc::msgpack::encode;
 use agent_store::command::{
     AclCommand, AclDraft, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft, NodeIdentity, ServiceIdentity,
     upper_case_spelling,

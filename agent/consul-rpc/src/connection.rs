@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_rpc::document::{EMPTY, Malformed, Scan, StructWriter, decode};
+use agent_rpc::msgpack::{EMPTY, Malformed, Scan, StructWriter, decode};
 use agent_rpc::{ConsulConnection, FRAME_BYTES_MAX, YamuxStream};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;

@@ -3,7 +3,7 @@
 
 use agent_acl::{Authorizer, Resource, Scope};
 use agent_backend::incoming::{Answered, Incoming};
-use agent_rpc::document::StructWriter;
+use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Secret;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};

@@ -32,7 +32,7 @@ const STREAMS_PER_ADDRESS_MAX: usize = 16_384;
 
 /// The sources of the answers.
 pub struct Context {
-    /// Acts for the agent itself. Each call gets the rights of its token.
+    /// Acts for the agent itself. Each call gets the permissions of its token.
     pub backend: Backend,
     pub lan: Gossip,
     pub wan: Option<Gossip>,

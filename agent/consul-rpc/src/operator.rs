@@ -4,7 +4,7 @@ use agent_acl::{Access, Scope};
 use agent_archive::{from_micros, record, to_autopilot};
 use agent_backend::incoming::{Answered, Incoming};
 use agent_backend::{Consistency, Error, PeerSelector};
-use agent_rpc::document::{EMPTY, StructWriter, encode};
+use agent_rpc::msgpack::{EMPTY, StructWriter, encode};
 use agent_store::command::AutopilotCommand;
 use bytes::Bytes;
 use jiff::Timestamp;

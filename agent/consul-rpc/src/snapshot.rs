@@ -7,7 +7,7 @@ use std::time::Duration;
 use agent_acl::{Access, Scope};
 use agent_backend::incoming::{Meta, MethodError};
 use agent_backend::{Backend, Consistency, Error};
-use agent_rpc::document::decode;
+use agent_rpc::msgpack::decode;
 use agent_rpc::{ByteStream, ConsulConnection};
 use agent_store::command::Secret;
 use bytes::{Buf, BytesMut};

@@ -8,7 +8,7 @@ use agent_backend::agent_tokens::AgentTokens;
 use agent_backend::testing::{PATIENCE, Server, soon};
 use agent_backend::{AccessControl, AccessSettings, Options, ServerPool};
 use agent_rpc::Limits;
-use agent_rpc::document::{Json, decode, encode};
+use agent_rpc::msgpack::{Json, decode, encode};
 use agent_store::command::{AclBuiltin, AclCommand};
 use agent_swim::timing::Timing;
 use agent_tls::settings::TlsInterface;

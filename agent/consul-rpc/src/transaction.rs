@@ -5,7 +5,7 @@ use agent_backend::calls::txn::ReadOnlyTxn;
 use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
 use agent_backend::writes::Txn;
 use agent_definitions::txn;
-use agent_rpc::document::{Json, StructWriter};
+use agent_rpc::msgpack::{Json, StructWriter};
 use agent_store::command::{TxnOp, TxnOutcome, TxnRead, TxnResult};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

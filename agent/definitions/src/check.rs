@@ -72,9 +72,9 @@ fn infer_kind(fields: &Map<String, Value>) -> &'static str {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use shared_go::unmarshal;
 
     use super::*;
-    use shared_go::unmarshal;
 
     #[track_caller]
     fn check(given: Value, kind: &'static str, definition: &str) {

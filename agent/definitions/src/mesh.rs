@@ -148,8 +148,9 @@ pub fn fault(service: &ServiceFields) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use shared_go::unmarshal;
+
+    use super::*;
 
     static SERVICE: Struct = Struct {
         name: "NodeService",

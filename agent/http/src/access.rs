@@ -11,7 +11,7 @@ use super::error::Error;
 use super::event_access::StreamAccess;
 use super::request::{ApiRequest, Params};
 
-/// The rights that all requests to an endpoint need. `router` checks them before the handler runs.
+/// The permissions that all requests to an endpoint need. `router` checks them before the handler runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Needs {
     /// Anybody may ask, even with a token that does not exist.
@@ -49,12 +49,12 @@ impl ApiRequest {
         token(&self.params, &self.headers).into()
     }
 
-    /// The rights of the token on this agent. Everything if access control is off.
+    /// The permissions of the token on this agent. Everything if access control is off.
     pub(super) async fn authorizer(&self) -> Result<Arc<Authorizer>, Error> {
         Ok(self.backend.authorizer().await?)
     }
 
-    /// The rights of a response that does not end.
+    /// The permissions of a response that does not end.
     pub(super) async fn stream_access(&self) -> Result<StreamAccess, Error> {
         let token = self.authorizer().await?;
         Ok(StreamAccess::new(self.backend.clone(), self.context.node_name.clone(), token))
@@ -81,7 +81,7 @@ impl ApiRequest {
         self.as_leader_error(error)
     }
 
-    /// Refuses the request unless its token has the rights that every request to the endpoint needs.
+    /// Refuses the request unless its token has the permissions that every request to the endpoint needs.
     pub(super) async fn require_needed(&self, needs: Needs) -> Result<(), Error> {
         let (agent, node) = (Resource::Agent, &self.context.node_name);
         match needs {

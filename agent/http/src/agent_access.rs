@@ -1,4 +1,4 @@
-//! The rights that changes of this agent's services and checks need. Consul: with access control, a change of something
+//! The permissions that changes of this agent's services and checks need. Consul: with access control, a change of something
 //! that is not registered is an error, but a token that is unknown is refused first.
 
 use agent_acl::{Authorizer, Resource};

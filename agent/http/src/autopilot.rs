@@ -9,9 +9,8 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use serde_json::Value;
 use shared_api::operator::AutopilotConfiguration;
-use shared_go::duration;
-use shared_go::json as encode;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
+use shared_go::{duration, json as encode};
 
 use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;

@@ -23,7 +23,7 @@ pub(super) async fn register(mut request: ApiRequest) -> Result<Response, ErrorR
         Err(DefinitionError::Unsupported(what)) => return Err(Error::NotImplemented(what).into()),
         Err(DefinitionError::Malformed(reason)) => return Err(Error::DecodeBody(reason).into()),
         Err(error) => {
-            // Consul: only the state finds a service or check without a key, after the rights were checked.
+            // Consul: only the state finds a service or check without a key, after the permissions were checked.
             let may = |token: &Authorizer| match error {
                 DefinitionError::InvalidInState(_) => token.allows(Resource::Node, fields.str("Node"), Access::Write),
                 _ => true,

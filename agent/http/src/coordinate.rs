@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use agent_acl::{Access, Resource};
-use agent_backend::Consistency;
-use agent_backend::topology;
+use agent_backend::{Consistency, topology};
 use agent_gossip::Distances;
 use axum::http::StatusCode;
 use axum::response::Response;

@@ -16,7 +16,7 @@ use super::{
 pub(super) struct Endpoint {
     pub(super) path: &'static str,
     pub(super) methods: &'static [Method],
-    /// The rights that its requests need.
+    /// The permissions that its requests need.
     pub(super) needs: Needs,
     pub(super) handler: fn(ApiRequest) -> BoxFuture<'static, Result<Response, ErrorResponse>>,
     pub(super) flags: &'static [Flag],
@@ -95,7 +95,7 @@ macro_rules! endpoints {
 ///
 /// 1. Write its handler, `async fn name(request: ApiRequest) -> Result<Response, ErrorResponse>`, in the file of its
 ///    family.
-/// 2. Add a row here: path, methods in the order of the `Allow` header, the rights that all its requests need, handler,
+/// 2. Add a row here: path, methods in the order of the `Allow` header, the permissions that all its requests need, handler,
 ///    and [`Flag`]s if any.
 /// 3. Add its requests to the test of access control, with the least rules that permit them.
 ///

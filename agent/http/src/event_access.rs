@@ -1,4 +1,4 @@
-//! The rights behind the event stream and the stream of the log, for as long as they last.
+//! The permissions behind the event stream and the stream of the log, for as long as they last.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 /// How often a stream asks again what its token may do.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The rights behind a stream. It ends when its token may no longer read the agent.
+/// The permissions behind a stream. It ends when its token may no longer read the agent.
 pub(super) struct StreamAccess {
     backend: Backend,
     node_name: String,

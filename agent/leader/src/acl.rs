@@ -57,7 +57,7 @@ impl AccessControl {
             backend.write(AclCommand::Adopt(adopted).into()).await?;
             info!(
                 target: "agent.server", { tokens = tokens, policies = policies, roles = roles },
-                "access control of the restored snapshot takes effect"
+                "the ACLs of the restored snapshot take effect"
             );
         }
         if add(backend, AclBuiltin::ManagementPolicy).await? {

@@ -23,7 +23,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_yamux::{Config, Control, Session};
 
 use super::connection::{dial_error, flush, open_stream};
-use super::document::{Scan, StructWriter, decode};
+use super::msgpack::{Scan, StructWriter, decode};
 use super::server::CONSUL_TLS;
 use super::stream::Stream;
 use super::{ByteStream, ConsulProtocol, DialError, Error, FRAME_BYTES_MAX, Pool, Unsent, YamuxStream};

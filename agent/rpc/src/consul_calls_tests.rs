@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_yamux::{Config, Session, StreamHandle};
 
-use super::document::{Json, StructWriter, decode};
+use super::msgpack::{Json, StructWriter, decode};
 use super::{ConsulAnswer, Error, Pool, Unsent, read_document};
 
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -10,8 +10,8 @@ mod connection;
 mod consul_calls;
 #[cfg(test)]
 mod consul_calls_tests;
-pub mod document;
 mod legacy;
+pub mod msgpack;
 pub mod payload;
 mod pool;
 mod server;

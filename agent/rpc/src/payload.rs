@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::document::Scan;
+use super::msgpack::Scan;
 use super::{Refusal, RefusalCode};
 
 /// The values in a request, the names of fields among them. One may take dozens of bytes in memory, unlike a byte of a

@@ -8,7 +8,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use agent_rpc::document::Scan;
+use agent_rpc::msgpack::Scan;
 use agent_runtime::clock;
 use bytes::BytesMut;
 use futures_util::StreamExt;

@@ -1,4 +1,4 @@
-//! Gossip pools of real processes on loopback addresses. No special rights are needed.
+//! Gossip pools of real processes on loopback addresses. No special permissions are needed.
 
 use rustix::process::Signal;
 

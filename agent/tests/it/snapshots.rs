@@ -47,9 +47,7 @@ fn a_client_restores_and_saves_the_state_of_its_servers() {
     let (out, err) = snapshot(&ours(), &client.http(), "restore", Path::new(GENUINE));
     assert_eq!(out, "Restored snapshot\n");
     assert!(
-        err.contains(
-            "access control is off, so that the tokens, policies and roles of the snapshot (6) have no effect"
-        ),
+        err.contains("ACLs are disabled, so the tokens, policies and roles of the snapshot (6) have no effect"),
         "{err}"
     );
     assert_eq!(client.get("/v1/kv/a?raw").body, "one");

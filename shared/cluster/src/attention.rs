@@ -134,7 +134,7 @@ impl Concerns {
         }
         let Protection { access_control, gossip_key, tls } = *protection;
         let open = [
-            (access_control, "API", t!("no access control: whoever reaches it may change everything")),
+            (access_control, "API", t!("no ACLs: whoever reaches it may change everything")),
             (gossip_key, "gossip", t!("not encrypted: others can read it and join")),
             (tls, "RPC", t!("no TLS: others can read what agents say to each other")),
         ];
@@ -315,7 +315,7 @@ mod tests {
             assert_eq!(found(concerns), expected);
         };
         let open = [
-            "open API: no access control: whoever reaches it may change everything",
+            "open API: no ACLs: whoever reaches it may change everything",
             "open gossip: not encrypted: others can read it and join",
             "open RPC: no TLS: others can read what agents say to each other",
         ];

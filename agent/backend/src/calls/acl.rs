@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_acl::Authorizer;
 use agent_archive::{from_policy, from_role, from_token, record, to_policy};
-use agent_rpc::document::StructWriter;
+use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Secret;
 use agent_store::query::{AclIdentity, AclPolicy, AclRoleRow, AclTokenRow};
 use agent_store::{Store, Topic};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use agent_acl::{Access, Authorizer, Resource};
 use agent_archive::{catalog_rows as rows, from_service, record, to_service};
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
-use agent_rpc::document::StructWriter;
+use agent_rpc::msgpack::StructWriter;
 use agent_store::query::{Node, NodeHealth, NodeMeta, NodeServices, Service};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use agent_acl::Authorizer;
 use agent_archive::{catalog_rows as rows, record, to_check};
 use agent_filter::{CHECK, INSTANCE};
-use agent_rpc::document::StructWriter;
+use agent_rpc::msgpack::StructWriter;
 use agent_store::command::{CheckStatus, QueriedService};
 use agent_store::query::{Check, InstanceHealth, NodeMeta, Service};
 use agent_store::{Store, Topic, fold_name};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_acl::Authorizer;
 use agent_archive::{from_key, record, to_key};
-use agent_rpc::document::StructWriter;
+use agent_rpc::msgpack::StructWriter;
 use agent_store::query::KvEntry;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};

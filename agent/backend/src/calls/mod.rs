@@ -23,7 +23,7 @@ use std::fmt::Debug;
 use std::future::Future;
 
 use agent_acl::Authorizer;
-use agent_rpc::document::StructWriter;
+use agent_rpc::msgpack::StructWriter;
 use agent_store::command::QueriedService;
 use agent_store::{Store, TooLarge, Topic};
 use bytes::Bytes;

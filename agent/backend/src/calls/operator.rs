@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_acl::Authorizer;
 use agent_archive::{from_autopilot, to_autopilot};
-use agent_rpc::document::{StructWriter, decode, encode};
+use agent_rpc::msgpack::{StructWriter, decode, encode};
 use agent_store::query::AutopilotEntry;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_acl::{Access, Authorizer, Resource};
 use agent_archive::to_prepared_query;
-use agent_rpc::document::StructWriter;
+use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Secret;
 use agent_store::query::PreparedQuery;
 use agent_store::{Store, Topic};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_acl::{Authorizer, Resource};
 use agent_archive::to_session;
-use agent_rpc::document::StructWriter;
+use agent_rpc::msgpack::StructWriter;
 use agent_store::query::Session;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};

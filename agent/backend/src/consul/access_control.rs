@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use agent_archive::record::{self, AclLink as Link};
 use agent_archive::{from_micros, to_policy, to_role, to_token};
-use agent_rpc::document::{StructWriter, decode};
+use agent_rpc::msgpack::{StructWriter, decode};
 use agent_store::command::{
     AclCommand, AclDraft, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft, Outcome,
 };
@@ -74,7 +74,7 @@ impl Identity {
         Ok(())
     }
 
-    /// The rights in a datacenter.
+    /// The permissions in a datacenter.
     pub(super) fn resolve(self, datacenter: &str) -> AclIdentity {
         let counts = |datacenters: &Option<Vec<String>>| {
             datacenters.as_ref().is_none_or(|all| all.is_empty() || all.iter().any(|one| one == datacenter))

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Seek;
 use std::time::Duration;
 
-use agent_rpc::document::decode;
+use agent_rpc::msgpack::decode;
 use agent_rpc::{ByteStream, read_document};
 use bytes::{Bytes, BytesMut};
 use serde::Deserialize;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use agent_archive::catalog_rows::Instance;
-use agent_rpc::document::{StructWriter, decode};
+use agent_rpc::msgpack::{StructWriter, decode};
 use serde::Deserialize;
 use shared_api::prepared_query::QueryDns;
 

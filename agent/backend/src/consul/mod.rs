@@ -17,7 +17,7 @@ mod write;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_rpc::document::StructWriter;
+use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Command;
 use agent_store::query::AclIdentity;
 use bytes::Bytes;
@@ -35,7 +35,7 @@ use super::route::AttemptError;
 use super::wire::{Request, Response, options};
 use super::{Consistency, Error, ReadOptions, Reply};
 
-/// The rights with which a server executes a call, and the datacenter, which every call names.
+/// The permissions with which a server executes a call, and the datacenter, which every call names.
 #[derive(Clone, Copy)]
 pub(super) struct Caller<'a> {
     pub(super) datacenter: &'a str,

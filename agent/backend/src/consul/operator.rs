@@ -1,7 +1,7 @@
 //! PURE: the Raft configuration, the health of the servers, and what no other file has.
 
 use agent_archive::to_micros;
-use agent_rpc::document::decode;
+use agent_rpc::msgpack::decode;
 use bytes::Bytes;
 use jiff::Timestamp;
 use serde::Deserialize;

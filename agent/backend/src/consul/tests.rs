@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use agent_rpc::document::{Json, decode};
+use agent_rpc::msgpack::{Json, decode};
 use agent_store::command::{
     AclCommand, AclPolicyFields, AclRoleDraft, AclTokenDraft, AutopilotCommand, AutopilotFields, Command,
     Deregistration, KvCommand, LockFields, NodeFields, Outcome, PreparedQueryCommand, PreparedQueryFields,

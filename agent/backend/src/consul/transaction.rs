@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_archive::record::{self, Key, KeyEntry};
 use agent_archive::{to_check as check_of, to_key, to_service as service_of};
-use agent_rpc::document::decode;
+use agent_rpc::msgpack::decode;
 use agent_store::command::{
     CheckFields, Deregistration, NodeFields, Outcome, ServiceFields, TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult,
 };

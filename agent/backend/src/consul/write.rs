@@ -1,7 +1,7 @@
 //! PURE: commands as calls, and their outcomes.
 
 use agent_archive::{from_autopilot, record};
-use agent_rpc::document::{decode, encode};
+use agent_rpc::msgpack::{decode, encode};
 use agent_store::command::{
     AutopilotCommand, Command, Deregistration, KvCommand, Outcome, PreparedQueryCommand, Registration, SessionCommand,
 };

@@ -22,14 +22,14 @@ use super::test_server::TestServer;
 use crate::Context;
 use crate::endpoints::ENDPOINTS;
 
-/// The answer to a token with too few rights.
+/// The answer to a token with too few permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Without {
     /// The same as for everybody. Even a token that does not exist is accepted.
     Public,
     /// An answer without any data of the cluster.
     Answered,
-    /// It lacks this text, which one with enough rights gets.
+    /// It lacks this text, which one with enough permissions gets.
     Filtered(&'static str),
     Refused,
 }
@@ -306,10 +306,10 @@ async fn each_endpoint_asks_for_its_rights() {
         for token in ["", &powerless] {
             let answer = server.answer(line, body, token).await;
             match without {
-                Refused => assert!(is_refused(&answer), "{line} without rights: {answer}"),
-                Public | Answered => assert!(!is_refused(&answer), "{line} without rights: {answer}"),
+                Refused => assert!(is_refused(&answer), "{line} without permissions: {answer}"),
+                Public | Answered => assert!(!is_refused(&answer), "{line} without permissions: {answer}"),
                 Filtered(text) => {
-                    assert!(!is_refused(&answer) && !answer.contains(text), "{line} without rights: {answer}");
+                    assert!(!is_refused(&answer) && !answer.contains(text), "{line} without permissions: {answer}");
                 }
             }
         }
@@ -331,7 +331,7 @@ async fn each_endpoint_asks_for_its_rights() {
 }
 
 /// The answers of Consul 1.8.7: to a token that nobody knows, and to a request without one. A server first looks at the
-/// form of a request, then whether the token exists, then at the contents and the rights.
+/// form of a request, then whether the token exists, then at the contents and the permissions.
 #[rustfmt::skip]
 const ORDER: &[(&str, &str, &str, &str)] = &[
     ("PUT /v1/agent/check/pass/nope", "", "403 ACL not found", "500 Unknown check \"nope\""),

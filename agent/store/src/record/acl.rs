@@ -60,7 +60,7 @@ pub struct AclPolicy {
     pub modify_index: u64,
 }
 
-/// The rights that tokens and roles grant.
+/// The permissions that tokens and roles grant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclGrants {
     pub policies: Vec<Uuid>,

@@ -33,7 +33,7 @@ impl PreparedQueryFields {
     }
 
     /// The name to which rules for queries apply. None: the query is known only by its ID, which is enough. A template
-    /// without a name answers for every name, so it needs the rights for the empty one.
+    /// without a name answers for every name, so it needs the permissions for the empty one.
     pub fn acl_name(&self) -> Option<&str> {
         (!self.name.is_empty() || self.is_template()).then_some(self.name.as_str())
     }

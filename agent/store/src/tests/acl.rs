@@ -166,7 +166,7 @@ fn a_token_has_the_rules_of_its_policies_and_roles_in_its_datacenter() {
     let elsewhere = AclPolicyFields { datacenters: vec!["dc2".to_owned()], ..policy(1, "one") };
     replica.apply(AclCommand::UpdatePolicy(elsewhere).into());
     assert_eq!((rules(&replica, "dc1"), rules(&replica, "dc2").len()), (vec!["# two".to_owned()], 2));
-    // A deleted policy takes its rights with it, and disappears from the token.
+    // A deleted policy takes its permissions with it, and disappears from the token.
     replica.apply(AclCommand::DeletePolicy { id: id(2) }.into());
     assert_eq!(rules(&replica, "dc1"), Vec::<String>::new());
     replica.apply(AclCommand::DeleteRole { id: id(1) }.into());

@@ -19,7 +19,7 @@ use agent_dns::Context;
 use agent_gossip::Gossip;
 use agent_gossip::keyring::{Key, Keyring};
 use agent_prepared_query::PreparedQueries;
-use agent_rpc::document;
+use agent_rpc::msgpack;
 use agent_runtime::tasks::Tasks;
 use agent_swim::codec::{Message, kind};
 use agent_swim::member::{to_meta, to_tags};
@@ -97,20 +97,20 @@ const CALL_TIME_MAX: Duration = Duration::from_millis(5);
 /// A call of one of HashiCorp's agents. Its header arrives in pieces, whatever they are, and ends at the same place.
 /// Its answer is one whole document.
 pub(crate) fn call(bytes: &[u8]) {
-    let at_once = document::Scan::default().end(bytes);
-    let mut scan = document::Scan::default();
+    let at_once = msgpack::Scan::default().end(bytes);
+    let mut scan = msgpack::Scan::default();
     let in_pieces = (0..=bytes.len()).map(|end| scan.end(&bytes[..end])).find(|found| *found != Ok(None));
     assert_eq!(in_pieces.unwrap_or(Ok(None)), at_once);
     let Ok(Some(end)) = at_once else { return };
     let (header, rest) = bytes.split_at(end);
-    let Ok(document::Json(header)) = document::decode(header) else { return };
-    let (Some(method), Ok(Some(end))) = (header["ServiceMethod"].as_str(), document::Scan::default().end(rest)) else {
+    let Ok(msgpack::Json(header)) = msgpack::decode(header) else { return };
+    let (Some(method), Ok(Some(end))) = (header["ServiceMethod"].as_str(), msgpack::Scan::default().end(rest)) else {
         return;
     };
     let (runtime, tasks, context) = &*SERVER;
     let call = agent_consul_rpc::call(context, method, rest[..end].to_vec().into());
     if let Ok(Ok(answer)) = runtime.block_on(async { tokio::time::timeout(CALL_TIME_MAX, call).await }) {
-        assert_eq!(document::Scan::default().end(&answer), Ok(Some(answer.len())), "{method}");
+        assert_eq!(msgpack::Scan::default().end(&answer), Ok(Some(answer.len())), "{method}");
     }
     assert_eq!(tasks.failure(), None);
 }

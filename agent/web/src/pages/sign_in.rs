@@ -50,7 +50,7 @@ fn draw(scene: &Scene<'_>, own: Option<&AclTokenRow>) -> Markup {
     html! {
         h1 { (t!("Sign in")) }
         @if !reader.has_access_control() {
-            p { (marked(Mark::Warning, t!("Access control is off: everybody may do everything."))) }
+            p { (marked(Mark::Warning, t!("ACLs are disabled: everybody may do everything."))) }
         } @else if reader.is_signed_in() {
             @if let Some(AclTokenRow { token, policies, roles }) = own {
                 dl .facts {
