@@ -1,4 +1,4 @@
-//! Access control as pure functions: `rules` parses the text of a policy, `authorizer` combines the rules of a token and
+//! ACLs as pure functions: `rules` parses the text of a policy, `authorizer` combines the rules of a token and
 //! decides what it may do. Knows no requests.
 
 mod authorizer;

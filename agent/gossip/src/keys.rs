@@ -1,7 +1,7 @@
 //! The encryption keys of a running pool: changes this member's keyring when a key query asks for it, and sends such
 //! queries to all members.
 //!
-//! `keyring` uses the keyring, `keyring_file` stores it, `swim::key_query` has the encoding.
+//! `keyring` encrypts with the keys, `keyring_file` stores them, `agent_swim::key_query` has the encoding.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! Wall-clock time as events carry it: RFC 3339 in UTC with microseconds. Never reads a clock.
+//! Times as plain values: [`WallTime`], which events carry as RFC 3339 in UTC with microseconds, the monotonic [`Moment`],
+//! and the pauses of a [`backoff`]. Never reads a clock.
 
 mod backoff;
 mod moment;

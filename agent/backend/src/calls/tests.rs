@@ -1,4 +1,4 @@
-//! What holds for every call of the table.
+//! Properties of every call of the table.
 
 use std::collections::BTreeSet;
 

@@ -65,7 +65,7 @@ pub(crate) struct AppendRequestRecord {
     prev: Option<LogIdRecord>,
     commit: Option<LogIdRecord>,
     entries: Vec<EntryRecord>,
-    /// Of earlier entries; the follower compares them with its own. Earlier versions send none.
+    /// Stamps of earlier entries, which the follower compares with its own. Earlier versions send none.
     #[serde(default)]
     pub(crate) stamps: Vec<StampRecord>,
 }
@@ -319,7 +319,7 @@ mod tests {
 
     const RAFT: u8 = agent_rpc::Service::Raft as u8;
 
-    /// What release 5711484 reads for a message.
+    /// The bytes that release 5711484 reads for a message.
     fn positional(message: Message) -> Vec<u8> {
         downgrade_request(RAFT, &payload::encode(&Request { to: [9; 16], message })).expect("translated")
     }
@@ -335,7 +335,7 @@ mod tests {
         assert_eq!((again.to, format!("{:?}", again.message)), ([9; 16], asked));
     }
 
-    /// What release 5711484 sends for a response.
+    /// The bytes that release 5711484 sends for a response.
     #[track_caller]
     fn positional_response(response: &Response) -> Vec<u8> {
         let (_, caller) = upgrade_request(RAFT, &positional(Message::HasSpace)).expect("translated");
