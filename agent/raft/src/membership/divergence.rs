@@ -40,10 +40,11 @@ impl<F: Fn(u64) -> Option<Stamp>> History<F> {
             return Some(stamp.id.index);
         }
         let committed = self.committed?;
-        // A later term at an index that is committed here.
-        let overwritten = leader.ids.find(|id| *id > committed && id.index <= committed.index);
-        let both_committed = leader.committed.filter(|theirs| self.excludes(committed, *theirs));
         let (own, theirs) = (self.vote.leader_id, leader.vote.leader_id);
+        // A later term at an index that is committed here. A deposed leader may have such entries (Raft, figure 8).
+        let overwritten =
+            leader.ids.find(|id| theirs.term >= own.term && *id > committed && id.index <= committed.index);
+        let both_committed = leader.committed.filter(|theirs| self.excludes(committed, *theirs));
         let has_two_leaders = self.vote.committed && own.term == theirs.term && own.voted_for != theirs.voted_for;
         let found = overwritten.or(both_committed).or(has_two_leaders.then_some(committed));
         found.map(|id| id.index.min(committed.index))
@@ -52,8 +53,9 @@ impl<F: Fn(u64) -> Option<Stamp>> History<F> {
     /// Whether both entries cannot be in one log, given that `own` is in this one.
     fn excludes(&self, own: LogId, theirs: LogId) -> bool {
         let is_out_of_order = (theirs.index > own.index && theirs < own) || (theirs.index <= own.index && theirs > own);
-        is_out_of_order
-            || (theirs.index <= own.index && (self.stamp_at)(theirs.index).is_some_and(|at| at.id != theirs))
+        let has = |id: LogId| (self.stamp_at)(id.index).map(|stamp| stamp.id == id);
+        // While a snapshot is installed, the log lacks `own`, and holds the entries that the snapshot replaces.
+        is_out_of_order || (theirs.index <= own.index && has(own) == Some(true) && has(theirs) == Some(false))
     }
 }
 
@@ -120,6 +122,29 @@ mod tests {
         // A deposed leader, with entries that were never committed.
         check((2, 2), (2, 85), &[(2, 89, 89), (2, 90, 5)], None);
         check((1, 2), (1, 10), &[(1, 200, 5)], None);
+    }
+
+    /// Returns what a message without entries of its own time contradicts, when the log has entries 1 to 50 of term 1.
+    fn contradiction(own: (u64, (u64, u64)), leader: (u64, (u64, u64)), ids: &[(u64, u64)]) -> Option<u64> {
+        let stamp_at = |index| (index <= 50).then(|| Stamp { id: id((1, index)), at: WallTime::from_micros(0) });
+        let vote = |term: u64| Vote::new_committed(term, ServerId(term.into()));
+        History { vote: vote(own.0), committed: Some(id(own.1)), stamp_at }.contradiction(Claims {
+            vote: vote(leader.0),
+            committed: Some(id(leader.1)),
+            ids: ids.iter().copied().map(id),
+            stamps: std::iter::empty(),
+        })
+    }
+
+    #[test]
+    fn a_late_message_of_a_deposed_leader_with_a_later_term_than_the_committed_entry_contradicts_nothing() {
+        assert_eq!(contradiction((3, (1, 50)), (2, (1, 40)), &[(2, 45)]), None);
+        assert_eq!(contradiction((2, (1, 50)), (2, (1, 40)), &[(2, 45)]), Some(45));
+    }
+
+    #[test]
+    fn entries_that_a_snapshot_replaces_contradict_nothing() {
+        assert_eq!(contradiction((2, (2, 90)), (2, (2, 45)), &[]), None);
     }
 
     #[test]
