@@ -344,7 +344,7 @@ pub(super) fn set_socket_options(stream: &TcpStream) -> std::io::Result<()> {
 
 /// Reads responses until the peer closes the connection or sends an invalid frame.
 async fn read_frames(read: ReadHalf, shared: &Shared) {
-    let mut frames = FramedRead::new(read, Codec);
+    let mut frames = FramedRead::new(read, Codec::client());
     while let Some(frame) = frames.next().await {
         match frame {
             Ok(Frame::Reply { id, payload }) => shared.complete(id, CallOutcome::Reply(payload)),
@@ -379,7 +379,7 @@ async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Outgoing>
 
 fn encode_cancelled(shared: &Shared, bytes: &mut BytesMut) -> bool {
     let cancelled = std::mem::take(&mut shared.lock().cancelled);
-    cancelled.into_iter().all(|id| Codec.encode(Frame::Cancel { id }, bytes).is_ok())
+    cancelled.into_iter().all(|id| Codec::client().encode(Frame::Cancel { id }, bytes).is_ok())
 }
 
 fn encode(frame: Outgoing, shared: &Shared, bytes: &mut BytesMut) -> bool {
@@ -395,7 +395,7 @@ fn encode(frame: Outgoing, shared: &Shared, bytes: &mut BytesMut) -> bool {
         }
         Outgoing::Cancel => return encode_cancelled(shared, bytes),
     };
-    Codec.encode(frame, bytes).is_ok()
+    Codec::client().encode(frame, bytes).is_ok()
 }
 
 /// Writes and flushes all of `bytes`. False when the connection has ended or the peer reads nothing for [`STALL_MAX`].

@@ -275,7 +275,7 @@ impl Drop for ConnectionGuard<'_> {
 
 /// Reads requests until the peer closes the connection or sends an invalid frame.
 async fn read_frames(read: ReadHalf, server: &Server, connection: &Arc<ServerConnection>) {
-    let mut frames = FramedRead::new(read, Codec);
+    let mut frames = FramedRead::new(read, Codec::server());
     while let Some(frame) = frames.next().await {
         match frame {
             Ok(Frame::Request { id, service, left_ms, payload }) => {
@@ -369,11 +369,12 @@ async fn run_request(
         _ = cancelled => None,
     };
     connection.lock().remove(&id);
+    let bytes_max = if connection.version < wire::VERSION_TAGGED { FRAME_BYTES_MAX } else { wire::REPLY_BYTES_MAX };
     let frame = match response {
         None => return,
-        Some(Ok(payload)) if payload.len() <= FRAME_BYTES_MAX => Frame::Reply { id, payload },
+        Some(Ok(payload)) if payload.len() <= bytes_max => Frame::Reply { id, payload },
         Some(Ok(payload)) => {
-            let text = format!("{} bytes, a frame has at most {FRAME_BYTES_MAX}", payload.len());
+            let text = format!("{} bytes, a frame has at most {bytes_max}", payload.len());
             Frame::Refusal { id, refusal: Refusal::new(RefusalCode::TooLarge, text) }
         }
         Some(Err(refusal)) => Frame::Refusal { id, refusal },
@@ -397,7 +398,7 @@ async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Frame>) {
     while let Some(first) = frames.recv().await {
         let mut next = Some(first);
         while let Some(frame) = next {
-            if Codec.encode(frame, &mut bytes).is_err() {
+            if Codec::server().encode(frame, &mut bytes).is_err() {
                 return;
             }
             next = if bytes.len() < WRITE_BYTES { frames.try_recv().ok() } else { None };

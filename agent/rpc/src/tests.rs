@@ -57,7 +57,8 @@ impl Fixture {
             Box::pin(async move {
                 match &call.payload[..] {
                     b"no" => Err(Refusal::new(RefusalCode::WrongServer, "another server")),
-                    b"huge" => Ok(Bytes::from(vec![0; FRAME_BYTES_MAX + 1])),
+                    b"large" => Ok(Bytes::from(vec![0; FRAME_BYTES_MAX + 1])),
+                    b"huge" => Ok(Bytes::from(vec![0; wire::REPLY_BYTES_MAX + 1])),
                     _ => Ok(call.payload),
                 }
             })
@@ -125,6 +126,12 @@ async fn a_refusal_has_its_code() {
     assert_eq!(code(fixture.ask(Service::Raft, b"no", LONG).await), RefusalCode::WrongServer);
     assert_eq!(code(fixture.ask(Service::Raft, b"huge", LONG).await), RefusalCode::TooLarge);
     assert_eq!(code(fixture.ask(Service::Events, b"", LONG).await), RefusalCode::NoService);
+}
+
+#[tokio::test]
+async fn a_reply_may_be_larger_than_a_request() {
+    let reply = Fixture::new().await.ask(Service::Raft, b"large", LONG).await.expect("a reply");
+    assert_eq!(reply.len(), FRAME_BYTES_MAX + 1);
 }
 
 #[tokio::test]
@@ -392,7 +399,7 @@ async fn payloads_are_translated_for_a_caller_of_version_1() {
         let mut welcome = [0; 4];
         stream.read_exact(&mut welcome).await.expect("a welcome");
         assert_eq!(welcome, [0x40, 1, 1, 2]);
-        let mut frames = Framed::new(stream, wire::Codec);
+        let mut frames = Framed::new(stream, wire::Codec::client());
         let request = wire::Frame::Request { id: 1, service: 1, left_ms: 30_000, payload: payload.to_vec().into() };
         frames.send(request).await.expect("sent");
         let answer = frames.next().await.expect("a frame").expect("valid");
@@ -408,7 +415,7 @@ async fn payloads_are_translated_for_a_server_of_version_1() {
         let (mut stream, _) = listener.accept().await.expect("a connection");
         stream.read_exact(&mut [0; 4]).await.expect("a hello");
         stream.write_all(&[0x40, 1, 1, 1]).await.expect("written");
-        let mut frames = Framed::new(stream, wire::Codec);
+        let mut frames = Framed::new(stream, wire::Codec::server());
         let Some(Ok(wire::Frame::Request { id, payload, .. })) = frames.next().await else { panic!("no request") };
         frames.send(wire::Frame::Reply { id, payload: b"\x01\x04\x01n"[..].into() }).await.expect("sent");
         (payload, frames)

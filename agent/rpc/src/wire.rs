@@ -22,8 +22,10 @@ pub(super) const VERSION_TAGGED: u8 = 2;
 pub(super) const VERSION_HIGHEST: u8 = 2;
 pub(super) const HELLO_BYTES: usize = 4;
 
-/// The largest payload. Holds the largest command of the Raft log.
+/// The largest payload of a request, and of a reply in version 1. Holds the largest command of the Raft log.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
+/// The largest reply. Tagged records take about twice the bytes, and every list that version 1 carries has to fit.
+pub(super) const REPLY_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 /// The header of a request: kind, ID, service and time left.
 const HEAD_BYTES_MAX: usize = 14;
 const HEAD_BYTES_MIN: usize = 9;
@@ -57,8 +59,22 @@ pub(super) enum WireError {
     Io(#[from] std::io::Error),
 }
 
-#[derive(Debug, Default)]
-pub(super) struct Codec;
+#[derive(Debug)]
+pub(super) struct Codec {
+    payload_bytes_max: usize,
+}
+
+impl Codec {
+    /// The codec that reads requests.
+    pub(super) fn server() -> Self {
+        Self { payload_bytes_max: FRAME_BYTES_MAX }
+    }
+
+    /// The codec that reads replies.
+    pub(super) fn client() -> Self {
+        Self { payload_bytes_max: REPLY_BYTES_MAX }
+    }
+}
 
 impl Decoder for Codec {
     type Item = Frame;
@@ -67,7 +83,7 @@ impl Decoder for Codec {
     fn decode(&mut self, bytes: &mut BytesMut) -> Result<Option<Frame>, WireError> {
         let Some(mut length) = bytes.get(..4) else { return Ok(None) };
         let length = length.get_u32() as usize;
-        if !(HEAD_BYTES_MIN..=FRAME_BYTES_MAX + HEAD_BYTES_MAX).contains(&length) {
+        if !(HEAD_BYTES_MIN..=self.payload_bytes_max + HEAD_BYTES_MAX).contains(&length) {
             return Err(WireError::Length(length));
         }
         if bytes.len() < 4 + length {
@@ -201,9 +217,9 @@ mod tests {
     #[track_caller]
     fn check_golden(frame: Frame, golden: &[u8]) {
         let mut bytes = BytesMut::new();
-        Codec.encode(frame.clone(), &mut bytes).expect("encoded");
+        Codec::server().encode(frame.clone(), &mut bytes).expect("encoded");
         assert_eq!(&bytes[..], golden);
-        assert_eq!(Codec.decode(&mut bytes).expect("decoded"), Some(frame));
+        assert_eq!(Codec::server().decode(&mut bytes).expect("decoded"), Some(frame));
         assert!(bytes.is_empty());
     }
 
@@ -237,11 +253,14 @@ mod tests {
     #[test]
     fn a_length_beyond_the_limit_is_refused_before_its_bytes_arrive() {
         let mut bytes = BytesMut::from(&b"\xff\xff\xff\xff"[..]);
-        assert!(matches!(Codec.decode(&mut bytes), Err(WireError::Length(_))));
+        assert!(matches!(Codec::server().decode(&mut bytes), Err(WireError::Length(_))));
         let mut bytes = BytesMut::from(&b"\0\0\0\x08"[..]);
-        assert!(matches!(Codec.decode(&mut bytes), Err(WireError::Length(8))));
+        assert!(matches!(Codec::server().decode(&mut bytes), Err(WireError::Length(8))));
+        let mut reply = BytesMut::from(&b"\x08\0\0\0"[..]);
+        assert!(matches!(Codec::client().decode(&mut reply), Ok(None)));
+        assert!(matches!(Codec::server().decode(&mut reply), Err(WireError::Length(_))));
         let mut large = BytesMut::from(&b"\x03\0\0\0"[..]);
-        assert!(matches!(Codec.decode(&mut large), Ok(None)));
+        assert!(matches!(Codec::server().decode(&mut large), Ok(None)));
         assert!(
             large.capacity() < 2 * RESERVED_BYTES_MAX,
             "memory was reserved for a forged length: {}",
@@ -255,10 +274,10 @@ mod tests {
             let mut framed = BytesMut::new();
             framed.put_u32(u32::try_from(bytes.len()).expect("short"));
             framed.put_slice(&bytes);
-            if let Ok(Some(frame)) = Codec.decode(&mut framed) {
+            if let Ok(Some(frame)) = Codec::server().decode(&mut framed) {
                 let mut again = BytesMut::new();
-                Codec.encode(frame.clone(), &mut again).expect("encoded");
-                prop_assert_eq!(Codec.decode(&mut again).expect("decoded"), Some(frame));
+                Codec::server().encode(frame.clone(), &mut again).expect("encoded");
+                prop_assert_eq!(Codec::server().decode(&mut again).expect("decoded"), Some(frame));
             }
         }
     }
