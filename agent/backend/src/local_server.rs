@@ -331,7 +331,7 @@ impl LocalServer {
     }
 
     pub(super) async fn write(&self, mut command: Command) -> Result<Response, AttemptError> {
-        date_tokens(&mut command, self.store().time(), clock::wall());
+        date_tokens(&mut command, &self.store(), clock::wall());
         self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
         let (start, latency) = (clock::now(), self.latencies.of(&command));
         let key = match &command {

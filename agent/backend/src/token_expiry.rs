@@ -1,5 +1,6 @@
 //! The time from which tokens expire, when the log's time is not that of the wall clock.
 
+use agent_store::Store;
 use agent_store::command::{AclCommand, Command};
 use shared_time::WallTime;
 
@@ -8,17 +9,21 @@ const LOG_AHEAD_MICROS_MAX: i64 = 10_000_000;
 
 /// The state counts the lifetime of a token from the log's time, and agents compare the result with their wall clocks.
 /// If the log is ahead, since a clock was wrong, this gives the command the time of the wall clock.
-pub(super) fn date_tokens(command: &mut Command, log: WallTime, wall: WallTime) {
+/// Other tokens do without, since servers of the last release cannot read it.
+pub(super) fn date_tokens(command: &mut Command, store: &Store, wall: WallTime) {
     if let Command::Acl(acl) = command
         && let AclCommand::CreateToken(draft) | AclCommand::UpdateToken(draft) = &mut **acl
     {
-        draft.now = (log.micros() - wall.micros() >= LOG_AHEAD_MICROS_MAX).then_some(wall.micros());
+        let expires = draft.ttl != 0
+            || draft.expires_at.is_some()
+            || store.acl_token(draft.accessor).is_some_and(|row| row.token.fields.expires_at.is_some());
+        let is_ahead = store.time().micros() - wall.micros() >= LOG_AHEAD_MICROS_MAX;
+        draft.now = (expires && is_ahead).then_some(wall.micros());
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use agent_store::Store;
     use agent_store::command::{AclOutcome, AclTokenDraft, Outcome};
     use uuid::Uuid;
 
@@ -33,9 +38,18 @@ mod tests {
             let (accessor, secret) = (Uuid::from_u128(u128::MAX), Uuid::from_u128(u128::MAX - 1).to_string());
             let draft = AclTokenDraft { accessor, secret: secret.as_str().into(), ..AclTokenDraft::default() };
             let create = AclCommand::CreateToken(AclTokenDraft { ttl: HOUR * 1_000, ..draft.clone() });
-            for (index, command) in [(1, create), (2, AclCommand::UpdateToken(draft))] {
+            let lasting = AclTokenDraft {
+                accessor: Uuid::from_u128(1 << 127),
+                secret: Uuid::from_u128(3 << 126).to_string().as_str().into(),
+                ..draft.clone()
+            };
+            let mut lasting = Command::from(AclCommand::CreateToken(lasting));
+            store.apply(1, log, lasting.clone());
+            date_tokens(&mut lasting, &store, wall);
+            assert_eq!(lasting.format(), 3, "the last release reads a token that does not expire");
+            for (index, command) in [(2, create), (3, AclCommand::UpdateToken(draft))] {
                 let mut command = Command::from(command);
-                date_tokens(&mut command, log, wall);
+                date_tokens(&mut command, &store, wall);
                 let (outcome, _) = store.apply(index, log, command);
                 let Outcome::Acl(outcome) = outcome else { panic!("{outcome:?}") };
                 let AclOutcome::Token(row) = *outcome else { panic!("no token") };
