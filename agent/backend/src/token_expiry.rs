@@ -9,7 +9,7 @@ const LOG_AHEAD_MICROS_MAX: i64 = 10_000_000;
 
 /// The state counts the lifetime of a token from the log's time, and agents compare the result with their wall clocks.
 /// If the log is ahead, since a clock was wrong, this gives the command the time of the wall clock.
-/// Other tokens do without, since servers of the last release cannot read it.
+/// Tokens that do not expire get no such time, since servers of the last release cannot read it.
 pub(super) fn date_tokens(command: &mut Command, store: &Store, wall: WallTime) {
     if let Command::Acl(acl) = command
         && let AclCommand::CreateToken(draft) | AclCommand::UpdateToken(draft) = &mut **acl

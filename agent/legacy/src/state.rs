@@ -95,7 +95,7 @@ fn split(mut rest: &[u8]) -> impl Iterator<Item = Result<&[u8], Error>> {
     })
 }
 
-/// False if the input has ended before. The buffer grows as bytes arrive, so that a damaged length allocates nothing.
+/// False if the input is too short. The buffer grows as bytes arrive, so that a damaged length allocates nothing.
 fn read_exactly(input: impl Read, length: u32, bytes: &mut Vec<u8>) -> io::Result<bool> {
     bytes.clear();
     match input.take(length.into()).read_to_end(bytes)? {

@@ -124,7 +124,7 @@ mod tests {
         check((1, 2), (1, 10), &[(1, 200, 5)], None);
     }
 
-    /// Returns what a message without entries of its own time contradicts, when the log has entries 1 to 50 of term 1.
+    /// The follower has entries 1 to 50 of term 1. `own` and `leader` are (term of the vote, committed entry).
     fn contradiction(own: (u64, (u64, u64)), leader: (u64, (u64, u64)), ids: &[(u64, u64)]) -> Option<u64> {
         let stamp_at = |index| (index <= 50).then(|| Stamp { id: id((1, index)), at: WallTime::from_micros(0) });
         let vote = |term: u64| Vote::new_committed(term, ServerId(term.into()));
