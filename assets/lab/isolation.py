@@ -1,0 +1,18 @@
+"""A private loopback for programs that start agents on Consul's default ports."""
+
+import os
+import subprocess
+import sys
+
+MARK = "QUORATE_ISOLATED"
+
+
+def isolate() -> None:
+    """Runs this program again in a network namespace with nothing but loopback. Without root, in a user namespace."""
+    if not os.environ.get(MARK):
+        env = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_")}
+        # CHECKPOINT_DISABLE: Consul does not look for updates.
+        env |= {MARK: "1", "CHECKPOINT_DISABLE": "1"}
+        flags = ["--net"] if os.geteuid() == 0 else ["--net", "--map-root-user"]
+        os.execvpe("unshare", ["unshare", *flags, sys.executable, *sys.orig_argv[1:]], env)
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
