@@ -1,0 +1,103 @@
+"""Runs scenarios on Consul 1.8.7 and on Quorate side by side, and prints where they differ."""
+
+import argparse
+import contextlib
+import os
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from pathlib import Path
+
+from conformance import compare, steps
+from conformance.compare import Result, Verdict
+from lab import hosts, programs
+
+HERE = Path(__file__).resolve().parent
+# Consul has races of its own. A scenario starts again if nothing failed but Consul, at an expectation that Quorate met.
+ATTEMPTS_MAX = 3
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser("assets/conformance/run", description=__doc__)
+    parser.add_argument("--agent", type=programs.executable, help="default: the release build")
+    parser.add_argument("--jobs", type=int, default=6, help="scenarios at a time (default: %(default)s)")
+    parser.add_argument("--out", type=Path, help="keep the logs and files of all hosts in this directory")
+    parser.add_argument("--verbose", action="store_true", help="print every step")
+    parser.add_argument("--list", action="store_true", help="list the scenarios and run nothing")
+    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help="default: all")
+    return parser.parse_args()
+
+
+def interrupted(number: int, _: object) -> None:
+    for name in {name.split(".")[1] for name in hosts.namespaces() if f".{compare.LAB_PREFIX}" in name}:
+        with contextlib.suppress(hosts.LabError):
+            hosts.Lab(name).down()
+    os._exit(128 + number)
+
+
+def report(scenario: steps.Scenario, results: Sequence[Result], seconds: float, is_verbose: bool) -> str:
+    lines = []
+    for result in results:
+        if is_verbose or result.has_failed():
+            step, verdict = result.step, result.verdict
+            lines.append(f"{verdict.name} {scenario.name}.py:{step.line} [{step.section}] {step.name()}")
+            lines += [f"    {line}" for line in result.lines[:30] or [verdict.value] * result.has_failed()]
+    same, known = (sum(one.verdict is verdict for one in results) for verdict in (Verdict.PASS, Verdict.KNOWN))
+    counts = f"{same} same, {known} known differences, {len(results) - same - known} failed"
+    return "\n".join(
+        [*lines, f"{scenario.name}: {counts}, {len(scenario.steps) - len(results)} not run, {seconds:.0f} s"]
+    )
+
+
+def main() -> int:
+    args = parse()
+    every = {path.stem: steps.load(path) for path in sorted(HERE.glob("scenarios/[a-z]*.py"))}
+    try:
+        known = compare.known_steps((HERE / "differences.toml").read_text(), list(every.values()))
+    except compare.StaleEntryError as error:
+        sys.exit(f"differences.toml: {error}")
+    if unknown := set(args.scenarios) - set(every):
+        sys.exit(f"no such scenarios: {', '.join(sorted(unknown))}; see --list")
+    scenarios = [every[name] for name in dict.fromkeys(args.scenarios or every)]
+    if args.list:
+        print("\n".join(f"{one.name:<18} {len(one.steps):>3} steps  {one.about}" for one in scenarios))
+        return 0
+    if os.geteuid() != 0:
+        sys.exit("network namespaces need root")
+    programs.require("ip", "dig", "curl", "jq", "openssl")
+    agent, consul = args.agent or programs.built("agent"), programs.real_consul()
+    signal.signal(signal.SIGINT, interrupted)
+    signal.signal(signal.SIGTERM, interrupted)
+
+    def run(scenario: steps.Scenario, directory: Path) -> list[Result]:
+        for attempt in range(1, ATTEMPTS_MAX + 1):
+            shutil.rmtree(directory, ignore_errors=True)
+            began = time.monotonic()
+            results = compare.run(scenario, consul, agent, known, directory)
+            repeats = attempt < ATTEMPTS_MAX and {one.verdict for one in results if one.has_failed()} == {
+                Verdict.CONSUL
+            }
+            text = report(scenario, results, time.monotonic() - began, args.verbose)
+            print(f"{text}; repeating it\n" if repeats else f"{text}\n", end="", flush=True)
+            if not repeats:
+                break
+        return results
+
+    with tempfile.TemporaryDirectory(prefix="conformance-") as temporary, ThreadPoolExecutor(args.jobs) as pool:
+        top = (args.out or Path(temporary)).resolve()
+        # More hosts mean more waiting for gossip: those start first.
+        runs = [pool.submit(run, one, top / one.name) for one in sorted(scenarios, key=lambda one: -one.hosts)]
+        results = [result for done in as_completed(runs) for result in done.result()]
+    failed = sum(result.has_failed() for result in results)
+    listed = sum(result.verdict is Verdict.KNOWN for result in results)
+    print(f"{listed} steps differ as listed in differences.toml")
+    print(f"{len(results) - failed - listed} passed, {failed} failed")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,140 @@
+"""Runs a scenario on Consul and Quorate in lockstep, and judges each step by the list of known differences."""
+
+import contextlib
+import enum
+import os
+import re
+import time
+import tomllib
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+from conformance import normalise
+from conformance.side import Side
+from conformance.steps import Answer, Scenario, Step
+from lab.hosts import Lab
+
+# State needs time to spread, so a read that differs is repeated for this long.
+READ_RETRY_S = 6
+# Later failures mostly follow from the first ones, and each may cost a time-out.
+FAILURES_MAX = 10
+LAB_PREFIX = f"conformance-{os.getpid()}-"
+
+
+@dataclass
+class Known:
+    """An entry of differences.toml."""
+
+    scenario: str
+    section: str
+    step: str
+    reason: str
+    shows: list[str]
+    stops: bool = False
+
+    def explains(self, lines: Sequence[str]) -> bool:
+        """Each line must contain one of the texts, and each text must be in a line."""
+        is_covered = all(any(text in line for text in self.shows) for line in lines)
+        return bool(lines) and is_covered and all(any(text in line for line in lines) for text in self.shows)
+
+
+class StaleEntryError(Exception):
+    pass
+
+
+def known_steps(text: str, scenarios: Sequence[Scenario]) -> dict[Step, Known]:
+    """Finds the one step that each entry names."""
+    found = {}
+    for known in (Known(**entry) for entry in tomllib.loads(text).get("difference", [])):
+        steps = [step for scenario in scenarios if scenario.name == known.scenario for step in scenario.steps]
+        steps = [step for step in steps if (step.section, step.name()) == (known.section, known.step)]
+        if len(steps) != 1:
+            raise StaleEntryError(f"{known.scenario}, {known.section!r} has {len(steps)} steps {known.step!r}")
+        found[steps[0]] = known
+    return found
+
+
+class Verdict(enum.Enum):
+    PASS = "the same on both sides"
+    KNOWN = "differs as listed"
+    DIFF = "differs"
+    STALE = "is the same on both sides: remove it from differences.toml"
+    CONSUL = "Consul missed the scenario's expectation"
+
+
+@dataclass
+class Result:
+    step: Step
+    verdict: Verdict
+    lines: list[str]
+
+    def has_failed(self) -> bool:
+        return self.verdict not in (Verdict.PASS, Verdict.KNOWN)
+
+
+def unmet(step: Step, answer: Answer) -> Iterator[str]:
+    """Yields the expectations of the step that the answer misses."""
+    if "error" in answer.seen:
+        if not step.may_fail:
+            yield answer.seen["error"]
+        return
+    if step.status is not None and answer.status != step.status:
+        yield f"expected status {step.status}, got {answer.status or answer.seen}"
+    if step.exit is not None and answer.seen.get("exit") != step.exit:
+        yield f"expected exit code {step.exit}, got {answer.seen.get('exit')}"
+    if step.contains is not None and step.contains not in answer.text:
+        yield f"expected {step.contains!r} in {answer.text[:300]!r}"
+    try:
+        if step.expect and not step.expect(answer):
+            yield f"the condition is false for {answer.text[:300]!r}"
+    except Exception as error:
+        yield f"the condition fails with {error!r} for {answer.text[:300]!r}"
+    if step.kind == "blocking" and step.inner:
+        yield from unmet(step.inner, answer)
+
+
+def judge(step: Step, consul: Answer, quorate: Answer, known: Known | None) -> Result:
+    theirs, ours = list(unmet(step, consul)), list(unmet(step, quorate))
+    lines = [f"Consul: {line}" for line in theirs] + [f"Quorate: {line}" for line in ours]
+    if step.may_fail or not ("error" in consul.seen or "error" in quorate.seen):
+        lines += normalise.differences(consul.seen, quorate.seen)
+    if not lines:
+        return Result(step, Verdict.STALE if known else Verdict.PASS, lines)
+    if known and known.explains(lines):
+        return Result(step, Verdict.KNOWN, lines)
+    return Result(step, Verdict.CONSUL if theirs and not ours else Verdict.DIFF, lines)
+
+
+def retry_s(step: Step) -> float:
+    if step.retry is not None:
+        return step.retry
+    reads = {"http": "GET |HEAD ", "dns": "", "cli": "members|catalog|info|operator raft list|kv get"}
+    return READ_RETRY_S if step.kind in reads and re.match(reads[step.kind], step.what) else 0
+
+
+def run(scenario: Scenario, consul: str, quorate: str, known: dict[Step, Known], directory: Path) -> list[Result]:
+    """Stops early where the list says so, where Consul fails, and after too many differences."""
+    results: list[Result] = []
+    with contextlib.ExitStack() as stack:
+        pool, sides = stack.enter_context(ThreadPoolExecutor(2)), []
+        for role, program in ("consul", consul), ("quorate", quorate):
+            lab = Lab(f"{LAB_PREFIX}{os.urandom(4).hex()}")
+            lab.up(scenario.hosts)
+            stack.callback(lab.down)
+            sides.append(Side(program, consul, lab, scenario.hosts, directory / role))
+        for step in scenario.steps:
+            deadline = time.monotonic() + retry_s(step)
+            while True:
+                first, second = pool.map(Side.do, sides, [step, step])
+                result = judge(step, first, second, known.get(step))
+                is_final = time.monotonic() >= deadline or any(side.has_exited(step.host) for side in sides)
+                if is_final or not result.has_failed():
+                    break
+                time.sleep(0.25)
+            results.append(result)
+            stops = result.verdict is Verdict.CONSUL or (step in known and known[step].stops)
+            if stops or sum(one.has_failed() for one in results) >= FAILURES_MAX:
+                break
+    return results

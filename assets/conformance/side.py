@@ -1,0 +1,427 @@
+"""One side of a comparison: runs steps with one program, in a lab of its own."""
+
+import contextlib
+import ctypes
+import dataclasses
+import http.client
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import time
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import wait as wait_for_futures
+from pathlib import Path
+from typing import IO, Any
+
+from conformance import normalise
+from conformance.steps import Answer, Step
+from lab.hosts import Lab, address
+
+DATA = Path(__file__).parent / "data"
+CLONE_NEWNET = 0x40000000
+LIBC = ctypes.CDLL(None, use_errno=True)
+# CHECKPOINT_DISABLE: Consul does not look for updates.
+ENVIRONMENT = {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8", "CHECKPOINT_DISABLE": "1"}
+
+Process = subprocess.Popen[bytes]
+
+
+@dataclasses.dataclass
+class Agent:
+    process: Process
+    flags: list[str]
+    client: str
+    log: Path
+
+
+class Side:
+    def __init__(self, program: str, reference: str, lab: Lab, hosts: int, directory: Path) -> None:
+        self.program, self.lab, self.directory = program, lab, directory
+        self.hosts = [f"n{number}" for number in range(1, hosts + 1)]
+        self.agents: dict[str, Agent] = {}
+        self.begun: dict[str, tuple[Process, Step]] = {}
+        self.saved: dict[str, Any] = {"reference": reference, **{host: address(host) for host in self.hosts}}
+        self.starts = 0
+        for host in self.hosts:
+            (directory / host).mkdir(parents=True)
+
+    def do(self, step: Step) -> Answer:
+        began = time.monotonic()
+        try:
+            answer: Answer = getattr(self, "do_" + step.kind)(dataclasses.replace(step, host=self.fill(step.host)))
+        except Exception as error:  # A step that fails is an observation too.
+            answer = Answer({"error": f"{type(error).__name__}: {self.plain(str(error))}"})
+        answer.elapsed = time.monotonic() - began
+        return answer
+
+    def has_exited(self, host: str) -> bool:
+        agent = self.agents.get(self.fill(host))
+        return agent is not None and agent.process.poll() is not None
+
+    def fill(self, value: Any, host: str = "") -> Any:
+        """Replaces the placeholders in all strings of a value."""
+        if isinstance(value, dict):
+            return {self.fill(key, host): self.fill_inner(inner, host) for key, inner in value.items()}
+        if isinstance(value, list | tuple):
+            return [self.fill_inner(inner, host) for inner in value]
+        if not isinstance(value, str):
+            return value
+        known = dict(self.saved)
+        if host := host and self.fill(host):
+            known.update(ip=address(host), dir=self.directory / host, data=self.directory / host / "data")
+        return re.sub(r"\{([a-z_][a-z0-9_]*)\}", lambda match: str(known.get(match[1], match[0])), value)
+
+    def fill_inner(self, value: Any, host: str) -> Any:
+        """Like `fill`, but a saved number stays a number, as in `{"Index": "{index}"}`."""
+        if isinstance(value, str) and value[:1] == "{" and isinstance(self.saved.get(value[1:-1]), int):
+            return self.saved[value[1:-1]]
+        return self.fill(value, host)
+
+    def plain(self, text: str) -> str:
+        """Hides the paths of this side."""
+        return text.replace(str(self.directory), "<dir>").replace(self.program, "<program>")
+
+    # Processes
+
+    def spawn(self, step: Step, argv: Sequence[str], log: IO[bytes] | None = None) -> Process:
+        env = {**ENVIRONMENT, **({"CONSUL_HTTP_TOKEN": step.token} if step.token else {}), **step.env}
+        return subprocess.Popen(
+            self.lab.command(step.host, argv),
+            stdin=subprocess.DEVNULL if step.stdin is None else subprocess.PIPE,
+            stdout=log or subprocess.PIPE,
+            stderr=log or subprocess.PIPE,
+            start_new_session=True,
+            cwd=self.directory / step.host,
+            env={name: self.fill(value, step.host) for name, value in env.items()},
+        )
+
+    def command(self, step: Step) -> list[str]:
+        line = self.fill(step.what, step.host)
+        return ["sh", "-c", line] if step.kind == "shell" else [self.program, *shlex.split(line)]
+
+    def do_cli(self, step: Step) -> Answer:
+        return self.output(step, step.kind, *collect(self.spawn(step, self.command(step)), step))
+
+    do_shell = do_cli
+
+    def do_begin(self, step: Step) -> Answer:
+        assert step.inner
+        self.begun[step.what] = self.spawn(step.inner, self.command(step.inner)), step.inner
+        return Answer({})
+
+    def do_finish(self, step: Step) -> Answer:
+        process, begun = self.begun.pop(step.what)
+        if step.signal:
+            process.send_signal(signal.Signals["SIG" + step.signal])
+        return self.output(step, begun.kind, *collect(process, step))
+
+    def output(self, step: Step, kind: str, code: int | str, out: str, err: str) -> Answer:
+        seen: dict[str, Any] = {"exit": code}
+        for name, text in {"stdout": out, **({} if kind == "shell" else {"stderr": err})}.items():
+            lines = [normalise.VERSION.sub("<version>", line) for line in normalise.lines(self.plain(text))]
+            seen[name] = self.choose(step, lines)
+        value = None
+        if step.json:
+            with contextlib.suppress(ValueError):
+                value = json_values(out)
+                seen["stdout"] = normalise.body(step.see(value) if step.see else value, step.ignore, step.unordered)
+        for name, pattern in step.save.items():
+            match = re.search(pattern, out)
+            self.saved[name] = match[1] if match else ""
+        return Answer(seen, out, value)
+
+    def choose(self, step: Step, lines: list[str]) -> list[str]:
+        """Applies the step's options for lines."""
+        lines = [line for line in lines if re.search(step.only, line)]
+        lines = [line for line in lines if not any(re.search(pattern, line) for pattern in step.ignore)]
+        for pattern, replacement in step.sub:
+            lines = [re.sub(self.fill(pattern, step.host), replacement, line) for line in lines]
+        return sorted(lines) if step.sort else lines
+
+    def do_file(self, step: Step) -> Answer:
+        if step.data:
+            shutil.copyfile(DATA / step.data, self.directory / step.host / step.what)
+        else:
+            self.write(step.host, step.what, step.body)
+        return Answer({})
+
+    def write(self, host: str, name: str, content: object) -> Path:
+        path = self.directory / host / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        filled = self.fill(content, host)
+        path.write_text(filled if isinstance(filled, str) else json.dumps(filled, indent=2))
+        return path
+
+    # Agents
+
+    def flags(self, step: Step) -> list[str]:
+        files = step.config or {}
+        if not all(name.endswith(".json") for name in files):
+            files = {"config.json": files}
+        paths = [self.write(step.host, name, content) for name, content in files.items()]
+        return [*shlex.split(self.fill(step.what, step.host)), *(f"-config-file={path}" for path in paths)]
+
+    def do_start(self, step: Step) -> Answer:
+        return self.start(step, self.flags(step), self.fill(step.client, step.host))
+
+    def do_restart(self, step: Step) -> Answer:
+        return self.start(step, self.agents[step.host].flags, self.agents[step.host].client)
+
+    def start(self, step: Step, flags: list[str], client: str) -> Answer:
+        if step.host in self.agents and not self.has_exited(step.host):
+            raise RuntimeError(f"an agent already runs on {step.host}")
+        self.starts += 1
+        path = self.directory / step.host / f"agent-{self.starts}.log"
+        with path.open("ab") as log:
+            process = self.spawn(step, [self.program, "agent", *flags], log)
+        self.agents[step.host] = Agent(process, flags, client, path)
+        deadline = time.monotonic() + step.timeout
+        while step.wait and time.monotonic() < deadline and process.poll() is None:
+            if self.do(Step("http", step.host, "GET /v1/agent/self", timeout=2)).status in (200, 403):
+                break
+            time.sleep(0.05)
+        if process.poll() is not None:
+            raise RuntimeError(f"the agent exited with {process.returncode}: {self.log(step.host)[-600:]}")
+        return Answer({})
+
+    def do_refuses(self, step: Step) -> Answer:
+        code, out, err = collect(self.spawn(step, [self.program, "agent", *self.flags(step)]), step)
+        if code == "timeout":
+            raise RuntimeError("the agent keeps running")
+        text = re.sub(r"(?s)==> Starting .*?==> Log data will now stream in as it occurs:", "", self.plain(out + err))
+        lines = [line.strip().removeprefix("<time> ") for line in normalise.lines(text) if line]
+        lines = [line for line in lines if not line.startswith("[") or re.match(r"\[ERROR].*Error starting", line)]
+        return Answer({"exit": code, "output": sorted(self.choose(step, lines))}, text)
+
+    def do_signal(self, step: Step) -> Answer:
+        if self.has_exited(step.host):
+            raise RuntimeError(f"no agent runs on {step.host}")
+        os.killpg(self.agents[step.host].process.pid, signal.Signals["SIG" + step.what])
+        return Answer({})
+
+    def do_gone(self, step: Step) -> Answer:
+        process = self.agents[step.host].process
+        try:
+            return Answer({"exit": process.wait(step.timeout)})
+        except subprocess.TimeoutExpired:
+            kill_group(process)
+            raise RuntimeError("the agent keeps running") from None
+
+    def do_stop(self, step: Step) -> Answer:
+        self.do_signal(step)
+        return self.do_gone(step)
+
+    def log(self, host: str) -> str:
+        return self.agents[host].log.read_text(errors="replace")
+
+    def do_log(self, step: Step) -> Answer:
+        deadline = time.monotonic() + step.timeout
+        while True:
+            is_final = time.monotonic() > deadline or self.has_exited(step.host)
+            lines = iter(self.log(step.host).split("\n"))
+            patterns = (self.fill(pattern, step.host) for pattern in step.patterns)
+            missing = next((one for one in patterns if not any(re.search(one, line) for line in lines)), None)
+            if missing is None:
+                return Answer({})
+            if is_final:
+                raise TimeoutError(f"not in the log, or out of order: {missing}")
+            time.sleep(0.1)
+
+    def do_nolog(self, step: Step) -> Answer:
+        return Answer({"lines": sum(bool(re.search(step.what, line)) for line in self.log(step.host).split("\n"))})
+
+    def do_banner(self, step: Step) -> Answer:
+        text = re.split(r"(?m)^[ \t]+\d{4}-\d\d-\d\dT", self.log(step.host))[0]
+        text = re.sub(r"(?m)^==> Starting \w+ agent", "==> Starting <product> agent", normalise.text(self.plain(text)))
+        lines = [normalise.VERSION.sub("<version>", line) if "Version" in line else line for line in text.split("\n")]
+        return Answer({"lines": self.choose(step, [line.rstrip() for line in lines])})
+
+    # Requests
+
+    def client_address(self, host: str) -> str:
+        return self.agents[host].client if host in self.agents else "127.0.0.1"
+
+    def connect(self, step: Step) -> socket.socket:
+        # A socket stays in the namespace that it was created in.
+        with open("/proc/thread-self/ns/net") as home, open(f"/run/netns/{self.lab.namespace(step.host)}") as there:
+            enter_namespace(there)
+            try:
+                sock = socket.socket()
+            finally:
+                enter_namespace(home)
+        try:
+            sock.settimeout(step.timeout)
+            sock.connect((self.client_address(step.host), 8500 if step.tls is None else 8501))
+            return sock if step.tls is None else with_tls(sock, step.tls, self.directory / step.host)
+        except OSError:
+            sock.close()
+            raise
+
+    def request(self, step: Step) -> tuple[int, list[tuple[str, str]], bytes]:
+        method, _, target = self.fill(step.what, step.host).partition(" ")
+        body = self.fill(step.body, step.host)
+        if step.body_from:
+            body = (self.directory / step.host / step.body_from).read_bytes()
+        elif body is not None:
+            body = (body if isinstance(body, str) else json.dumps(body)).encode()
+        headers = self.fill({**step.headers, **({"X-Consul-Token": step.token} if step.token else {})}, step.host)
+        with self.connect(step) as sock:
+            connection = http.client.HTTPConnection(*sock.getpeername())
+            connection.sock = sock
+            connection.request(method, target, body, headers)
+            response = connection.getresponse()
+            return response.status, response.getheaders(), response.read()
+
+    def do_http(self, step: Step) -> Answer:
+        try:
+            status, headers, data = self.request(step)
+        except ssl.SSLCertVerificationError as error:
+            return Answer({"tls": f"the server is not trusted: {error.verify_message}"})
+        except (ssl.SSLError, ConnectionResetError, BrokenPipeError):
+            if step.tls is None:
+                raise
+            # The alert depends on the server's TLS library.
+            return Answer({"tls": "the server closed the connection"})
+        if step.into:
+            (self.directory / step.host / step.into).write_bytes(data)
+        text, value = data.decode(errors="replace"), None
+        with contextlib.suppress(ValueError):
+            value = json.loads(text)
+        shown = normalise.headers(headers)
+        names = set(shown if step.header_names is None else step.header_names) - set(step.ignore_headers)
+        seen: dict[str, Any] = {"status": status, "headers": {name: shown[name] for name in shown if name in names}}
+        if not step.body_ignored:
+            seen["body"] = self.body(step, text, value)
+        found = {f"header:{name}".lower(): header for name, header in headers}
+        for name, path in step.save.items():
+            self.saved[name] = found.get(path.lower(), "") if path.startswith("header:") else at_path(value, path)
+        return Answer(seen, text, value, status)
+
+    def body(self, step: Step, text: str, value: Any) -> Any:
+        if step.see:
+            try:
+                return step.see(value)
+            except Exception as error:
+                raise ValueError(f"unexpected body ({error!r}): {normalise.text(text)[:300]}") from error
+        if step.text or not isinstance(value, dict | list | str):
+            plain = normalise.text(self.plain(text), durations=False)
+            return self.choose(step, plain.split("\n")) if step.text else plain
+        return normalise.body(normalise.shape(value) if step.keys else value, step.ignore, step.unordered)
+
+    def do_dns(self, step: Step) -> Answer:
+        name, kind = self.fill(step.what, step.host).split()
+        flags = ["+tries=1", f"+time={step.timeout - 1:.0f}", "+nocookie", "+notcp", "+ignore", "+bufsize=1232"]
+        server = ["@" + self.client_address(step.host), "-p", "8600"]
+        _, out, _ = collect(self.spawn(step, ["dig", *server, "-t", kind, "-q", name, *flags, *step.dig]), step)
+        return Answer(normalise.dig(out, step.count_only), out)
+
+    # Time
+
+    def do_sleep(self, step: Step) -> Answer:
+        time.sleep(float(step.what))
+        return Answer({})
+
+    def do_wait(self, step: Step) -> Answer:
+        assert step.inner
+        deadline, until = time.monotonic() + step.timeout, self.fill(step.until, step.inner.host)
+        while True:
+            last = self.do(step.inner)
+            with contextlib.suppress(LookupError, TypeError):
+                if until in last.text if isinstance(until, str) else until(last):
+                    return Answer({})
+            if time.monotonic() > deadline or (step.inner.kind == "http" and self.has_exited(step.inner.host)):
+                raise TimeoutError(f"not reached; the last answer: {normalise.brief(last.seen)}")
+            time.sleep(step.every)
+
+    def do_blocking(self, step: Step) -> Answer:
+        assert step.inner
+        with ThreadPoolExecutor(1) as pool:
+            query = pool.submit(self.do, step.inner)
+            if wait_for_futures([query], 0.5).done:
+                when = "at once"
+            elif step.trigger and self.do(step.trigger) and wait_for_futures([query], step.slack).done:
+                when = "on the change"
+            else:
+                when = "when the wait was over"
+            answer = query.result()
+        seconds = {"seconds": int(answer.elapsed)} if step.show_seconds else {}
+        answer.seen = {"answered": when, **seconds, **answer.seen}
+        return answer
+
+    def do_leader(self, step: Step) -> Answer:
+        servers = step.servers or self.hosts
+        wanted = {f"{address(host)}:8300": host for host in servers if host != self.fill(step.other_than)}
+        deadline = time.monotonic() + step.timeout
+        while (named := self.do(Step("http", step.host, "GET /v1/status/leader", timeout=2)).json) not in wanted:
+            if time.monotonic() > deadline or self.has_exited(step.host):
+                raise TimeoutError(f"no leader; the last answer: {named}")
+            time.sleep(0.1)
+        roles = {"leader": wanted[named], **({step.was: self.saved["leader"]} if step.was else {})}
+        roles |= {f"f{n}": host for n, host in enumerate((host for host in servers if host != wanted[named]), 1)}
+        self.saved |= roles | {f"{role}_ip": address(host) for role, host in roles.items()}
+        return Answer({})
+
+
+def kill_group(process: Process) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()
+
+
+def collect(process: Process, step: Step) -> tuple[int | str, str, str]:
+    """Returns exit code or "timeout", stdout and stderr."""
+    code: int | str
+    try:
+        out, err = process.communicate(step.stdin.encode() if step.stdin else None, step.timeout)
+        code = process.returncode
+    except subprocess.TimeoutExpired as expired:
+        kill_group(process)
+        code, out, err = "timeout", expired.stdout or b"", expired.stderr or b""
+    return code, out.decode(errors="replace"), err.decode(errors="replace")
+
+
+def enter_namespace(file: IO[str]) -> None:
+    """Moves the calling thread into a network namespace."""
+    if LIBC.setns(file.fileno(), CLONE_NEWNET):
+        raise OSError(ctypes.get_errno(), "setns")
+
+
+def with_tls(sock: socket.socket, tls: Mapping[str, str], directory: Path) -> ssl.SSLSocket:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if "ca" in tls:
+        context.load_verify_locations(directory / tls["ca"])
+    else:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if "cert" in tls:
+        context.load_cert_chain(directory / tls["cert"], directory / tls["key"])
+    if "newest" in tls:
+        context.set_ciphers("DEFAULT:@SECLEVEL=0")
+        context.minimum_version = ssl.TLSVersion.MINIMUM_SUPPORTED
+        context.maximum_version = ssl.TLSVersion[tls["newest"]]
+    return context.wrap_socket(sock, server_hostname=tls.get("name", "localhost"))
+
+
+def json_values(text: str) -> list[Any]:
+    found = []
+    while text := text.lstrip():
+        value, end = json.JSONDecoder().raw_decode(text)
+        found.append(value)
+        text = text[end:]
+    return found
+
+
+def at_path(value: Any, path: str) -> Any:
+    """Returns the value at a dotted path, or an empty string."""
+    try:
+        for key in path.split("."):
+            value = value[int(key) if isinstance(value, list) else key]
+    except (LookupError, TypeError, ValueError):
+        return ""
+    return "" if value is None else value

@@ -1,0 +1,110 @@
+"""Tests of the comparison itself: it must see differences, and its list of known ones must not rot."""
+
+import unittest
+from typing import Any
+
+from conformance import normalise
+from conformance.compare import Known, StaleEntryError, Verdict, judge, known_steps
+from conformance.steps import Answer, Scenario, Step
+
+ONE, TWO = "0b1d3c80-8c3f-4d2e-9d21-6a3f6f2e1a01", "ffffffff-0000-1111-2222-333333333333"
+SAME: list[tuple[Any, Any]] = [
+    ({"ID": ONE}, {"ID": TWO}),
+    ({ONE: 1}, {TWO: 1}),
+    ({"ModifyIndex": 12}, {"ModifyIndex": 900}),
+    ({"Build": "1.8.7:"}, {"Build": "0.1.0:abcdef"}),
+    ({"T": "2026-11-20T23:38:00.1Z"}, {"T": "2020-01-02T03:04:05Z"}),
+    ({"Hash": "x="}, {"Hash": "y="}),
+]
+DIFFERENT: list[tuple[Any, Any]] = [
+    ({"ID": ONE}, {"ID": ""}),
+    ({"ModifyIndex": 12}, {"ModifyIndex": 0}),
+    ({"ModifyIndex": 12}, {"ModifyIndex": "12"}),
+    ({"Hash": "x="}, {"Hash": ""}),
+    ({"Port": 80}, {"Port": 81}),
+    ({"Node": "a"}, {"Node": "b"}),
+    ({"Addr": "172.20.20.10"}, {"Addr": "172.20.20.11"}),
+    ({"a": 1, "b": 2}, {"a": 1}),
+    ({"a": None}, {"a": []}),
+    ({"a": None}, {}),
+    ({"a": True}, {"a": 1}),
+    ([1, 2], [2, 1]),
+    (["a", "b"], ["b", "a"]),
+    ([1], [1, 1]),
+]
+DIG = """;; ->>HEADER<<- opcode: QUERY, status: NOERROR, id: 7
+;; flags: qr aa; QUERY: 1, ANSWER: 1, AUTHORITY: 1, ADDITIONAL: 1
+
+; EDNS: version: 0, flags:; udp: 1232
+;; ANSWER SECTION:
+one.node.consul.\t0\tIN\tA\t10.0.0.1
+
+;; AUTHORITY SECTION:
+consul. 0 IN SOA ns.consul. hostmaster.consul. 1700000000 3600 600 86400 0
+
+"""
+
+
+def is_same(one: Any, other: Any, **options: Any) -> bool:
+    return not list(normalise.differences(normalise.body(one, **options), normalise.body(other, **options)))
+
+
+def answer(status: int, body: str = "") -> Answer:
+    return Answer({"status": status, "body": body}, body, status=status)
+
+
+class Normalising(unittest.TestCase):
+    def test_values_of_one_run_are_hidden(self) -> None:
+        for one, other in SAME:
+            self.assertTrue(is_same(one, other), (one, other))
+
+    def test_other_values_are_compared(self) -> None:
+        for one, other in DIFFERENT:
+            self.assertFalse(is_same(one, other) or is_same(other, one), (one, other))
+
+    def test_options_hide_order_and_values_but_not_keys(self) -> None:
+        self.assertTrue(is_same([1, 2], [2, 1], unordered=True))
+        self.assertTrue(is_same({"a": {"b": 1}}, {"a": {"b": 2}}, ignore=["a.b"]))
+        self.assertFalse(is_same({"a": {"b": 1}}, {"a": {}}, ignore=["a.b"]))
+
+    def test_tables_keep_addresses_and_lose_widths_and_versions(self) -> None:
+        self.assertEqual(normalise.lines("a     b\n"), ["a  b"])
+        self.assertEqual(normalise.VERSION.sub("V", "172.20.20.10:8301  1.8.7"), "172.20.20.10:8301  V")
+
+    def test_only_consuls_headers_count(self) -> None:
+        self.assertEqual(normalise.headers([("X-Consul-Index", "17"), ("Date", "x")]), {"x-consul-index": "<index>"})
+
+    def test_dns_records_are_read(self) -> None:
+        soa = "consul. 0 IN SOA ns.consul. hostmaster.consul. <serial> 3600 600 86400 0"
+        sections = {"answer": ["one.node.consul. 0 IN A 10.0.0.1"], "authority": [soa], "additional": []}
+        self.assertEqual(
+            normalise.dig(DIG, False), {"status": "NOERROR", "flags": ["aa", "qr"], "edns": 1232} | sections
+        )
+
+
+class Judging(unittest.TestCase):
+    def test_verdicts(self) -> None:
+        plain, expecting = Step("http"), Step("http", status=200)
+        known = Known("kv", "", "http", "a reason", ["status: Consul 200, Quorate 403"])
+        error = Answer({"error": "timed out"})
+        for step, consul, quorate, entry, verdict in [
+            (plain, answer(200), answer(200), None, Verdict.PASS),
+            (plain, answer(200), answer(403), None, Verdict.DIFF),
+            (plain, error, error, None, Verdict.DIFF),
+            (expecting, answer(500), answer(500), None, Verdict.DIFF),
+            (expecting, answer(500), answer(200), None, Verdict.CONSUL),
+            (plain, answer(200), answer(403), known, Verdict.KNOWN),
+            (plain, answer(200), answer(500), known, Verdict.DIFF),
+            (plain, answer(200), answer(403, "more"), known, Verdict.DIFF),
+            (plain, answer(200), answer(200), known, Verdict.STALE),
+        ]:
+            result = judge(step, consul, quorate, entry)
+            self.assertEqual(result.verdict, verdict, result)
+            self.assertEqual(result.has_failed(), verdict not in (Verdict.PASS, Verdict.KNOWN))
+
+    def test_entry_must_name_exactly_one_step(self) -> None:
+        text = 'difference = [{ scenario = "kv", section = "", step = "cli n1 info", reason = "r", shows = ["s"] }]'
+        step = Step("cli", "n1", "info")
+        self.assertEqual(list(known_steps(text, [Scenario("kv", "", 1, [step])])), [step])
+        for steps in [Step("cli", "n1", "members")], [step, step]:
+            self.assertRaises(StaleEntryError, known_steps, text, [Scenario("kv", "", 1, steps)])
