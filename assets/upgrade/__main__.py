@@ -1,0 +1,61 @@
+"""Checks that a build keeps the data and the interfaces of earlier releases."""
+
+import argparse
+import json
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from lab import programs
+from lab.isolation import isolate
+from upgrade import storage
+from upgrade.cluster import FIRST_RELEASE
+from upgrade.interfaces import interfaces, lost
+
+DATA = Path(__file__).resolve().parent / "data"
+
+
+def check(agent: str, console: str) -> Iterator[str | None]:
+    now = interfaces(agent, console)
+    for release in sorted(DATA.iterdir()):
+        yield from (text and f"{release.name}: {text}" for text in storage.check(agent, release))
+        gone = lost(json.loads((release / "interfaces.json").read_text()), now, f"gone since {release.name}")
+        yield "\n".join(gone) or None
+        if release.name != FIRST_RELEASE:
+            yield storage.replay(console, release / "recording")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser("assets/upgrade/run", description=__doc__)
+    parser.add_argument("--agent", type=programs.executable, help="default: the release build")
+    parser.add_argument("--console", type=programs.executable, help="default: the release build")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--rolling-from", metavar="OLD", type=programs.executable, help="upgrade a running cluster")
+    mode.add_argument("--record", metavar="COMMIT", help="store the data and interfaces of this build as a release")
+    parser.add_argument("--first-release", action="store_true", help=f"OLD is {FIRST_RELEASE}, which has no ACLs")
+    args = parser.parse_args()
+    programs.require("ip", "tar", "xz")
+    isolate()
+    agent = args.agent or programs.built("agent")
+    if args.rolling_from:
+        results = list(storage.rolling(args.rolling_from, agent, args.first_release))
+    elif args.record:
+        console, out = args.console or programs.built("console"), DATA / args.record
+        if out.exists():
+            sys.exit(f"{out} exists")
+        out.mkdir()
+        storage.record(agent, console, out)
+        (out / "interfaces.json").write_text(json.dumps(interfaces(agent, console), indent=1, sort_keys=True) + "\n")
+        print(f"recorded {out}")
+        return 0
+    else:
+        results = list(check(agent, args.console or programs.built("console")))
+    failures = [text for text in results if text]
+    for text in failures:
+        print(f"DIFF {text}")
+    print(f"{len(results) - len(failures)} passed, {len(failures)} failed")
+    return 1 if failures else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

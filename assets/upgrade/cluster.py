@@ -1,0 +1,332 @@
+"""Three servers and a client on loopback addresses, and the state that they are filled with."""
+
+import base64
+import json
+import signal
+import subprocess
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Self
+
+KEY = base64.b64encode(bytes(range(32))).decode()
+HOSTS = {"one": "127.0.31.1", "two": "127.0.31.2", "three": "127.0.31.3", "edge": "127.0.31.4"}
+SERVERS = ["one", "two", "three"]
+# Sent before the stop and after the start.
+REQUESTS = [
+    ("one", "/v1/kv/?recurse"),
+    ("one", "/v1/catalog/nodes"),
+    ("one", "/v1/catalog/services"),
+    ("one", "/v1/catalog/service/web"),
+    ("one", "/v1/catalog/service/printer"),
+    ("one", "/v1/catalog/node/edge"),
+    ("one", "/v1/health/service/web"),
+    ("one", "/v1/health/node/edge"),
+    ("one", "/v1/health/node/outside"),
+    ("edge", "/v1/agent/services"),
+    ("edge", "/v1/agent/checks"),
+    ("one", "/v1/operator/autopilot/configuration"),
+    ("one", "/v1/operator/keyring"),
+]
+# Releases after the first also hold ACLs, sessions, locks, prepared queries and proxies, and run with default deny.
+FIRST_RELEASE = "a8fd702"
+ROOT, READER = "0a0a0a0a-1111-4222-8333-444444444444", "0b0b0b0b-1111-4222-8333-444444444444"
+TOKENS = f'tokens {{ master = "{ROOT}", agent = "{ROOT}" }}'
+ACL = f'acl {{ enabled = true, default_policy = "deny", enable_token_persistence = true, {TOKENS} }}'
+LATER_REQUESTS = [
+    ("one", "/v1/acl/tokens"),
+    ("one", "/v1/acl/policies"),
+    ("one", "/v1/acl/roles"),
+    ("one", "/v1/acl/policy/name/read-many"),
+    ("one", "/v1/session/list"),
+    ("one", "/v1/query"),
+    ("one", "/v1/query/geo-web/explain"),
+    ("one", "/v1/catalog/node/outside"),
+    ("one", "/v1/catalog/service/batch-proxy"),
+    ("one", "/v1/kv/locks/held"),
+    ("edge", f"/v1/kv/?keys&token={READER}"),
+]
+# Fields that a start changes.
+VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex"}
+
+
+class Cluster:
+    """Three servers and a client; each may run another program."""
+
+    def __init__(self, root: str, program: str, is_first_release: bool = False) -> None:
+        self.root, self.programs, self.is_first_release = Path(root), dict.fromkeys(HOSTS, program), is_first_release
+        self.running: dict[str, subprocess.Popen[bytes]] = {}
+
+    def __enter__(self) -> Self:
+        try:
+            for name in HOSTS:
+                self.start(name)
+            self.ready()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for name in list(self.running):
+            self.stop(name)
+
+    def start(self, name: str) -> None:
+        ip, data = HOSTS[name], self.root / name
+        data.mkdir(parents=True, exist_ok=True)
+        command = [
+            self.programs[name],
+            f"-node={name}",
+            f"-bind={ip}",
+            f"-client={ip}",
+            f"-data-dir={data}",
+            f"-encrypt={KEY}",
+            "-log-level=info",
+            "-hcl=raft_snapshot_threshold = 200",
+            '-hcl=raft_snapshot_interval = "1s"',
+            "-hcl=raft_trailing_logs = 50",
+        ]
+        command += [f"-retry-join={other}" for other in HOSTS.values() if other != ip]
+        if name in SERVERS:
+            command += ["-server", "-bootstrap-expect=3"]
+        if not self.is_first_release:
+            command.append(f"-hcl={ACL}")
+        with (self.root / f"{name}.log").open("ab") as log:
+            self.running[name] = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def stop(self, name: str, how: int = signal.SIGKILL) -> None:
+        process = self.running.pop(name)
+        process.send_signal(how)
+        process.wait(30)
+
+    def ask(self, name: str, path: str, method: str = "GET", body: object = None, timeout: float = 10) -> bytes:
+        data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+        headers = {} if self.is_first_release or "token=" in path else {"X-Consul-Token": ROOT}
+        request = urllib.request.Request(f"http://{HOSTS[name]}:8500{path}", data=data, method=method, headers=headers)
+        try:
+            with urllib.request.urlopen(request, timeout=timeout) as answer:
+                return bytes(answer.read())
+        except urllib.error.HTTPError as error:
+            error.msg = f"{method} {path}: {error.read().decode(errors='replace')}"
+            raise
+
+    def until(self, what: str, test: Callable[[], Any], seconds: float = 60) -> Any:
+        end, last = time.monotonic() + seconds, None
+        while time.monotonic() < end:
+            for name, process in self.running.items():
+                if process.poll() is not None:
+                    raise SystemExit(f"{name} exited with {process.returncode} before {what}:\n{self.tail(name)}")
+            try:
+                last = test()
+                if last:
+                    return last
+            except (OSError, ValueError) as error:
+                last = error
+            time.sleep(0.1)
+        raise SystemExit(f"not seen within {seconds} s: {what}; last: {last}")
+
+    def tail(self, name: str) -> str:
+        return "\n".join((self.root / f"{name}.log").read_text(errors="replace").splitlines()[-12:])
+
+    def ready(self) -> None:
+        def all_pass() -> bool:
+            checks = json.loads(self.ask("one", "/v1/health/state/passing"))
+            return {c["Node"] for c in checks if c["CheckID"] == "serfHealth"} >= set(HOSTS)
+
+        self.until("a leader and four healthy nodes", all_pass)
+
+    def answers(self) -> dict[str, Any]:
+        requests = REQUESTS if self.is_first_release else REQUESTS + LATER_REQUESTS
+        return {f"{name} {path}": strip(json.loads(self.ask(name, path))) for name, path in requests}
+
+
+def strip(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {k: strip(v) for k, v in sorted(value.items()) if k not in VOLATILE}
+    if isinstance(value, list):
+        return sorted((strip(v) for v in value), key=lambda v: json.dumps(v, sort_keys=True))
+    return value
+
+
+def fill_later_kinds(ask: Callable[..., bytes], part: str) -> None:
+    """Runs before and after the Raft snapshot, so that each kind of record is in the snapshot and in the log."""
+    first = part == "snapshot"
+    policy = json.loads(
+        ask(
+            "one",
+            "/v1/acl/policy",
+            "PUT",
+            {
+                "Name": "read-many" if first else "read-late",
+                "Description": "für Leser",
+                "Datacenters": ["dc1"],
+                "Rules": 'key_prefix "many/00" { policy = "read" }\nkey "many/0001" { policy = "deny" }',
+            },
+        )
+    )
+    role = json.loads(
+        ask(
+            "one",
+            "/v1/acl/role",
+            "PUT",
+            {
+                "Name": f"role-{part}",
+                "Policies": [{"ID": policy["ID"]}],
+                "ServiceIdentities": [{"ServiceName": "web", "Datacenters": ["dc1"]}],
+                "NodeIdentities": [{"NodeName": "edge", "Datacenter": "dc1"}],
+            },
+        )
+    )
+    ask(
+        "one",
+        "/v1/acl/token",
+        "PUT",
+        {
+            "Description": part,
+            "Roles": [{"ID": role["ID"]}],
+            "Local": not first,
+            **({"SecretID": READER} if first else {}),
+        },
+    )
+    ask(
+        "one",
+        "/v1/catalog/register",
+        "PUT",
+        {
+            "Node": "outside",
+            "Address": "192.0.2.1",
+            "NodeMeta": {"external-node": "true"},
+            "Service": {
+                "ID": f"proxy-{part}",
+                "Service": "batch-proxy",
+                "Kind": "connect-proxy",
+                "Port": 21000,
+                "Tags": [],
+                "Meta": {},
+                "TaggedAddresses": {"wan": {"Address": "192.0.2.8", "Port": 443}},
+                "Proxy": {
+                    "DestinationServiceName": "batch",
+                    "Config": {"protocol": "http"},
+                    "Upstreams": [{"DestinationName": "db", "LocalBindPort": 9191}],
+                },
+            },
+            "Checks": [
+                {
+                    "CheckID": f"probe-{part}",
+                    "Name": "probe",
+                    "Status": "passing",
+                    "Type": "http",
+                    "Definition": {
+                        "HTTP": "http://192.0.2.1/",
+                        "Interval": "10s",
+                        "Timeout": "2s",
+                        "Header": {"X-A": ["b"]},
+                    },
+                }
+            ],
+        },
+    )
+    session = json.loads(
+        ask(
+            "one",
+            "/v1/session/create",
+            "PUT",
+            {
+                "Name": part,
+                "Node": "outside",
+                "NodeChecks": [f"probe-{part}"],
+                "LockDelay": "7s",
+                "Behavior": "release" if first else "delete",
+            },
+        )
+    )["ID"]
+    key = "locks/held" if first else "locks/late"
+    for step in ("acquire", "release", "acquire"):
+        ask("one", f"/v1/kv/{key}?{step}={session}&flags=7", "PUT", b"holder")
+    ask(
+        "one",
+        "/v1/query",
+        "POST",
+        {
+            "Name": "geo-" if first else "plain",
+            "Token": READER,
+            "DNS": {"TTL": "9s"},
+            **({"Template": {"Type": "name_prefix_match", "Regexp": "^geo-(.*)$"}} if first else {"Session": session}),
+            "Service": {
+                "Service": "${match(1)}" if first else "web",
+                "Tags": ["!old"],
+                "OnlyPassing": True,
+                "Failover": {"NearestN": 2, "Datacenters": ["dc2"]},
+            },
+        },
+    )
+    ask("one", "/v1/txn", "PUT", [{"KV": {"Verb": "set", "Key": f"txn/{part}/{n}", "Value": "eA=="}} for n in range(3)])
+
+
+def fill(cluster: Cluster) -> None:
+    """Writes every kind of state that the release can hold. TTLs must outlast the years until the data is opened."""
+    ask = cluster.ask
+    if not cluster.is_first_release:
+        fill_later_kinds(ask, "snapshot")
+    for n in range(600):  # Above the threshold of a snapshot.
+        ask("one", f"/v1/kv/many/{n:04d}?flags={n}", "PUT", f"value {n}".encode())
+    for n in range(0, 600, 7):
+        ask("one", f"/v1/kv/many/{n:04d}", "DELETE")
+    ask("one", "/v1/kv/odd/%E9%92%A5%20%2Fslash?flags=18446744073709551615", "PUT", bytes(range(256)))
+    ask("one", "/v1/kv/empty", "PUT", b"")
+    ask(
+        "edge",
+        "/v1/agent/service/register",
+        "PUT",
+        {
+            "ID": "web-1",
+            "Name": "web",
+            "Tags": ["v1", "Öffentlich"],
+            "Port": 8080,
+            "Address": "127.0.31.4",
+            "Meta": {"owner": "team a"},
+            "Weights": {"Passing": 5, "Warning": 2},
+            "TaggedAddresses": {"wan": {"Address": "192.0.2.7", "Port": 80}},
+            "Checks": [
+                {"CheckID": "beat", "Name": "beat", "TTL": "87600h", "Status": "passing"},
+                {"CheckID": "slow", "Name": "slow", "TTL": "87600h"},
+            ],
+        },
+    )
+    ask("edge", "/v1/agent/check/pass/beat", "PUT")
+    ask("edge", "/v1/agent/check/warn/slow?note=getting%20slower", "PUT")
+    ask("edge", "/v1/agent/service/register", "PUT", {"Name": "batch", "EnableTagOverride": True})
+    ask("edge", "/v1/agent/service/maintenance/batch?enable=true&reason=upgrade", "PUT")
+    ask("edge", "/v1/agent/check/register", "PUT", {"Name": "disk", "TTL": "87600h"})
+    ask("edge", "/v1/agent/check/warn/disk", "PUT")
+    ask(
+        "one",
+        "/v1/catalog/register",
+        "PUT",
+        {
+            "Node": "outside",
+            "Address": "192.0.2.1",
+            "NodeMeta": {"external-node": "true"},
+            "Service": {"Service": "printer", "Port": 631, "Tags": ["floor-2"]},
+            "Check": {"Name": "paper", "Status": "critical", "ServiceID": "printer"},
+        },
+    )
+    ask(
+        "one",
+        "/v1/operator/autopilot/configuration",
+        "PUT",
+        {
+            "CleanupDeadServers": True,
+            "LastContactThreshold": "333ms",
+            "MaxTrailingLogs": 444,
+            "ServerStabilizationTime": "5s",
+        },
+    )
+    cluster.until("the catalog to have the services", lambda: json.loads(ask("one", "/v1/catalog/service/web")))
+    time.sleep(3)  # For a snapshot, with some log after it.
+    for n in range(40):
+        ask("two", f"/v1/kv/late/{n}", "PUT", b"late")
+    if not cluster.is_first_release:
+        fill_later_kinds(ask, "log")

@@ -1,0 +1,166 @@
+"""Lists the interfaces of a build: commands, flags, HTTP paths, and the fields of events and JSON output."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from typing import Any
+
+ADDR = "127.0.31.9"
+PATHS = """
+acl/tokens agent/checks agent/events agent/health/service/id/web agent/health/service/name/web agent/host
+agent/members agent/metrics agent/monitor agent/self agent/service/web agent/services catalog/connect/web
+catalog/datacenters catalog/node-services/one catalog/node/one catalog/nodes catalog/service/web catalog/services
+coordinate/datacenters coordinate/node/one coordinate/nodes event/list health/checks/web health/node/one
+health/service/web health/state/any kv/key operator/autopilot/configuration operator/autopilot/health
+operator/keyring operator/raft/configuration session/list status/leader status/peers query session/node/one
+health/connect/web health/ingress/web catalog/gateway-services/web acl/replication internal/ui/nodes
+internal/ui/services internal/ui/node/one config/service-defaults
+"""
+STREAMS = {"agent/events", "agent/monitor"}
+
+
+def run(*command: str) -> tuple[int, str, str]:
+    done = subprocess.run(
+        command, capture_output=True, text=True, timeout=30, env={**os.environ, "CONSUL_HTTP_ADDR": f"{ADDR}:8500"}
+    )
+    return done.returncode, done.stdout, done.stderr
+
+
+def verbs(agent: str, words: tuple[str, ...] = ()) -> Iterator[tuple[str, list[str]]]:
+    """Yields every command with its flags."""
+    _, out, err = run(agent, *words, "-h")
+    text = out + err
+    if words:
+        yield " ".join(words), sorted(set(re.findall(r"^  (-[a-z0-9][a-z0-9-]*)", text, re.M)))
+    below = re.split(r"^(?:Subcommands|Available commands are):$", text, flags=re.M)
+    for word in re.findall(r"^    ([a-z][a-z-]*)  ", below[1], re.M) if len(below) > 1 else []:
+        yield from verbs(agent, (*words, word))
+
+
+def shape(value: Any, at: str = "") -> Iterator[str]:
+    """Yields the paths of all fields, with [] for a list. The keys of a map count as fields."""
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield f"{at}.{key}"
+            yield from shape(inner, f"{at}.{key}")
+    elif isinstance(value, list):
+        for inner in value:
+            yield from shape(inner, at + "[]")
+
+
+def ask(path: str) -> tuple[int, str | None, list[str]]:
+    try:
+        with urllib.request.urlopen(f"http://{ADDR}:8500/v1/{path}", timeout=5) as answer:
+            if path in STREAMS:
+                return answer.status, answer.headers["Content-Type"], []
+            body = answer.read()
+            kind = answer.headers["Content-Type"]
+            return answer.status, kind, sorted(set(shape(json.loads(body)))) if "json" in kind else []
+    except urllib.error.HTTPError as error:
+        return error.code, None, []
+
+
+def events() -> dict[str, list[str]]:
+    """Returns the fields of the events of a start and a few changes."""
+    seen: dict[str, set[str]] = {}
+    request = urllib.request.Request(
+        f"http://{ADDR}:8500/v1/agent/events?"
+        + "&".join(
+            f"kind={k}"
+            for k in ("member", "raft", "election", "replication", "service", "check", "user", "agent", "log")
+        )
+    )
+    with urllib.request.urlopen(request, timeout=5) as answer:
+        end = time.monotonic() + 4
+        try:
+            for line in answer:
+                if line.startswith(b"data: {") and len(line) > 10:
+                    event = json.loads(line[6:])
+                    if "Kind" in event:
+                        seen.setdefault(f"{event['Kind']} {event['Type']}", set()).update(shape(event))
+                if time.monotonic() > end:
+                    break
+        except TimeoutError:
+            pass
+    return {k: sorted(v) for k, v in seen.items()}
+
+
+def interfaces(agent: str, console: str) -> dict[str, Any]:
+    with tempfile.TemporaryDirectory() as data:
+        process = subprocess.Popen(
+            [agent, "-server", "-bootstrap", "-node=one", f"-bind={ADDR}", f"-client={ADDR}", f"-data-dir={data}"],
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
+        try:
+            end = time.monotonic() + 30
+            while True:
+                try:
+                    if run(console, "status", "--addr", f"{ADDR}:8500")[0] in (0, 2):
+                        break
+                except subprocess.TimeoutExpired:
+                    pass
+                if time.monotonic() > end or process.poll() is not None:
+                    sys.exit("the agent does not lead")
+                time.sleep(0.1)
+            for path, body in (
+                ("agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}}),
+                ("kv/key", "value"),
+            ):
+                urllib.request.urlopen(
+                    urllib.request.Request(f"http://{ADDR}:8500/v1/{path}", json.dumps(body).encode(), method="PUT"),
+                    timeout=5,
+                )
+            time.sleep(1)
+            later = threading.Timer(1, lambda: run(agent, "event", "-name=deploy", "x"))
+            later.start()
+            fields = events()
+            later.join()
+            return {
+                "flags": dict(verbs(agent)),
+                "paths": {path: ask(path) for path in PATHS.split()},
+                "events": fields,
+                "console flags": sorted(set(re.findall(r"--[a-z][a-z-]*", run(console, "--help")[1]))),
+                "console status": sorted(
+                    set(shape(json.loads(run(console, "status", "--json", "--addr", f"{ADDR}:8500")[1])))
+                ),
+                **{
+                    f"console {verb}": sorted(
+                        set(shape(json.loads(run(console, verb, "--json", "--addr", f"{ADDR}:8500")[1] or "null")))
+                    )
+                    for verb in ("members", "raft", "services", "elections")
+                },
+                "console verbs": sorted(
+                    set(re.findall(r"^(?:usage:)? +console ([a-z]+)", run(console, "--help")[1], re.M))
+                ),
+                "console impact": sorted(
+                    set(shape(json.loads(run(console, "impact", "one", "--json", "--addr", f"{ADDR}:8500")[1])))
+                ),
+            }
+        finally:
+            process.kill()
+            process.wait()
+
+
+def lost(was: Any, now: Any, at: str) -> Iterator[str]:
+    """Yields the parts of `was` that `now` lacks."""
+    if isinstance(was, dict):
+        for key, inner in was.items():
+            if key not in now:
+                yield f"{at}: {key}"
+            else:
+                yield from lost(inner, now[key], f"{at}: {key}")
+    elif isinstance(was, list) and was and isinstance(was[0], int):
+        if was[0] == 200 and list(was[:2]) != list(now[:2]):  # A refused request may start to work.
+            yield f"{at}: was {was[:2]}, is {list(now[:2])}"
+        yield from lost(was[2], now[2], at)
+    elif isinstance(was, list):
+        yield from (f"{at}: {one}" for one in was if one not in now)

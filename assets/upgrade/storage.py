@@ -1,0 +1,144 @@
+"""Checks that a build keeps the data of earlier releases, and records the data of a release."""
+
+import json
+import os
+import select
+import signal
+import subprocess
+import tarfile
+import tempfile
+import termios
+import threading
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from upgrade.cluster import FIRST_RELEASE, HOSTS, ROOT, SERVERS, Cluster, fill
+
+# Checks and anti-entropy need a moment after a start.
+SETTLE_S = 20
+REPLICATED = ("/v1/kv", "/v1/acl", "/v1/session", "/v1/query")
+
+
+def record(agent: str, console: str, out: Path) -> None:
+    with tempfile.TemporaryDirectory() as root:
+        with Cluster(root, agent) as cluster:
+            flags = ["--addr", f"{HOSTS['one']}:8500", "--token", ROOT, "--recording", str(out / "recording")]
+            with subprocess.Popen([console, "record", *flags]) as recorder:
+                try:
+                    fill(cluster)
+                    answers = cluster.answers()
+                    (out / "backup.snap").write_bytes(cluster.ask("one", "/v1/snapshot"))
+                    time.sleep(1)
+                finally:
+                    recorder.terminate()
+        (out / "recording/lock").unlink()
+        (out / "answers.json").write_text(json.dumps(answers, indent=1, sort_keys=True, ensure_ascii=False) + "\n")
+        with tarfile.open(out / "data.tar.xz", "w:xz") as tar:
+            for name in HOSTS:
+                tar.add(Path(root) / name, name)
+
+
+def is_kept(was: Any, now: Any) -> bool:
+    """Equal, except that objects may have gained fields."""
+    if isinstance(was, dict) and isinstance(now, dict):
+        return all(key in now and is_kept(value, now[key]) for key, value in was.items())
+    if isinstance(was, list) and isinstance(now, list) and was != now:
+        return len(was) == len(now) and all(any(is_kept(one, other) for other in now) for one in was)
+    return bool(was == now)
+
+
+def differences(before: dict[str, Any], after: dict[str, Any]) -> Iterator[str | None]:
+    """Yields a difference or None for each request."""
+    for request, was in before.items():
+        old, new = (json.dumps(value, ensure_ascii=False)[:600] for value in (was, after.get(request)))
+        yield None if is_kept(was, after.get(request)) else f"{request}\n    was {old}\n    now {new}"
+
+
+def check(agent: str, release: Path) -> Iterator[str | None]:
+    """Opens the data directories of a release, restores its backup in a new cluster, and compares the answers."""
+    before = json.loads((release / "answers.json").read_text())
+    with tempfile.TemporaryDirectory() as root:
+        subprocess.run(["tar", "--no-same-owner", "-xf", release / "data.tar.xz", "-C", root], check=True)
+        with Cluster(root, agent, release.name == FIRST_RELEASE) as cluster:
+            deadline = time.monotonic() + SETTLE_S
+            while any(found := list(differences(before, cluster.until("answers", cluster.answers)))):
+                if time.monotonic() > deadline:
+                    break
+                time.sleep(0.5)
+    yield from found
+    if release.name != FIRST_RELEASE:
+        replicated = {request: was for request, was in before.items() if request.split()[1].startswith(REPLICATED)}
+        with tempfile.TemporaryDirectory() as root, Cluster(root, agent) as cluster:
+            cluster.ask("one", "/v1/snapshot", "PUT", (release / "backup.snap").read_bytes())
+            after = cluster.until("answers", cluster.answers)
+        yield from (text and f"backup.snap: {text}" for text in differences(replicated, after))
+
+
+def replay(console: str, recording: Path) -> str | None:
+    """Returns a message unless the console shows the healthy cluster of a recording."""
+    screen, terminal = os.openpty()
+    termios.tcsetwinsize(terminal, (36, 120))
+    env, shown = {**os.environ, "TERM": "xterm"}, b""
+    argv = [console, "replay", str(recording), "--language", "en", "--config", os.devnull]
+    with subprocess.Popen(
+        argv, stdin=terminal, stdout=terminal, stderr=terminal, env=env, start_new_session=True
+    ) as process:
+        deadline = time.monotonic() + SETTLE_S
+        while b"QUORUM OK" not in shown and time.monotonic() < deadline:
+            if select.select([screen], [], [], 0.1)[0]:
+                shown += os.read(screen, 1 << 16)
+        process.kill()
+    os.close(screen)
+    os.close(terminal)
+    return None if b"QUORUM OK" in shown else f"{recording}: the console shows {shown[-300:]!r}"
+
+
+class Writer(threading.Thread):
+    """Writes numbered keys at the first server that takes them."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(daemon=True)
+        self.cluster, self.stop, self.refused = cluster, threading.Event(), 0
+        self.acknowledged: list[int] = []
+
+    def run(self) -> None:
+        number = 0
+        while not self.stop.wait(0.005):
+            for name in SERVERS:
+                try:
+                    if self.cluster.ask(name, f"/v1/kv/roll/{number}", "PUT", number, timeout=5).strip() == b"true":
+                        self.acknowledged.append(number)
+                    break
+                except OSError:
+                    self.refused += 1
+            number += 1
+
+    def wait_for_more(self) -> None:
+        count = len(self.acknowledged)
+        self.cluster.until("more writes", lambda: len(self.acknowledged) > count + 50)
+
+
+def rolling(old: str, new: str, is_first_release: bool) -> Iterator[str | None]:
+    """Moves a cluster from the old program to the new one, an agent at a time, under writes."""
+    with tempfile.TemporaryDirectory() as root, Cluster(root, old, is_first_release) as cluster:
+        fill(cluster)
+        before, writer = cluster.answers(), Writer(cluster)
+        writer.start()
+        for name in HOSTS:
+            cluster.stop(name, signal.SIGTERM if name in SERVERS else signal.SIGKILL)
+            cluster.programs[name] = new
+            cluster.start(name)
+            cluster.ready()
+            writer.wait_for_more()
+            print(f"{name} is upgraded; {len(writer.acknowledged)} writes acknowledged, {writer.refused} refused")
+        writer.stop.set()
+        writer.join(30)
+        kept = {int(key.rsplit("/", 1)[1]) for key in json.loads(cluster.ask("one", "/v1/kv/roll/?keys"))}
+        after = cluster.answers()
+    missing = set(writer.acknowledged) - kept
+    yield f"{len(missing)} acknowledged writes are missing" if missing else None
+    every_key = "one /v1/kv/?recurse"
+    after[every_key] = [entry for entry in after[every_key] if not entry["Key"].startswith("roll/")]
+    yield from differences(before, after)

@@ -1,0 +1,21 @@
+"""Tests of the comparisons: additions pass, losses and changes do not."""
+
+import unittest
+
+from upgrade.interfaces import lost
+from upgrade.storage import is_kept
+
+
+class Comparing(unittest.TestCase):
+    def test_answers_may_gain_only_fields(self) -> None:
+        was = [{"Key": "a", "Flags": 1}]
+        self.assertTrue(is_kept(was, [{"Key": "a", "Flags": 1, "New": 0}]))
+        for now in [{"Key": "a", "Flags": 2}], [{"Key": "a"}], [], was * 2, None:
+            self.assertFalse(is_kept(was, now), now)
+
+    def test_interfaces_may_only_grow(self) -> None:
+        was = {"flags": ["-a"], "path": [200, "json", [".A"]]}
+        self.assertEqual(list(lost(was, {"flags": ["-a", "-b"], "path": [200, "json", [".A", ".B"]]}, "")), [])
+        changes: list[dict[str, object]] = [{"flags": []}, {"path": [200, "json", []]}, {"path": [404, None, [".A"]]}]
+        for change in changes:
+            self.assertEqual(len(list(lost(was, {**was, **change}, ""))), 1, change)
