@@ -1,0 +1,138 @@
+"""Measures Consul 1.8.7 and Quorate in turns, and prints medians and ratios as Markdown."""
+
+import argparse
+import json
+import os
+import platform
+import resource
+import signal
+import statistics
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from bench import scale, throughput, timing
+from bench.cluster import BenchError, Run, Samples
+from lab import programs
+from lab.isolation import isolate
+
+
+def headline(run: Run) -> Samples:
+    """The figures of the README: failover, writes, health, DNS and idle memory."""
+    yield from timing.elect_kill(run)
+    with run.servers(3) as servers:
+        yield from throughput.measure(run, "key writes on 3 servers", servers, servers[0], "key", [64])
+    with run.servers(1) as (server,):
+        time.sleep(max(0, server.started + 15 - time.perf_counter()))
+        yield "idle server, 15 s after its start", "RSS, MiB", server.memory_mib()
+        throughput.register_web(server, 10)
+        yield from throughput.dns_load(run, "DNS SRV of 10 instances", server, "web.service.consul", "SRV")
+        throughput.register_web(server, 100)
+        yield from throughput.measure(run, "health of 100 instances", [server], server, throughput.HEALTH, [64])
+
+
+BENCHES = {
+    bench.__name__: bench
+    for bench in (
+        headline,
+        *(throughput.kv_write, throughput.kv_read, throughput.catalog, throughput.dns),
+        *(throughput.overload, throughput.ceiling),
+        *(timing.startup, timing.bootstrap, timing.elect_kill, timing.elect_stop, timing.gossip, timing.idle),
+        *(scale.blocking, scale.large, scale.big_catalog),
+    )
+}
+TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["tmux"]}
+TOOLS |= {name: ["wrk"] for name in ("kv_write", "kv_read", "catalog", "overload")}
+
+# Values by case and metric, then by program.
+Table = dict[tuple[str, str], dict[str, list[float]]]
+
+
+def named_program(text: str) -> tuple[str, str]:
+    name, path = text.split("=", 1)
+    return name, programs.executable(path)
+
+
+def parse() -> argparse.Namespace:
+    epilog = "benchmarks:\n" + "\n".join(f"  {name:<12} {bench.__doc__}" for name, bench in BENCHES.items())
+    parser = argparse.ArgumentParser(
+        "assets/bench/run", description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    add = parser.add_argument
+    add("benches", nargs="*", metavar="BENCH", default=["headline"], help="default: headline; `all` runs every one")
+    about = "repeatable; the first is the base of the ratios (default: Consul and the release build)"
+    add("--program", action="append", type=named_program, metavar="NAME=PATH", help=about)
+    add("--console", type=programs.executable, help="for big_catalog (default: the release build)")
+    add("--reps", type=int, default=5, help="repetitions (default: %(default)s)")
+    add("--trials", type=int, default=1, help="failures in each repetition of elections and gossip (default: 1)")
+    add("--secs", type=int, default=5, help="length of a load (default: %(default)s)")
+    add("--quick", action="store_true", help="one short, small repetition, to see that a benchmark works")
+    add("--out", type=Path, help="also write every sample to this file, as JSON lines")
+    options = parser.parse_args()
+    if options.benches == ["all"]:
+        options.benches = list(BENCHES)
+    if unknown := set(options.benches) - set(BENCHES):
+        parser.error(f"no such benchmarks: {', '.join(sorted(unknown))}")
+    if options.quick:
+        options.reps = options.secs = 1
+    return options
+
+
+def number(value: float) -> str:
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+
+
+def cell(values: list[float], base: list[float] | None) -> str:
+    text = number(statistics.median(values))
+    if len(values) > 1:
+        text += f" ({number(min(values))} to {number(max(values))})"
+    if base and base is not values and statistics.median(base):
+        text += f", {statistics.median(values) / statistics.median(base):.3g} x"
+    return text
+
+
+def print_table(title: str, names: list[str], table: Table) -> None:
+    rows = [["case", "metric", *names], ["---"] * (2 + len(names))]
+    for key, values in table.items():
+        rows.append([*key, *(cell(values[name], values.get(names[0])) if name in values else "" for name in names)])
+    print(f"\n## {title}\n", *(f"| {' | '.join(row)} |" for row in rows), sep="\n", flush=True)
+
+
+def main() -> int:
+    options = parse()
+    programs.require("ip", *{tool for name in options.benches for tool in TOOLS.get(name, [])})
+    if not options.program:
+        # The private network has no way to Debian.
+        os.environ["QUORATE_REAL_CONSUL"] = programs.real_consul()
+    paths = dict(options.program or [("Consul", programs.real_consul()), ("Quorate", programs.built("agent"))])
+    isolate()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    print(f"{os.cpu_count()} cores, Linux {platform.release()}, load {os.getloadavg()[0]:.1f} at the start.")
+    print(f"Median (range) of {options.reps} repetitions with loads of {options.secs} s, and the ratio of medians.")
+    failed = False
+    with open(options.out or os.devnull, "w") as out:
+        for bench in options.benches:
+            table: Table = {}
+            for rep in range(options.reps):
+                for name in reversed(paths) if rep % 2 else paths:
+                    print(f"{bench} {rep + 1}/{options.reps}: {name}", file=sys.stderr)
+                    try:
+                        samples = list(BENCHES[bench](Run(paths[name], options)))
+                    except (BenchError, OSError, subprocess.SubprocessError) as error:
+                        print(f"FAILED {bench}, {name}: {error}", flush=True)
+                        failed, samples = True, []
+                    for case, metric, value in samples:
+                        table.setdefault((case, metric), {}).setdefault(name, []).append(value)
+                        sample = {"bench": bench, "program": name, "case": case, "metric": metric, "value": value}
+                        print(json.dumps(sample), file=out, flush=True)
+            print_table(bench, list(paths), table)
+    return int(failed)
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(130)

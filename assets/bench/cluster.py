@@ -1,0 +1,174 @@
+"""Agents under measurement, each on a loopback address of its own with the default ports."""
+
+import argparse
+import contextlib
+import http.client
+import json
+import os
+import re
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+now = time.perf_counter
+
+# Case, metric with its unit, value.
+Samples = Iterator[tuple[str, str, float]]
+
+
+class BenchError(Exception):
+    """An agent gave a wrong answer or none, so its figures would mean nothing."""
+
+
+def wait_for(what: str, test: Callable[[], object], limit_s: float = 90, every_s: float = 0.005) -> None:
+    deadline = now() + limit_s
+    while not test():
+        if now() > deadline:
+            raise BenchError(f"not within {limit_s} s: {what}")
+        time.sleep(every_s)
+
+
+class Http:
+    """A keep-alive connection for one thread."""
+
+    def __init__(self, address: str) -> None:
+        self.connection = http.client.HTTPConnection(address, 8500)
+
+    def send(self, method: str, path: str, body: object = None, timeout: float = 60) -> bytes:
+        """Returns the body of a response with status 200."""
+        self.connection.timeout = timeout
+        if self.connection.sock:
+            self.connection.sock.settimeout(timeout)
+        try:
+            self.connection.request(method, path, body if body is None or isinstance(body, str) else json.dumps(body))
+            response = self.connection.getresponse()
+            data = response.read()
+        except (OSError, http.client.HTTPException) as error:
+            self.connection.close()
+            raise BenchError(f"{method} {path}: {error!r}") from error
+        if response.status != 200:
+            raise BenchError(f"{method} {path}: {response.status} {data[:200]!r}")
+        return data
+
+    def get(self, path: str) -> Any:
+        return json.loads(self.send("GET", path))
+
+    def probe(self, path: str, timeout: float = 1) -> bytes:
+        """Returns the body, or nothing after an error."""
+        with contextlib.suppress(BenchError):
+            return self.send("GET", path, timeout=timeout)
+        return b""
+
+    def leader(self) -> str:
+        return self.probe("/v1/status/leader").decode().strip('"\n').partition(":")[0]
+
+    def writes(self, key: str) -> bool:
+        with contextlib.suppress(BenchError):
+            return self.send("PUT", f"/v1/kv/{key}", "x", timeout=30).strip() == b"true"
+        return False
+
+
+class Agent:
+    def __init__(self, argv: Sequence[str], address: str, directory: Path) -> None:
+        self.argv, self.address, self.directory = argv, address, directory
+        self.start()
+
+    def start(self) -> None:
+        self.http, self.started = Http(self.address), now()
+        with (self.directory / "log").open("ab") as log:
+            self.process = subprocess.Popen(self.argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+        self.http.connection.close()
+
+    def check_alive(self) -> None:
+        if self.process.poll() is not None:
+            log = (self.directory / "log").read_text(errors="replace")
+            raise BenchError(f"{self.address} exited with {self.process.returncode}: {log[-400:]}")
+
+    def cpu_s(self) -> float:
+        # The clock of another process, as `clock_getcpuclockid` computes it.
+        return time.clock_gettime(~self.process.pid << 3 | 2)
+
+    def memory_mib(self, field: str = "Rss") -> float:
+        self.check_alive()
+        return proc_number(f"{self.process.pid}/smaps_rollup", field) / 1024
+
+    def threads(self) -> list[str]:
+        return os.listdir(f"/proc/{self.process.pid}/task")
+
+    def wakeups(self) -> int:
+        total = 0
+        for thread in self.threads():
+            with contextlib.suppress(OSError):
+                total += proc_number(f"{self.process.pid}/task/{thread}/status", "voluntary_ctxt_switches")
+        return total
+
+
+def proc_number(file: str, field: str) -> int:
+    return int(re.findall(rf"^{field}:\s+(\d+)", Path("/proc", file).read_text(), re.M)[0])
+
+
+def cpu_s(agents: Iterable[Agent]) -> float:
+    return sum(agent.cpu_s() for agent in agents)
+
+
+@dataclass
+class Run:
+    """One program in one benchmark."""
+
+    program: str
+    options: argparse.Namespace
+
+    @contextlib.contextmanager
+    def agent(self, number: int, *flags: str, config: Mapping[str, Any] | None = None) -> Iterator[Agent]:
+        address = f"127.0.0.{number}"
+        with tempfile.TemporaryDirectory(prefix="bench-") as name:
+            directory = Path(name)
+            (directory / "config.json").write_text(json.dumps({"disable_update_check": True, **(config or {})}))
+            argv = [self.program, "agent", f"-node=n{number}", f"-bind={address}", f"-client={address}", *flags]
+            argv += [f"-config-file={name}/config.json", *([] if "-dev" in flags else [f"-data-dir={name}/data"])]
+            agent = Agent(argv, address, directory)
+            try:
+                yield agent
+            finally:
+                agent.kill()
+
+    @contextlib.contextmanager
+    def starting(self, count: int, config: Mapping[str, Any] | None = None) -> Iterator[list[Agent]]:
+        """Starts servers and does not wait for them."""
+        numbers = range(1, count + 1)
+        flags = ["-server", f"-bootstrap-expect={count}", *(f"-retry-join=127.0.0.{n}" for n in numbers if count > 1)]
+        with contextlib.ExitStack() as stack:
+            yield [stack.enter_context(self.agent(number, *flags, config=config)) for number in numbers]
+
+    @contextlib.contextmanager
+    def servers(self, count: int, config: Mapping[str, Any] | None = None) -> Iterator[list[Agent]]:
+        """Starts servers and returns them when all vote, the leader first."""
+        with self.starting(count, config) as servers:
+            yield settled(servers)
+
+
+def settled(servers: Sequence[Agent], hold_s: float = 0) -> list[Agent]:
+    """Waits until all servers vote and have named one leader for some time. Returns them with the leader first."""
+    named, since = {""}, now()
+
+    def is_settled() -> bool:
+        nonlocal named, since
+        for server in servers:
+            server.check_alive()
+        if (leaders := {server.http.leader() for server in servers}) != named:
+            named, since = leaders, now()
+        if len(named) != 1 or "" in named or now() - since < hold_s:
+            return False
+        raft = json.loads(servers[0].http.probe("/v1/operator/raft/configuration") or '{"Servers": []}')
+        return sum(bool(server["Voter"]) for server in raft["Servers"]) == len(servers)
+
+    wait_for("a leader and all voters", is_settled, every_s=0.05)
+    return sorted(servers, key=lambda server: server.address not in named)

@@ -1,0 +1,30 @@
+-- Requests for wrk. Arguments: a kind of `writes` or "read", and a name that makes the writes of this run distinct.
+local value = string.rep("v", 256)
+local writes = {
+  key = function(id) return "/v1/kv/bench/" .. id, value end,
+  node = function(id)
+    return "/v1/catalog/register",
+      '{"Node":"' .. id .. '","Address":"10.1.2.3","Service":{"ID":"' .. id .. '","Service":"bench","Port":80}}'
+  end,
+  service = function(id) return "/v1/agent/service/register", '{"ID":"' .. id .. '","Name":"bench","Port":80}' end,
+}
+
+local count, next_request = 0, nil
+
+function init(args)
+  local write, read = writes[args[1]], wrk.format()
+  next_request = function()
+    if not write then return read end
+    count = count + 1
+    local path, body = write(args[2] .. "-" .. count)
+    return wrk.format("PUT", path, nil, body)
+  end
+end
+
+function request() return next_request() end
+
+function done(summary, latency)
+  local e = summary.errors
+  io.write(string.format("result %d %d %d %d %d %d %d\n", summary.requests, summary.duration, e.status,
+    e.connect + e.read + e.write + e.timeout, latency:percentile(50), latency:percentile(99), latency.max))
+end

@@ -1,0 +1,196 @@
+"""Benchmarks under load from wrk and dnsperf. They need the machine to themselves."""
+
+import os
+import re
+import socket
+import statistics
+import struct
+import subprocess
+import tempfile
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from bench.cluster import Agent, BenchError, Http, Run, Samples, cpu_s, now, wait_for
+
+HERE = Path(__file__).parent
+CONNECTIONS = (1, 16, 64)
+HEALTH = "/v1/health/service/web?passing"
+
+
+@dataclass
+class Load:
+    succeeded: int
+    failed: int
+    per_s: float
+    p50_ms: float
+    p99_ms: float
+    max_ms: float
+
+
+def wrk(address: str, connections: int, seconds: int, request: str, port: int = 8500) -> Load:
+    """Sends reads of a path, or writes of a kind of requests.lua, in a closed loop."""
+    path, kind = (request, "read") if request.startswith("/") else ("/", request)
+    flags = ["-t1", f"-c{connections}", f"-d{seconds}s", "--timeout=30s", f"--script={HERE}/requests.lua"]
+    argv = ["wrk", *flags, f"http://{address}:{port}{path}", "--", kind, os.urandom(3).hex()]
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=seconds + 60, check=False)
+    if not (match := re.search(r"^result (.*)", done.stdout, re.M)):
+        raise BenchError(f"wrk: {done.stdout[-400:]}{done.stderr[-400:]}")
+    count, duration_us, refused, broken, p50_us, p99_us, max_us = map(int, match[1].split())
+    succeeded = count - refused
+    return Load(succeeded, refused + broken, succeeded * 1e6 / duration_us, p50_us / 1e3, p99_us / 1e3, max_us / 1e3)
+
+
+def measure(run: Run, case: str, servers: Sequence[Agent], at: Agent, request: str, levels: Sequence[int]) -> Samples:
+    """Warms up, then loads one server. After writes of keys it counts them."""
+    acknowledged = wrk(at.address, 16, 1, request).succeeded
+    for connections in levels:
+        before = cpu_s(servers)
+        load = wrk(at.address, connections, run.options.secs, request)
+        used = cpu_s(servers) - before
+        if not load.succeeded or load.failed > (0 if request.startswith("/") else load.succeeded / 100):
+            raise BenchError(f"{case}: {load.failed} errors beside {load.succeeded} successes")
+        acknowledged += load.succeeded
+        named = f"{case}, {connections} conn."
+        yield named, "requests/s", load.per_s
+        yield named, "p50, ms", load.p50_ms
+        yield named, "p99, ms", load.p99_ms
+        yield named, "server CPU per request, µs", used * 1e6 / load.succeeded
+    if request == "key":
+        if (kept := len(at.http.get("/v1/kv/bench/?keys"))) < acknowledged:
+            raise BenchError(f"{acknowledged} acknowledged writes, but {kept} keys")
+        at.http.send("DELETE", "/v1/kv/bench/?recurse")
+
+
+def term(server: Agent) -> int:
+    return int(server.http.get("/v1/agent/self")["Stats"]["raft"]["term"])
+
+
+def kv_write(run: Run) -> Samples:
+    """Writes of 256 bytes to distinct keys, on one server and on three."""
+    with run.servers(1) as servers:
+        yield from measure(run, "1 server", servers, servers[0], "key", CONNECTIONS)
+    with run.servers(3) as servers:
+        first_term = term(servers[0])
+        yield from measure(run, "3 servers, at the leader", servers, servers[0], "key", CONNECTIONS)
+        yield from measure(run, "3 servers, at a follower", servers, servers[1], "key", CONNECTIONS)
+        # A fast failover must not be bought with false elections.
+        yield "3 servers", "elections under load", term(servers[0]) - first_term
+
+
+def kv_read(run: Run) -> Samples:
+    """Default, stale and consistent reads of a key, at the leader and at a follower."""
+    with run.servers(3) as servers:
+        leader, follower, _ = servers
+        leader.http.send("PUT", "/v1/kv/read", "v" * 256)
+        wait_for("the key at the follower", lambda: follower.http.probe("/v1/kv/read?stale"))
+        for mode in "", "stale", "consistent":
+            for role, at in {
+                "the leader": leader,
+                **({} if mode == "consistent" else {"a follower": follower}),
+            }.items():
+                yield from measure(
+                    run, f"{mode or 'default'} at {role}", servers, at, f"/v1/kv/read?{mode}", CONNECTIONS
+                )
+
+
+def register(http: Http, number: int, port: int = 8080) -> None:
+    service = {"ID": f"web-{number}", "Service": "web", "Port": port, "Tags": []}
+    check = {"Name": "ok", "CheckID": f"c-web-{number}", "Status": "passing", "ServiceID": f"web-{number}"}
+    node = {"Node": f"web{number}", "Address": f"10.1.0.{number + 1}"}
+    http.send("PUT", "/v1/catalog/register", {**node, "Service": service, "Check": check})
+
+
+def register_web(server: Agent, count: int) -> None:
+    for number in range(count):
+        register(server.http, number)
+    if len(server.http.get(HEALTH)) != count:
+        raise BenchError(f"the service does not have {count} instances")
+
+
+def catalog(run: Run) -> Samples:
+    """Registrations, the health of a service with 100 instances, and the list of services."""
+    for kind, case in ("node", "catalog/register"), ("service", "agent/service/register"):
+        for connections in 1, 16:
+            with run.servers(1) as servers:
+                yield from measure(run, case, servers, servers[0], kind, [connections])
+    with run.servers(1) as servers:
+        register_web(servers[0], 100)
+        yield from measure(run, "health of 100 instances", servers, servers[0], HEALTH, CONNECTIONS)
+        yield from measure(run, "catalog/services", servers, servers[0], "/v1/catalog/services", CONNECTIONS)
+
+
+def dns_latencies_ms(server: Agent, name: str, kind: str, seconds: float) -> list[float]:
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in [*name.split("."), ""])
+    query = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!2H", {"A": 1, "SRV": 33}[kind], 1)
+    latencies, end = [], now() + seconds
+    with socket.socket(type=socket.SOCK_DGRAM) as sock:
+        sock.settimeout(2)
+        sock.connect((server.address, 8600))
+        while (sent := now()) < end:
+            sock.send(query)
+            _, flags, _, answers = struct.unpack_from("!4H", sock.recv(4096))
+            latencies.append((now() - sent) * 1e3)
+            if flags & 15 or not answers:
+                raise BenchError(f"no records for {name} {kind}")
+    return latencies
+
+
+def dns_load(run: Run, case: str, server: Agent, name: str, kind: str) -> Samples:
+    dns_latencies_ms(server, name, kind, 0.5)
+    with tempfile.NamedTemporaryFile("w") as queries:
+        print(name, kind, file=queries, flush=True)
+        flags = ["-s", server.address, "-p8600", "-d", queries.name, "-c8", "-T1", "-q100", "-t2"]
+        before = server.cpu_s()
+        out = subprocess.check_output(["dnsperf", *flags, f"-l{run.options.secs}"], text=True)
+    figures = dict(re.findall(r"(Queries [a-z ]+|NOERROR):? +([\d.]+)", out))
+    if figures.get("NOERROR") != figures["Queries completed"]:
+        raise BenchError(f"dnsperf saw errors: {figures}")
+    yield case, "requests/s", float(figures["Queries per second"])
+    yield case, "lost", float(figures["Queries lost"])
+    yield case, "server CPU per request, µs", (server.cpu_s() - before) * 1e6 / int(figures["NOERROR"])
+
+
+def dns(run: Run) -> Samples:
+    """Queries for a node and for a service with 10 instances, saturated and one at a time."""
+    with run.servers(1) as (server,):
+        register_web(server, 10)
+        for name, kind in ("web0.node.consul", "A"), ("web.service.consul", "A"), ("web.service.consul", "SRV"):
+            case = f"{name.split('.')[1]} {kind}"
+            yield from dns_load(run, f"{case}, saturated", server, name, kind)
+            percentiles = statistics.quantiles(dns_latencies_ms(server, name, kind, min(2, run.options.secs)), n=100)
+            yield f"{case}, one at a time", "p50, ms", percentiles[49]
+            yield f"{case}, one at a time", "p99, ms", percentiles[98]
+
+
+def overload(run: Run) -> Samples:
+    """Writes and reads on up to 1,024 connections."""
+    with run.servers(1, {"limits": {"http_max_conns_per_client": 10_000}}) as (server,):
+        server.http.send("PUT", "/v1/kv/read", "v" * 256)
+        for case, request in ("writes", "key"), ("reads", "/v1/kv/read"):
+            for connections in 64, 256, 1024:
+                load, named = (
+                    wrk(server.address, connections, run.options.secs, request),
+                    f"{case}, {connections} conn.",
+                )
+                yield named, "requests/s", load.per_s
+                yield named, "p99, ms", load.p99_ms
+                yield named, "max, ms", load.max_ms
+                yield named, "errors, %", 100 * load.failed / max(1, load.succeeded + load.failed)
+            yield case, "RSS afterwards, MiB", server.memory_mib()
+
+
+def ceiling(run: Run) -> Samples:
+    """Reads of a key, as a share of what wrk reaches against a C server that does nothing."""
+    with run.servers(1) as (server,):
+        server.http.send("PUT", "/v1/kv/read", "v" * 256)
+        subprocess.run(["cc", "-O2", "-o", server.directory / "ceiling", HERE / "ceiling.c"], check=True)
+        with subprocess.Popen([server.directory / "ceiling"]) as bare:
+            try:
+                reads, most = (wrk(server.address, 64, run.options.secs, "/v1/kv/read", port) for port in (8500, 8400))
+            finally:
+                bare.kill()
+    if reads.failed:
+        raise BenchError(f"{reads.failed} reads failed")
+    yield "reads, 64 conn.", "share of the ceiling", reads.per_s / most.per_s
+    yield "ceiling", "requests/s", most.per_s
