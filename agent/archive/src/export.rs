@@ -1,20 +1,17 @@
 //! Converts the state to the records of an archive, in the order in which Consul writes them.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::time::Duration;
 
 use agent_store::query::{
-    AclPolicy, AclRoleRow, AclTokenRow, AutopilotEntry, Check, KvEntry, Node, NodeHealth, PreparedQuery, Service,
-    Session,
+    AclPolicy, AclRoleRow, AclTokenRow, AutopilotEntry, KvEntry, NodeHealth, PreparedQuery, Session,
 };
 use agent_store::{Store, Topic};
 use bytes::Bytes;
+use shared_api::catalog::{Node, Registration};
 
-use super::record::{self, Key, KeyEntry, Registration, TableIndex, Texts};
-use super::state_file::{Record, StateWriter, kind};
-use super::{access_control, settings};
+use super::access_control;
+use super::state_file::{Record, StateWriter, TableIndex, kind};
 
 /// The tables whose indexes an archive has. After a restore, Consul's answers for them change.
 const TABLES: [&str; 7] = ["checks", "kvs", "nodes", "prepared-queries", "services", "sessions", "tombstones"];
@@ -65,12 +62,15 @@ impl Export {
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut out = StateWriter::new(out, self.last_index)?;
         for NodeHealth { node, services, checks } in &self.nodes {
-            out.write(&registration(node, None, None))?;
+            let with = |service, check| {
+                Record::Registration(Box::new(Registration { service, check, ..Node::from(&**node).into() }))
+            };
+            out.write(&with(None, None))?;
             for service in services {
-                out.write(&registration(node, Some(from_service(service)), None))?;
+                out.write(&with(Some((&**service).into()), None))?;
             }
             for check in checks {
-                out.write(&registration(node, None, Some(from_check(check))))?;
+                out.write(&with(None, Some((&**check).into())))?;
             }
         }
         let unused = |is_index: bool| {
@@ -81,22 +81,22 @@ impl Export {
             out.write(&Record::Session((&**session).into()))?;
         }
         for entry in &self.keys {
-            out.write(&Record::Key(from_key(entry)))?;
+            out.write(&Record::Key((&**entry).into()))?;
         }
         for query in &self.prepared_queries {
             out.write(&Record::PreparedQuery(Box::new((&**query).into())))?;
         }
         if let Some(entry) = &self.autopilot {
-            out.write(&Record::Autopilot(from_autopilot(entry)))?;
+            out.write(&Record::Autopilot((&**entry).into()))?;
         }
         for token in &self.acl_tokens {
-            out.write(&Record::AclToken(Box::new(access_control::from_token(token))))?;
+            out.write(&Record::AclToken(Box::new(token.into())))?;
         }
         for policy in &self.acl_policies {
-            out.write(&Record::AclPolicy(access_control::from_policy(policy)))?;
+            out.write(&Record::AclPolicy((&**policy).into()))?;
         }
         for role in &self.acl_roles {
-            out.write(&Record::AclRole(access_control::from_role(role)))?;
+            out.write(&Record::AclRole(role.into()))?;
         }
         // The indexes come last, because reading other records changes them.
         for record in unused(false) {
@@ -119,101 +119,4 @@ impl Export {
         }
         Ok(())
     }
-}
-
-fn registration(node: &Node, service: Option<record::Service>, check: Option<record::Check>) -> Record {
-    let fields = &node.fields;
-    Record::Registration(Box::new(Registration {
-        address: fields.address.clone(),
-        check,
-        create_index: node.create_index,
-        datacenter: fields.datacenter.clone(),
-        id: fields.id.clone(),
-        modify_index: node.modify_index,
-        node: fields.name.clone(),
-        node_meta: none_if_empty(&fields.meta),
-        service,
-        tagged_addresses: none_if_empty(&fields.tagged_addresses),
-        ..Registration::default()
-    }))
-}
-
-fn none_if_empty(texts: &BTreeMap<String, String>) -> Texts {
-    (!texts.is_empty()).then(|| texts.clone())
-}
-
-pub fn from_service(service: &Service) -> record::Service {
-    let fields = &service.fields;
-    let address = |(tag, (address, port)): (&String, &(String, u16))| {
-        (tag.clone(), record::ServiceAddress { address: address.clone(), port: i64::from(*port) })
-    };
-    record::Service {
-        address: fields.address.clone(),
-        connect: settings::to_archived(&fields.connect),
-        create_index: service.create_index,
-        options: fields.options.clone(),
-        id: fields.id.clone(),
-        kind: fields.kind.clone(),
-        locally_registered_as_sidecar: false,
-        meta: if fields.has_empty_meta { Some(BTreeMap::new()) } else { none_if_empty(&fields.meta) },
-        modify_index: service.modify_index,
-        port: i64::from(fields.port),
-        proxy: settings::to_archived(&fields.proxy),
-        service: fields.name.clone(),
-        // Consul: agents register an empty map, not none.
-        tagged_addresses: Some(fields.tagged_addresses.iter().map(address).collect()),
-        tags: (fields.has_empty_tags || !fields.tags.is_empty()).then(|| fields.tags.clone()),
-        weights: Some(record::Weights { passing: fields.weights.0.into(), warning: fields.weights.1.into() }),
-    }
-}
-
-pub fn from_check(check: &Check) -> record::Check {
-    let fields = &check.fields;
-    record::Check {
-        check_id: fields.id.clone(),
-        create_index: check.create_index,
-        definition: settings::to_archived(&fields.definition),
-        modify_index: check.modify_index,
-        name: fields.name.clone(),
-        node: check.node.clone(),
-        notes: fields.notes.clone(),
-        output: fields.output.clone(),
-        service_id: fields.service_id.clone(),
-        service_name: check.service_name.clone(),
-        service_tags: (!check.service_tags.is_empty()).then(|| check.service_tags.clone()),
-        status: fields.status.as_str().to_owned(),
-        kind: fields.kind.clone(),
-    }
-}
-
-pub fn from_key(entry: &KvEntry) -> KeyEntry {
-    KeyEntry {
-        create_index: entry.create_index,
-        flags: entry.flags,
-        key: Key(Bytes::copy_from_slice(entry.key.as_bytes())),
-        lock_index: entry.lock_index,
-        modify_index: entry.modify_index,
-        session: entry.session.map(|session| session.to_string()).unwrap_or_default(),
-        value: (!entry.value.is_empty()).then(|| entry.value.clone()),
-    }
-}
-
-pub fn from_autopilot(entry: &AutopilotEntry) -> record::Autopilot {
-    let fields = &entry.fields;
-    record::Autopilot {
-        cleanup_dead_servers: fields.cleanup_dead_servers,
-        create_index: entry.create_index,
-        disable_upgrade_migration: fields.disable_upgrade_migration,
-        last_contact_threshold: nanos(fields.last_contact_threshold),
-        max_trailing_logs: fields.max_trailing_logs,
-        min_quorum: fields.min_quorum,
-        modify_index: entry.modify_index,
-        redundancy_zone_tag: fields.redundancy_zone_tag.clone(),
-        server_stabilization_time: nanos(fields.server_stabilization_time),
-        upgrade_version_tag: fields.upgrade_version_tag.clone(),
-    }
-}
-
-fn nanos(duration: Duration) -> i64 {
-    i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }

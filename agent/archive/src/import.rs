@@ -3,22 +3,20 @@
 //! [`convert`] runs twice: first to check every record before anything changes, then to send the pieces. Coordinates
 //! and tombstones are left out, because agents measure the former and a restore raises all indexes anyway.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::io::Read;
-use std::time::Duration;
 
-use agent_store::command::{
-    AutopilotFields, CheckFields, CheckStatus, NodeFields, PreparedQueryFields, QueriedService, QueryTemplate,
-    ServiceCheck, ServiceFields, SessionBehavior, SessionFields,
-};
-use agent_store::query::{AutopilotEntry, Check, KvEntry, Node, PreparedQuery, Service, Session};
+use agent_store::query::{AclPolicy, KvEntry, PreparedQuery, Service, Session};
 use agent_store::restore::PieceWriter;
 use bytes::Bytes;
+use shared_api::catalog::Registration;
+use shared_api::encoding::ByteString;
+use shared_api::health::HealthCheck;
+use shared_api::kv::KvPair;
 use uuid::Uuid;
 
-use super::record::{self, KeyEntry, Registration, TableIndex, to_uuid};
-use super::state_file::{Record, StateError, StateReader, kind};
-use super::{access_control, settings};
+use super::access_control;
+use super::state_file::{Record, RecordError, StateError, StateReader, TableIndex, kind};
 
 /// A piece ends with the record that makes it longer than this.
 const PIECE_BYTES: usize = 1 << 20;
@@ -125,35 +123,35 @@ struct Import<'a> {
 }
 
 impl Import<'_> {
-    fn add(&mut self, record: Record, value: &[u8]) -> Result<(), String> {
+    fn add(&mut self, record: Record, value: &[u8]) -> Result<(), RecordError> {
         match record {
             Record::Registration(registration) => self.register(*registration)?,
             Record::Key(entry) => self.add_key(entry, value)?,
             Record::Session(session) => {
-                let session = to_session(session)?;
+                let session = Session::try_from(session)?;
                 self.see(session.create_index, session.modify_index);
                 self.contents.sessions.insert(session.fields.id);
                 self.pieces.session(&session);
             }
             Record::PreparedQuery(query) => {
-                let query = to_prepared_query(*query)?;
+                let query = PreparedQuery::try_from(*query)?;
                 self.see(query.create_index, query.modify_index);
                 self.pieces.prepared_query(&query);
             }
-            Record::Autopilot(autopilot) => self.pieces.autopilot(&to_autopilot(autopilot)),
+            Record::Autopilot(autopilot) => self.pieces.autopilot(&autopilot.into()),
             Record::TableIndex(index)
                 if index.key == access_control::BOOTSTRAP_INDEX && self.contents.access_control > 0 =>
             {
                 self.pieces.acl_indexes(index.value);
             }
             Record::TableIndex(index) if is_used(&index) => {}
-            Record::AclToken(token) if token.is_used() => {
+            Record::AclToken(token) if access_control::is_known_kind(&token) => {
                 let token = access_control::to_token(*token)?;
                 self.see_access_control(token.create_index, token.modify_index);
                 self.pieces.acl_token(&token);
             }
-            Record::AclPolicy(policy) if policy.is_used() => {
-                let policy = access_control::to_policy(policy)?;
+            Record::AclPolicy(policy) if access_control::has_present_syntax(&policy) => {
+                let policy = AclPolicy::try_from(policy)?;
                 self.see_access_control(policy.create_index, policy.modify_index);
                 self.pieces.acl_policy(&policy);
             }
@@ -192,42 +190,35 @@ impl Import<'_> {
         self.pieces.unused(kind, &Bytes::copy_from_slice(value));
     }
 
-    fn add_key(&mut self, entry: KeyEntry, value: &[u8]) -> Result<(), String> {
+    fn add_key(&mut self, entry: KvPair<ByteString>, value: &[u8]) -> Result<(), RecordError> {
         self.see(entry.create_index, entry.modify_index);
-        let Some(mut entry) = to_key(entry)? else {
+        let Some(entry) = entry.into_text() else {
             self.keep(kind::KEY, value);
             return Ok(());
         };
+        let mut entry = KvEntry::try_from(entry)?;
         entry.session = entry.session.filter(|session| self.known.sessions.contains(session));
         self.pieces.key(&entry);
         Ok(())
     }
 
-    fn register(&mut self, registration: Registration) -> Result<(), String> {
-        let Registration { node: name, create_index, modify_index, .. } = registration;
-        self.see(create_index, modify_index);
+    fn register(&mut self, registration: Registration) -> Result<(), RecordError> {
+        self.see(registration.create_index, registration.modify_index);
+        let name = &registration.node;
         if name.is_empty() {
-            return Err("a node has no name".to_owned());
+            return Err(RecordError::UnnamedNode);
         }
         if self.nodes.insert(name.to_lowercase()) {
-            let fields = NodeFields {
-                name: name.clone(),
-                id: registration.id,
-                address: registration.address,
-                datacenter: registration.datacenter,
-                tagged_addresses: registration.tagged_addresses.unwrap_or_default(),
-                meta: registration.node_meta.unwrap_or_default(),
-            };
-            self.pieces.node(&Node { fields, create_index, modify_index });
+            self.pieces.node(&registration.to_node().into());
         }
         if let Some(service) = registration.service {
-            let service = to_service(service, &name)?;
+            let service = Service::from_consul(service, name)?;
             self.see(service.create_index, service.modify_index);
             self.pieces.service(&service);
         }
         for check in registration.check.into_iter().chain(registration.checks.into_iter().flatten()) {
             self.see(check.create_index, check.modify_index);
-            self.pieces.check(&to_check(check, &name));
+            self.pieces.check(&HealthCheck { node: name.clone(), ..check }.into());
         }
         Ok(())
     }
@@ -250,144 +241,4 @@ fn is_used(index: &TableIndex) -> bool {
         "tombstones",
     ];
     names.contains(&&*index.key) || index.key.starts_with("service.") || index.key.starts_with("service_kind.")
-}
-
-fn to_optional_uuid(text: &str, what: &str) -> Result<Option<Uuid>, String> {
-    if text.is_empty() { Ok(None) } else { to_uuid(text, what).map(Some) }
-}
-
-/// A number in a range that Consul does not check everywhere.
-fn to_number<N: TryFrom<i64>>(number: i64, what: &str, of: &str) -> Result<N, String> {
-    N::try_from(number).map_err(|_| format!("the {what} {number} of {of} is out of range: register it again"))
-}
-
-pub fn to_service(service: record::Service, node: &str) -> Result<Service, String> {
-    let of = format!("service {:?} on node {node:?}", service.id);
-    let mut tagged_addresses = BTreeMap::new();
-    for (tag, at) in service.tagged_addresses.unwrap_or_default() {
-        tagged_addresses.insert(tag, (at.address, to_number(at.port, "port", &of)?));
-    }
-    let weights = service.weights.unwrap_or(record::Weights { passing: 1, warning: 1 });
-    let fields = ServiceFields {
-        has_empty_tags: service.tags.as_ref().is_some_and(Vec::is_empty),
-        has_empty_meta: service.meta.as_ref().is_some_and(BTreeMap::is_empty),
-        id: service.id,
-        name: service.service,
-        tags: service.tags.unwrap_or_default(),
-        address: service.address,
-        tagged_addresses,
-        meta: service.meta.unwrap_or_default(),
-        port: to_number(service.port, "port", &of)?,
-        weights: (to_number(weights.passing, "weight", &of)?, to_number(weights.warning, "weight", &of)?),
-        options: service.options,
-        kind: service.kind,
-        proxy: settings::proxy(&service.proxy),
-        connect: settings::connect(&service.connect),
-    };
-    let (create_index, modify_index) = (service.create_index, service.modify_index);
-    Ok(Service { node: node.to_owned(), fields, create_index, modify_index })
-}
-
-pub fn to_check(check: record::Check, node: &str) -> Check {
-    let status = match &*check.status {
-        "passing" => CheckStatus::Passing,
-        "warning" => CheckStatus::Warning,
-        _ => CheckStatus::Critical,
-    };
-    let fields = CheckFields {
-        id: check.check_id,
-        name: check.name,
-        status,
-        notes: check.notes,
-        output: check.output,
-        service_id: check.service_id,
-        kind: check.kind.replace('\0', ""),
-        definition: settings::check_definition(&check.definition),
-    };
-    Check {
-        node: node.to_owned(),
-        fields,
-        service_name: check.service_name,
-        service_tags: check.service_tags.unwrap_or_default(),
-        create_index: check.create_index,
-        modify_index: check.modify_index,
-    }
-}
-
-/// None: the name of the key is not UTF-8.
-pub fn to_key(entry: KeyEntry) -> Result<Option<KvEntry>, String> {
-    let Ok(key) = String::from_utf8(entry.key.0.into()) else { return Ok(None) };
-    Ok(Some(KvEntry {
-        key,
-        value: entry.value.unwrap_or_default(),
-        flags: entry.flags,
-        lock_index: entry.lock_index,
-        create_index: entry.create_index,
-        modify_index: entry.modify_index,
-        session: to_optional_uuid(&entry.session, "session")?,
-    }))
-}
-
-pub fn to_session(session: shared_api::session::Session) -> Result<Session, String> {
-    let check = |check: shared_api::session::ServiceCheck| ServiceCheck { id: check.id, namespace: check.namespace };
-    let fields = SessionFields {
-        id: to_uuid(&session.id, "session")?,
-        name: session.name,
-        node: session.node,
-        lock_delay: to_duration(session.lock_delay),
-        behavior: if session.behavior == "delete" { SessionBehavior::Delete } else { SessionBehavior::Release },
-        ttl: session.ttl,
-        node_checks: session.node_checks,
-        service_checks: session.service_checks.map(|checks| checks.into_iter().map(check).collect()),
-        checks: Some(session.checks).filter(|checks| !checks.is_empty()),
-    };
-    Ok(Session { fields, create_index: session.create_index, modify_index: session.modify_index })
-}
-
-pub fn to_prepared_query(query: shared_api::prepared_query::PreparedQuery) -> Result<PreparedQuery, String> {
-    let (template, service) = (query.template, query.service);
-    let fields = PreparedQueryFields {
-        id: to_uuid(&query.id, "prepared query")?,
-        name: query.name,
-        session: to_optional_uuid(&query.session, "session")?,
-        token: query.token,
-        template: QueryTemplate {
-            kind: template.kind,
-            regexp: template.regexp,
-            remove_empty_tags: template.remove_empty_tags,
-        },
-        service: QueriedService {
-            service: service.service,
-            nearest_n: service.failover.nearest_n,
-            datacenters: service.failover.datacenters,
-            only_passing: service.only_passing,
-            ignore_check_ids: service.ignore_check_ids,
-            near: service.near,
-            tags: service.tags,
-            node_meta: service.node_meta,
-            service_meta: service.service_meta,
-            connect: service.connect,
-        },
-        dns_ttl: query.dns.ttl,
-    };
-    Ok(PreparedQuery { fields, create_index: query.create_index, modify_index: query.modify_index })
-}
-
-pub fn to_autopilot(autopilot: record::Autopilot) -> AutopilotEntry {
-    let fields = AutopilotFields {
-        cleanup_dead_servers: autopilot.cleanup_dead_servers,
-        last_contact_threshold: to_duration(autopilot.last_contact_threshold),
-        max_trailing_logs: autopilot.max_trailing_logs,
-        min_quorum: autopilot.min_quorum,
-        server_stabilization_time: to_duration(autopilot.server_stabilization_time),
-        redundancy_zone_tag: autopilot.redundancy_zone_tag,
-        disable_upgrade_migration: autopilot.disable_upgrade_migration,
-        upgrade_version_tag: autopilot.upgrade_version_tag,
-    };
-    AutopilotEntry { fields, create_index: autopilot.create_index, modify_index: autopilot.modify_index }
-}
-
-/// Nanoseconds as Go has them.
-fn to_duration(nanos: i64) -> Duration {
-    Duration::from_nanos(u64::try_from(nanos).unwrap_or(0))
 }

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use agent_store::command::{self, AclCommand, Command, KvCommand, Outcome, RestoreCommand};
 use agent_store::restore::PieceWriter;
 use agent_store::{Store, Topic};
+use shared_api::acl::Token;
+use shared_api::catalog::Registration;
+use shared_api::encoding::Time;
 use shared_api::registration::UNREGISTERED_META;
 use shared_time::WallTime;
 use uuid::Uuid;
 
-use super::record::{AclToken, Registration};
 use super::state_file::{Record, StateReader, kind};
 use super::tests::{GENUINE, STATE_BYTES_MAX, records};
 use super::{Contents, Export, Metadata, adoption, convert, read, write};
@@ -76,24 +78,20 @@ fn comparable(record: &Record) -> Option<String> {
             let mut text =
                 format!("{} {:?} {:?}", registration.node, registration.node_meta, registration.tagged_addresses);
             if let Some(service) = service {
-                let proxy = super::settings::proxy(&service.proxy);
+                let proxy = &service.proxy.0;
                 text += &format!(" {} {:?} {:?} {} {proxy}", service.id, service.tags, service.meta, service.port);
             }
             if let Some(check) = check {
-                let definition = super::settings::check_definition(&check.definition);
+                let definition = &check.definition.0;
                 text += &format!(" {} {} {} {definition}", check.check_id, check.status, check.service_name);
             }
             Some(text)
         }
         // Consul has nanoseconds, and a type for the old API that is part of the hash.
         Record::AclToken(token) => {
-            let token = AclToken {
-                create_time: bytes::Bytes::new(),
-                hash: bytes::Bytes::new(),
-                kind: String::new(),
-                ..(**token).clone()
-            };
-            Some(format!("{token:?}"))
+            let token =
+                Token { create_time: Time::default(), hash: String::new(), kind: String::new(), ..(**token).clone() };
+            Some(serde_json::json!(token).to_string())
         }
         Record::Tombstone(_) | Record::TableIndex(_) | Record::Other(29, _) => None,
         other => Some(format!("{other:?}")),

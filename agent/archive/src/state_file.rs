@@ -5,13 +5,17 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 
+use agent_store::InvalidRecord;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use shared_api::acl::{Policy, Role, Token};
+use shared_api::catalog::Registration;
+use shared_api::encoding::ByteString;
+use shared_api::kv::KvPair;
+use shared_api::operator::AutopilotConfiguration;
 use shared_api::prepared_query::PreparedQuery;
 use shared_api::session::Session;
-
-use super::record::{AclPolicy, AclRole, AclToken, Autopilot, KeyEntry, Registration, TableIndex};
 
 /// The length of a record, which has one value of a key at most.
 const RECORD_BYTES_MAX: usize = 64 << 20;
@@ -44,26 +48,47 @@ pub(super) mod kind {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
     Registration(Box<Registration>),
-    Key(KeyEntry),
+    Key(KvPair<ByteString>),
     Session(Session),
-    Tombstone(KeyEntry),
+    /// Of a deleted key. Only key and modify index are set.
+    Tombstone(KvPair<ByteString>),
     PreparedQuery(Box<PreparedQuery>),
-    Autopilot(Autopilot),
+    Autopilot(AutopilotConfiguration),
     TableIndex(TableIndex),
-    AclToken(Box<AclToken>),
-    AclPolicy(AclPolicy),
-    AclRole(AclRole),
+    AclToken(Box<Token>),
+    AclPolicy(Policy),
+    AclRole(Role),
     /// A record of a kind that this version does not use, with its encoded value.
     Other(u8, Bytes),
+}
+
+/// The last index at which a table changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TableIndex {
+    pub key: String,
+    pub value: u64,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RecordError {
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    #[error(transparent)]
+    Decode(#[from] rmp_serde::decode::Error),
+    #[error(transparent)]
+    Invalid(#[from] InvalidRecord),
+    #[error("a node has no name")]
+    UnnamedNode,
 }
 
 /// The state is no valid one. The text names the record.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
     #[error("record {number} (kind {kind}): {reason}")]
-    Record { number: u64, kind: u8, reason: String },
+    Record { number: u64, kind: u8, reason: RecordError },
     #[error("its first value: {0}")]
-    Header(String),
+    Header(RecordError),
     /// The receiver of the state does not want the rest.
     #[error("the restore was cancelled")]
     Cancelled,
@@ -88,7 +113,7 @@ impl<R: Read> StateReader<R> {
     pub fn new(input: R) -> Result<Self, StateError> {
         let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
         let mut value = Vec::new();
-        read_value(&mut input, &mut value).map_err(|error| StateError::Header(error.to_string()))?;
+        read_value(&mut input, &mut value).map_err(|error| StateError::Header(error.into()))?;
         let header: Header = decode(&value).map_err(StateError::Header)?;
         Ok(Self { input, last_index: header.last_index, number: 0, kind: 0, value })
     }
@@ -104,24 +129,24 @@ impl<R: Read> StateReader<R> {
     }
 
     /// An error about the last record.
-    pub fn error(&self, reason: String) -> StateError {
-        StateError::Record { number: self.number, kind: self.kind, reason }
+    pub fn error(&self, reason: impl Into<RecordError>) -> StateError {
+        StateError::Record { number: self.number, kind: self.kind, reason: reason.into() }
     }
 
     /// Reads the next record. None at the end.
     pub fn next_record(&mut self) -> Result<Option<Record>, StateError> {
         let mut kind = Vec::new();
         self.number += 1;
-        self.input.by_ref().take(1).read_to_end(&mut kind).map_err(|failure| self.error(failure.to_string()))?;
+        self.input.by_ref().take(1).read_to_end(&mut kind).map_err(|failure| self.error(failure))?;
         let Some(kind) = kind.first() else { return Ok(None) };
         self.kind = *kind;
         self.value.clear();
-        read_value(&mut self.input, &mut self.value).map_err(|failure| self.error(failure.to_string()))?;
+        read_value(&mut self.input, &mut self.value).map_err(|failure| self.error(failure))?;
         decode_record(self.kind, &self.value).map(Some).map_err(|reason| self.error(reason))
     }
 }
 
-pub(super) fn decode_record(kind: u8, value: &[u8]) -> Result<Record, String> {
+pub(super) fn decode_record(kind: u8, value: &[u8]) -> Result<Record, RecordError> {
     Ok(match kind {
         kind::REGISTRATION => Record::Registration(decode(value)?),
         kind::KEY => Record::Key(decode(value)?),
@@ -137,8 +162,8 @@ pub(super) fn decode_record(kind: u8, value: &[u8]) -> Result<Record, String> {
     })
 }
 
-fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
-    rmp_serde::from_slice(value).map_err(|error| error.to_string())
+fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, RecordError> {
+    Ok(rmp_serde::from_slice(value)?)
 }
 
 /// Appends the bytes of one value to `out`. Memory grows as bytes arrive, so that a forged length allocates nothing.

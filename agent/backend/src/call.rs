@@ -9,6 +9,7 @@ use agent_runtime::clock;
 use agent_store::command::{Command, Outcome};
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use shared_time::Moment;
 use tokio::time::timeout;
 
@@ -38,7 +39,7 @@ impl Backend {
         options: ReadOptions,
         shared: Option<&Arc<dyn SharedWatch>>,
     ) -> Result<Reply<LazyAnswer<C>>, Error> {
-        self.execute(Origin::Client, Reading { call, options, shared }).await
+        C::execute(self, Origin::Client, Reading { call, options, shared }).await
     }
 
     /// Writes, and returns the reply. Waits up to `rpc_hold_timeout` for a leader.
@@ -86,11 +87,16 @@ impl Backend {
         call: C,
         options: ReadOptions,
     ) -> Result<Reply<C::Reply>, Error> {
-        Ok(self.execute(origin, Reading { call: &call, options, shared: None }).await?.map(LazyAnswer::evaluate))
+        Ok(C::execute(self, origin, Reading { call: &call, options, shared: None }).await?.map(LazyAnswer::evaluate))
     }
 
     pub(crate) async fn send<T: Expected<Response>>(&self, request: Request) -> Result<T, Error> {
-        T::take(self.execute(Origin::Client, request).await?)
+        T::take(self.request(Origin::Client, request).await?)
+    }
+
+    /// Boxed for the same reason as a [`Call`].
+    fn request(&self, origin: Origin, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
+        self.execute(origin, request).boxed()
     }
 
     /// Executes the request of another agent.
@@ -106,7 +112,7 @@ impl Backend {
                 let options = wire::options(consistency, min_index, wait_ms);
                 released::Reader { backend: self, origin, options }.answer(query)
             }
-            request => Box::pin(async move { self.execute(origin, request).await }),
+            request => Box::pin(async move { self.request(origin, request).await }),
         };
         responding.await
     }
@@ -126,7 +132,7 @@ impl Backend {
     }
 
     /// Executes a request here or on another server, and retries until it succeeds or no retry is safe.
-    async fn execute<E: Exchange>(&self, origin: Origin, mut exchange: E) -> Result<E::Output, Error> {
+    pub(crate) async fn execute<E: Exchange>(&self, origin: Origin, mut exchange: E) -> Result<E::Output, Error> {
         self.check_path()?;
         let kind = exchange.kind();
         if self.local.is_none() && self.servers.count() == 0 {

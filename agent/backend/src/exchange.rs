@@ -47,7 +47,7 @@ pub(crate) trait Exchange: Send + Sync {
 }
 
 /// A call with the options of its caller.
-pub(crate) struct Reading<'a, C> {
+pub struct Reading<'a, C> {
     pub(crate) call: &'a C,
     pub(crate) options: ReadOptions,
     pub(crate) shared: Option<&'a Arc<dyn SharedWatch>>,

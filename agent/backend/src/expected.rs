@@ -7,12 +7,13 @@ use agent_store::command::{AclOutcome, Outcome, TxnOutcome};
 use agent_store::query::{AclPolicy, AclRoleRow, AclTokenRow, Session};
 use bytes::Bytes;
 use shared_api::operator::OperatorHealth;
+use uuid::Uuid;
 
 use crate::calls::Read;
 use crate::query_execution::ExecutedQuery;
 use crate::snapshot::OpenedSnapshot;
 use crate::wire::{self, Response};
-use crate::writes::Bootstrapped;
+use crate::writes::acl::{AlreadyBootstrapped, Bootstrapped};
 use crate::{Error, RaftPeers, Reply, released};
 
 /// A reply that one variant of the wire's enum `W` carries.
@@ -65,6 +66,7 @@ expected!(Response {
 
 expected!(Outcome {
     Option<bool> { Outcome::Done => Ok(None), Outcome::Cas(is_met) => Ok(Some(is_met)) }
+    Option<Uuid> { Outcome::Done => Ok(None), Outcome::Created(id) => Ok(Some(id)) }
     TxnOutcome { Outcome::Txn(outcome) => Ok(*outcome) }
     AclTokenRow { Outcome::Acl(outcome) => Self::take(*outcome) }
     Arc<AclPolicy> { Outcome::Acl(outcome) => Self::take(*outcome) }
@@ -78,7 +80,7 @@ expected!(AclOutcome {
     AclRoleRow { AclOutcome::Role(role) => Ok(role) }
     Bootstrapped {
         AclOutcome::Token(token) => Ok(Ok(token)),
-        AclOutcome::Bootstrapped { reset_index } => Ok(Err(crate::writes::AlreadyBootstrapped { reset_index })),
+        AclOutcome::Bootstrapped { reset_index } => Ok(Err(AlreadyBootstrapped { reset_index })),
     }
 });
 

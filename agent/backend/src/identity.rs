@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use agent_acl::{Authorizer, DefaultPolicy};
 use agent_store::Store;
-use agent_store::command::{PreparedQueryFields, QueriedService, Secret};
+use agent_store::command::{PreparedQueryFields, Secret};
 use futures_util::FutureExt;
+use shared_api::prepared_query::ServiceQuery;
 use tokio::sync::watch;
 
 use super::access_control::AccessControl;
@@ -63,7 +64,7 @@ pub(super) enum Grant {
     /// The rows that the token may read. A prepared query lends its token only for the instances of its `selection`.
     Part {
         token: Arc<Authorizer>,
-        selection: Option<Box<QueriedService>>,
+        selection: Option<Box<ServiceQuery>>,
     },
 }
 

@@ -29,7 +29,6 @@ use uuid::Uuid;
 
 use super::authorization::{self, Decision};
 use super::calls::Read;
-use super::calls::txn::readable_results;
 use super::exchange::Reading;
 use super::identity::{Grant, Permissions};
 use super::incoming::MethodError;
@@ -43,7 +42,7 @@ use super::watches::WAITING_MAX;
 use super::wire::{Request, Response};
 use super::{
     Consistency, Error, JITTER_FRACTION, LazyAnswer, Options, Peer, PeerSelector, RaftPeers, Reply, SharedWatch,
-    Status, Watches, compatibility, session_ttl,
+    Status, Watches, compatibility, session_ttl, writes,
 };
 
 /// Consul gives an append 30 seconds. Later its outcome is unknown here.
@@ -139,8 +138,8 @@ impl LocalServer {
                     _ => self.write(command.clone()).boxed().await?,
                 };
                 Ok(match (written, authorizer) {
-                    (Response::Written { index, outcome: Outcome::Txn(outcome) }, Some(token)) => {
-                        Response::Written { index, outcome: Outcome::Txn(Box::new(readable_results(*outcome, token))) }
+                    (Response::Written { index, outcome }, Some(token)) => {
+                        Response::Written { index, outcome: writes::change(command).filter(outcome, token) }
                     }
                     (written, _) => written,
                 })

@@ -27,7 +27,7 @@ pub(super) enum RequestKind {
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
+pub enum Origin {
     /// This agent itself, or a client agent.
     Client,
     /// A server that took this one for the leader. Such a request is not forwarded again.

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use shared_api::kv::KvPair;
 use shared_client::blocking::Watch;
 use shared_client::{Client, Error, Request};
@@ -103,11 +101,6 @@ pub(super) async fn is_done(request: Request<'_>) -> Result<bool, Error> {
 /// Whether the agent may answer the same request later.
 pub(super) fn is_temporary(error: &Error) -> bool {
     error.failure().is_some() || error.status().is_some_and(|status| status >= 500)
-}
-
-/// The decoded value of an entry.
-pub(super) fn value(entry: &KvPair) -> Vec<u8> {
-    entry.value.as_ref().and_then(|value| STANDARD.decode(value).ok()).unwrap_or_default()
 }
 
 /// Appends a name to a prefix. Empty segments are left out.

@@ -4,24 +4,24 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use agent_acl::{Access, Resource};
-use agent_archive::catalog_rows::Instance;
-use agent_archive::{record, to_prepared_query, to_session};
 use agent_backend::calls::catalog::{NodeDump, NodeInfo};
 use agent_backend::calls::session::SessionGet;
-use agent_backend::id::{self, InvalidId};
 use agent_backend::incoming::{Answered, Incoming, Meta, MethodError, Source};
-use agent_backend::{ReadOptions, topology};
+use agent_backend::{ReadOptions, id, topology};
 use agent_definitions::{catalog, txn};
 use agent_filter::INSTANCE;
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_rpc::msgpack::{EMPTY, Json, encode};
 use agent_store::command::{Command, PreparedQueryCommand, SessionCommand, TxnOp, TxnRead};
-use agent_store::query::{Check, InstanceHealth, NodeHealth};
+use agent_store::query::{Check, InstanceHealth, NodeHealth, Session};
 use agent_user_events::payload::serf_name;
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use shared_api::coordinate::Coordinate;
-use shared_api::prepared_query::PreparedQuery as ConsulQuery;
+use shared_api::encoding::ByteString;
+use shared_api::health::ServiceEntry;
+use shared_api::kv::KvPair;
+use shared_api::prepared_query::{PreparedQuery as ConsulQuery, QueryDns};
 use shared_api::session::Session as ConsulSession;
 use shared_go::unmarshal::Fields;
 use uuid::Uuid;
@@ -56,7 +56,7 @@ pub(super) async fn deregister(_: &Context, mut incoming: Incoming) -> Answered 
 pub(super) async fn service_dump(_: &Context, incoming: Incoming) -> Answered {
     let filter = incoming.filter(&INSTANCE)?;
     let (meta, nodes) = incoming.read(NodeDump).await?;
-    Ok(meta.with("Nodes", &filter.select(nodes.iter().flat_map(instances).map(|found| Instance::new(&found)))))
+    Ok(meta.with("Nodes", &filter.select(nodes.iter().flat_map(instances).map(|found| ServiceEntry::from(&found)))))
 }
 
 /// The instances on a node, each with its own checks and those of the node.
@@ -76,7 +76,7 @@ fn instances(of: &NodeHealth) -> impl Iterator<Item = InstanceHealth> + '_ {
 #[serde(rename_all = "PascalCase", default)]
 struct KeyWrite {
     op: String,
-    dir_ent: record::KeyEntry,
+    dir_ent: KvPair<ByteString>,
 }
 
 pub(super) async fn write_key(_: &Context, mut incoming: Incoming) -> Answered {
@@ -114,18 +114,13 @@ pub(super) async fn write_session(_: &Context, mut incoming: Incoming) -> Answer
             }
             session.id = Uuid::new_v4().to_string();
             let id = session.id.clone();
-            write(
-                &incoming.backend,
-                Command::Session(SessionCommand::Create(Box::new(
-                    to_session(session).map_err(MethodError::rejected)?.fields,
-                ))),
-            )
-            .await?;
+            let fields = Session::try_from(session).map_err(MethodError::rejected)?.fields;
+            apply(&incoming.backend, SessionCommand::Create(Box::new(fields))).await?;
             Ok(encode(&id))
         }
         "destroy" => {
             let id = id::parse(&session.id, "session")?;
-            write(&incoming.backend, Command::Session(SessionCommand::Destroy { id })).await?;
+            apply(&incoming.backend, SessionCommand::Destroy { id }).await?;
             Ok(encode(""))
         }
         _ => Err(MethodError::Rejected(format!("Invalid session operation {op:?}"))),
@@ -161,21 +156,13 @@ pub(super) async fn write_prepared_query(_: &Context, mut incoming: Incoming) ->
     let command = match &*op {
         "delete" => PreparedQueryCommand::Delete { id: uuid },
         "create" | "update" => {
-            let session = std::mem::take(&mut query.session);
-            let mut fields = Box::new(to_prepared_query(query).map_err(MethodError::rejected)?.fields);
-            // A session that cannot exist, until the query itself is found to be valid.
-            fields.session = (!session.is_empty()).then(Uuid::nil);
-            agent_prepared_query::authorize_template(&incoming.backend, &fields).await?;
-            agent_prepared_query::validate(&fields).map_err(MethodError::rejected)?;
-            if !session.is_empty() {
-                let invalid = |error: InvalidId| format!("invalid session: index error: {}", error.fault);
-                fields.session = Some(id::parse(&session, "session").map_err(invalid).map_err(MethodError::Rejected)?);
-            }
+            let fields = agent_prepared_query::define(&incoming.backend, uuid, query).await?;
+            let fields = Box::new(fields.map_err(MethodError::rejected)?);
             if op == "create" { PreparedQueryCommand::Create(fields) } else { PreparedQueryCommand::Update(fields) }
         }
         _ => return Err(MethodError::Rejected(format!("Unknown prepared query operation: {op}"))),
     };
-    write(&incoming.backend, Command::PreparedQuery(command)).await?;
+    apply(&incoming.backend, command).await?;
     Ok(encode(&id))
 }
 
@@ -190,12 +177,6 @@ struct QueryExecution {
     connect: bool,
     /// The agent that asks.
     agent: Source,
-}
-
-#[derive(Serialize)]
-struct Dns<'a> {
-    #[serde(rename = "TTL")]
-    ttl: &'a str,
 }
 
 fn queries(context: &Context, incoming: &Incoming, agent: Source) -> PreparedQueries {
@@ -229,10 +210,10 @@ pub(super) async fn execute(context: &Context, mut incoming: Incoming) -> Answer
     let executed = queries(context, &incoming, agent).execute(execution).await.map_err(failed)?;
     let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
     let limit = if connect { 0 } else { limit };
-    let nodes: Vec<_> = executed.instances.iter().take(limit).map(Instance::new).collect();
+    let nodes: Vec<_> = executed.instances.iter().take(limit).map(ServiceEntry::from).collect();
     let fields = &executed.query.fields;
     let answer = meta(&executed).write().field("Service", &fields.service.service).field("Nodes", &nodes);
-    let answer = answer.field("DNS", &Dns { ttl: &fields.dns_ttl });
+    let answer = answer.field("DNS", &QueryDns { ttl: fields.dns_ttl.clone() });
     Ok(answer.field("Datacenter", &context.datacenter).field("Failovers", &0).finish())
 }
 

@@ -1,15 +1,14 @@
 //! The methods of `Status` and `Operator`: the Raft configuration and autopilot.
 
 use agent_acl::{Access, Scope};
-use agent_archive::{from_micros, record, to_autopilot};
 use agent_backend::incoming::{Answered, Incoming};
 use agent_backend::{Consistency, Error, PeerSelector};
-use agent_rpc::msgpack::{EMPTY, StructWriter, encode};
+use agent_rpc::msgpack::{EMPTY, encode};
 use agent_store::command::AutopilotCommand;
-use bytes::Bytes;
-use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
-use shared_api::operator::{OperatorHealth, RaftConfiguration, ServerHealth};
+use agent_store::query::AutopilotEntry;
+use serde::Deserialize;
+use shared_api::operator::{AutopilotConfiguration, RaftConfiguration};
+use shared_api::server_health::RpcHealth;
 
 use super::Context;
 use super::request::apply;
@@ -22,7 +21,7 @@ struct Arguments {
     #[serde(rename = "ID")]
     id: String,
     #[serde(rename = "Config")]
-    config: record::Autopilot,
+    config: AutopilotConfiguration,
     /// Whether the index of `config` is a condition.
     #[serde(rename = "CAS")]
     cas: bool,
@@ -60,64 +59,12 @@ pub(super) async fn remove_peer_by_id(_: &Context, mut incoming: Incoming) -> An
 
 pub(super) async fn set_autopilot(_: &Context, mut incoming: Incoming) -> Answered {
     let Arguments { config, cas, .. } = incoming.take_arguments()?;
-    let index = config.modify_index;
-    let fields = to_autopilot(config).fields;
+    let AutopilotEntry { fields, modify_index: index, .. } = config.into();
     let command = if cas { AutopilotCommand::Cas { fields, index } } else { AutopilotCommand::Set { fields } };
     // Consul: only the outcome of a condition counts.
     Ok(encode(&apply(&incoming.backend, command).await?.unwrap_or(false)))
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Server {
-    address: String,
-    healthy: bool,
-    #[serde(rename = "ID")]
-    id: String,
-    /// Nanoseconds.
-    last_contact: i64,
-    last_index: u64,
-    last_term: u64,
-    leader: bool,
-    name: String,
-    /// The number of serf's status.
-    serf_status: u8,
-    stable_since: Bytes,
-    version: String,
-    voter: bool,
-}
-
-impl From<ServerHealth> for Server {
-    fn from(server: ServerHealth) -> Self {
-        let last_contact = shared_go::duration::parse(&server.last_contact).ok();
-        let stable_since = server.stable_since.parse::<Timestamp>().map_or(0, Timestamp::as_microsecond);
-        Self {
-            address: server.address,
-            healthy: server.healthy,
-            id: server.id,
-            // Consul: below zero for a server that does not answer.
-            last_contact: last_contact.and_then(|contact| i64::try_from(contact.as_nanos()).ok()).unwrap_or(-1),
-            last_index: server.last_index,
-            last_term: server.last_term,
-            leader: server.leader,
-            name: server.name,
-            serf_status: match &*server.serf_status {
-                "alive" => 1,
-                "leaving" => 2,
-                "left" => 3,
-                "failed" => 4,
-                _ => 0,
-            },
-            stable_since: from_micros(stable_since),
-            version: server.version,
-            voter: server.voter,
-        }
-    }
-}
-
 pub(super) async fn server_health(_: &Context, incoming: Incoming) -> Answered {
-    let OperatorHealth { healthy, failure_tolerance, servers } = incoming.backend.health().await?;
-    let servers: Vec<_> = servers.into_iter().map(Server::from).collect();
-    let out = StructWriter::default().field("Healthy", &healthy).field("FailureTolerance", &failure_tolerance);
-    Ok(out.field("Servers", &servers).finish())
+    Ok(encode(&RpcHealth::from(incoming.backend.health().await?)))
 }

@@ -5,6 +5,7 @@ use agent_backend::calls::prepared_query::QueryResolve;
 use agent_backend::calls::txn::ReadOnlyTxn;
 use agent_backend::calls::{self, Read};
 use agent_backend::incoming::{Answered, Incoming, MethodError};
+use agent_backend::writes;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
@@ -28,42 +29,42 @@ static GLOBAL: &[(&str, Handler)] = methods![
 static METHODS: &[(&str, Handler)] = methods![
     "ACL.AuthMethodList"                 => |_, incoming| access_control::none(incoming, "AuthMethods"),
     "ACL.BindingRuleList"                => |_, incoming| access_control::none(incoming, "BindingRules"),
-    "ACL.BootstrapTokens"                => access_control::bootstrap,
+    writes::acl::BOOTSTRAP               => access_control::bootstrap,
     "ACL.GetPolicy"                      => legacy_policy::get_policy,
-    "ACL.PolicyDelete"                   => access_control::delete_policy,
+    writes::acl::DELETE_POLICY           => access_control::delete_policy,
     "ACL.PolicyResolve"                  => access_control::resolve_policies,
-    "ACL.PolicySet"                      => access_control::set_policy,
+    writes::acl::SET_POLICY              => access_control::set_policy,
     // Nothing is replicated: all fields are zero.
     "ACL.ReplicationStatus"              => methods::nothing,
-    "ACL.RoleDelete"                     => access_control::delete_role,
+    writes::acl::DELETE_ROLE             => access_control::delete_role,
     "ACL.RoleResolve"                    => access_control::resolve_roles,
-    "ACL.RoleSet"                        => access_control::set_role,
+    writes::acl::SET_ROLE                => access_control::set_role,
     "ACL.TokenClone"                     => access_control::clone_token,
-    "ACL.TokenDelete"                    => access_control::delete_token,
-    "ACL.TokenSet"                       => access_control::set_token,
-    "Catalog.Deregister"                 => methods::deregister,
+    writes::acl::DELETE_TOKEN            => access_control::delete_token,
+    writes::acl::SET_TOKEN               => access_control::set_token,
+    writes::catalog::DEREGISTER          => methods::deregister,
     "Catalog.NodeServiceList"            => |_, incoming| CatalogNode::serve_list(incoming),
-    "Catalog.Register"                   => methods::register,
+    writes::catalog::REGISTER            => methods::register,
     "ConfigEntry.ResolveServiceConfig"   => methods::resolve_service_config,
     "Coordinate.ListNodes"               => |context, incoming| methods::coordinates(context, incoming, None),
     "Coordinate.Node"                    => methods::node_coordinates,
     "Coordinate.Update"                  => methods::update_coordinate,
     "Internal.EventFire"                 => methods::fire_event,
     "Internal.ServiceDump"               => methods::service_dump,
-    "KVS.Apply"                          => methods::write_key,
-    "Operator.AutopilotSetConfiguration" => operator::set_autopilot,
+    writes::kv::APPLY                    => methods::write_key,
+    writes::operator::SET_AUTOPILOT      => operator::set_autopilot,
     "Operator.RaftGetConfiguration"      => operator::raft_configuration,
     "Operator.RaftRemovePeerByAddress"   => operator::remove_peer_by_address,
     "Operator.RaftRemovePeerByID"        => operator::remove_peer_by_id,
     "Operator.ServerHealth"              => operator::server_health,
-    "PreparedQuery.Apply"                => methods::write_prepared_query,
+    writes::prepared_query::APPLY        => methods::write_prepared_query,
     "PreparedQuery.Execute"              => methods::execute,
     QueryResolve::METHOD                 => methods::explain,
-    "Session.Apply"                      => methods::write_session,
+    writes::session::APPLY               => methods::write_session,
     "Session.Renew"                      => methods::renew_session,
     "Status.Leader"                      => operator::leader,
     "Status.Peers"                       => operator::peers,
-    "Txn.Apply"                          => transaction::write,
+    writes::txn::APPLY                   => transaction::write,
     ReadOnlyTxn::METHOD                  => transaction::read,
 ];
 

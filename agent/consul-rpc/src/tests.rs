@@ -255,6 +255,8 @@ async fn what_a_client_registered_comes_back_exactly() {
             let is_same = match (value, &found[name]) {
                 // The zero values of a proxy may be missing.
                 (Value::Object(given), found) if name == "Proxy" => given.iter().all(|(name, of)| found[name] == *of),
+                // Go reads a missing text as an empty one.
+                (Value::String(given), Value::Null) => given.is_empty(),
                 (value, found) => value == found,
             };
             assert!(is_same, "{name}: {value} and {}", found[name]);

@@ -1,17 +1,17 @@
 //! Transactions: `Txn.Apply`, and `Txn.Read` for those that change nothing.
 
-use agent_archive::{from_check, from_key, from_service, record};
 use agent_backend::calls::txn::ReadOnlyTxn;
 use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
-use agent_backend::writes::Txn;
+use agent_backend::writes::txn::Txn;
 use agent_definitions::txn;
 use agent_rpc::msgpack::{Json, StructWriter};
-use agent_store::command::{TxnOp, TxnOutcome, TxnRead, TxnResult};
+use agent_store::command::{TxnOp, TxnOutcome, TxnRead};
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Value, json};
-use shared_api::catalog::Node;
-use shared_api::txn::TxnError;
+use shared_api::encoding::ByteString;
+use shared_api::kv::KvPair;
+use shared_api::txn::{TxnError, TxnResult};
 use shared_go::unmarshal::Fields;
 
 use super::Context;
@@ -38,37 +38,14 @@ struct Operation {
 #[serde(rename_all = "PascalCase", default)]
 struct KeyOperation {
     verb: String,
-    dir_ent: record::KeyEntry,
-}
-
-#[derive(Default, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct OperationResult {
-    #[serde(rename = "KV")]
-    kv: Option<record::KeyEntry>,
-    node: Option<Node>,
-    service: Option<record::Service>,
-    check: Option<record::Check>,
-}
-
-impl OperationResult {
-    fn new(result: &TxnResult) -> Self {
-        match result {
-            TxnResult::Kv(entry) => Self { kv: Some(from_key(entry)), ..Self::default() },
-            TxnResult::Node(node) => Self { node: Some(Node::from(&**node)), ..Self::default() },
-            TxnResult::Service(service) => Self { service: Some(from_service(service)), ..Self::default() },
-            TxnResult::Check(check) => Self { check: Some(from_check(check)), ..Self::default() },
-        }
-    }
+    dir_ent: KvPair<ByteString>,
 }
 
 /// The fields of a key as HTTP requests name them, and its value.
-pub(super) fn key_fields(verb: &str, entry: record::KeyEntry) -> Result<(Value, Bytes), MethodError> {
-    let key =
-        std::str::from_utf8(&entry.key.0).map_err(|_| MethodError::rejected("the name of a key must be UTF-8"))?;
-    let (flags, index, session) = (entry.flags, entry.modify_index, &entry.session);
-    let fields = json!({"Verb": verb, "Key": key, "Flags": flags, "Index": index, "Session": session});
-    Ok((fields, entry.value.unwrap_or_default()))
+pub(super) fn key_fields(verb: &str, entry: KvPair<ByteString>) -> Result<(Value, Bytes), MethodError> {
+    let entry = entry.into_text().ok_or_else(|| MethodError::rejected("the name of a key must be UTF-8"))?;
+    let (key, flags, index, session) = (entry.key, entry.flags, entry.modify_index, entry.session.unwrap_or_default());
+    Ok((json!({"Verb": verb, "Key": key, "Flags": flags, "Index": index, "Session": session}), entry.value))
 }
 
 /// The operations, or the errors that prevent all of them.
@@ -92,7 +69,7 @@ fn parse(context: &Context, incoming: &mut Incoming) -> Result<Result<Vec<TxnOp>
     Ok(if parsed.errors.is_empty() { Ok(parsed.operations) } else { Err(parsed.errors) })
 }
 
-fn finish(out: StructWriter, outcome: Result<Vec<OperationResult>, Vec<TxnError>>) -> Vec<u8> {
+fn finish(out: StructWriter, outcome: Result<Vec<TxnResult>, Vec<TxnError>>) -> Vec<u8> {
     let (results, errors) = match outcome {
         Ok(results) => (Some(results), None),
         Err(errors) => (None, Some(errors)),
@@ -100,12 +77,10 @@ fn finish(out: StructWriter, outcome: Result<Vec<OperationResult>, Vec<TxnError>
     out.field("Results", &results).field("Errors", &errors).finish()
 }
 
-fn convert(outcome: TxnOutcome) -> Result<Vec<OperationResult>, Vec<TxnError>> {
+fn convert(outcome: TxnOutcome) -> Result<Vec<TxnResult>, Vec<TxnError>> {
     match outcome {
-        Ok(results) => Ok(results.iter().map(OperationResult::new).collect()),
-        Err(errors) => {
-            Err(errors.into_iter().map(|error| TxnError { op_index: error.op as usize, what: error.what }).collect())
-        }
+        Ok(results) => Ok(results.iter().map(TxnResult::from).collect()),
+        Err(errors) => Err(errors.into_iter().map(TxnError::from).collect()),
     }
 }
 

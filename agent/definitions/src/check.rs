@@ -1,8 +1,8 @@
 //! Check definitions of catalog registrations. They are stored in Consul's normal form for external monitors, and never
 //! executed. Called by `catalog_register`.
 
-use agent_archive::normal_form;
 use serde_json::{Map, Value};
+use shared_api::normal_form;
 use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, TEXT_LIST_MAP, field};
 
 pub(super) static DEFINITION: Struct = Struct {

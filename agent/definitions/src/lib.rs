@@ -3,6 +3,7 @@
 //!
 //! The HTTP API and Consul's RPC both use it, so that a request has the same effect whichever agent received it.
 
+pub mod acl;
 pub mod catalog;
 mod check;
 pub mod mesh;

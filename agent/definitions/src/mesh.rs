@@ -1,9 +1,9 @@
 //! `Kind`, `Proxy` and `Connect` of services. They are stored in Consul's normal form for clients, and have no other
 //! effect, since this agent has no service mesh. Called by everything that registers services.
 
-use agent_archive::normal_form::{self, default_proxy, is_empty};
 use agent_store::command::ServiceFields;
 use serde_json::{Value, json};
+use shared_api::normal_form::{self, default_proxy, is_empty};
 use shared_go::unmarshal::{Decoding, Fields, GoType, INT, Struct, TEXT, aliased, field};
 
 pub(super) static PROXY: Struct = Struct {

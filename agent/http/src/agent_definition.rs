@@ -125,13 +125,7 @@ pub(super) fn standalone_check(fields: &Fields) -> Result<Check, Error> {
 
 /// `Some(None)` for an empty text, `None` for an invalid status.
 pub(super) fn parse_status(text: &str) -> Option<Option<CheckStatus>> {
-    match text {
-        "" => Some(None),
-        "passing" => Some(Some(CheckStatus::Passing)),
-        "warning" => Some(Some(CheckStatus::Warning)),
-        "critical" => Some(Some(CheckStatus::Critical)),
-        _ => None,
-    }
+    if text.is_empty() { Some(None) } else { CheckStatus::parse(text).map(Some) }
 }
 
 fn to_check(fields: &Fields) -> Check {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use agent_acl::{Access, Resource};
 use agent_definitions::mesh;
 use agent_filter::Filter;
-use agent_store::command::ServiceFields;
+use agent_store::command::{CheckFields, ServiceFields};
+use agent_store::query::Check;
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 use shared_api::agent::AgentService;
@@ -15,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;
-use super::{content_hash, response};
+use super::{content_hash, convert, response};
 
 const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
 
@@ -77,22 +78,11 @@ pub(super) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
             continue;
         }
         let (service_name, service_tags) = service.map(|service| (service.name, service.tags)).unwrap_or_default();
-        let row = HealthCheck {
-            node: request.context.node_name.clone(),
-            check_id: check.id.clone(),
-            name: check.name,
-            status: check.status.as_str().to_owned(),
-            notes: check.notes,
-            output: check.output,
-            service_id: check.service_id,
-            service_name,
-            service_tags,
-            kind: check.kind,
-            definition: serde_json::Value::Object(serde_json::Map::new()),
-            create_index: 0,
-            modify_index: 0,
-        };
-        checks.insert(check.id, row);
+        let node = request.context.node_name.clone();
+        // Consul: the definition is not shown.
+        let fields = CheckFields { definition: String::new(), ..check };
+        let row = convert::check(&Check { node, fields, service_name, service_tags, ..Check::default() });
+        checks.insert(row.check_id.clone(), row);
     }
     if let Some(text) = request.params.non_empty("filter") {
         filter_checks(text, &mut checks)?;
@@ -116,7 +106,7 @@ fn filter_checks(text: &str, checks: &mut BTreeMap<String, HealthCheck>) -> Resu
 /// Converts a service to the agent API's JSON.
 pub(super) fn agent_service(service: ServiceFields) -> AgentService {
     let (passing, warning) = service.weights;
-    let address = |(tag, (address, port))| (tag, ServiceAddress { address, port });
+    let address = |(tag, (address, port))| (tag, ServiceAddress { address, port: i64::from(port) });
     AgentService {
         proxy: mesh::agent_proxy(&service),
         connect: serde_json::from_str(&service.connect).ok(),
@@ -128,7 +118,7 @@ pub(super) fn agent_service(service: ServiceFields) -> AgentService {
         port: service.port,
         address: service.address,
         tagged_addresses: service.tagged_addresses.into_iter().map(address).collect(),
-        weights: Weights { passing, warning },
+        weights: Weights { passing: passing.into(), warning: warning.into() },
         options: service.options,
         content_hash: String::new(),
     }

@@ -4,13 +4,12 @@ use std::fmt;
 
 use agent_backend::calls::operator::AutopilotGet;
 use agent_store::command::{AutopilotCommand, AutopilotFields};
-use agent_store::query::AutopilotEntry;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use serde_json::Value;
 use shared_api::operator::AutopilotConfiguration;
+use shared_go::json as encode;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
-use shared_go::{duration, json as encode};
 
 use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;
@@ -47,13 +46,13 @@ pub(super) async fn configuration(request: ApiRequest) -> Result<Response, Error
 async fn get(request: &ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
     let entry = request.read(AutopilotGet, params).await?.answer.ok_or(Error::AutopilotNotInitialized)?;
-    response::json(request, &to_api(&entry))
+    response::json(request, &AutopilotConfiguration::from(&*entry))
 }
 
 async fn set(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let invalid = |what: &str, reason: &dyn fmt::Display| Error::BadRequest(format!("Error parsing {what}: {reason}"));
     let body = request.take_fields(BODY_BYTES_MAX, &CONFIGURATION).await;
-    let fields = body.and_then(|body| to_fields(&body).map_err(Error::DecodeBody)).map_err(|error| match error {
+    let fields = body.and_then(|body| to_fields(&body)).map_err(|error| match error {
         Error::DecodeBody(reason) => invalid("autopilot config", &reason),
         other => other,
     })?;
@@ -75,27 +74,11 @@ pub(super) async fn health(request: ApiRequest) -> Result<Response, ErrorRespons
     Ok(response::text(StatusCode::TOO_MANY_REQUESTS, encode::encode(&health, request.is_pretty())?))
 }
 
-fn to_api(entry: &AutopilotEntry) -> AutopilotConfiguration {
-    let fields = &entry.fields;
-    AutopilotConfiguration {
-        cleanup_dead_servers: fields.cleanup_dead_servers,
-        last_contact_threshold: duration::format(fields.last_contact_threshold),
-        max_trailing_logs: fields.max_trailing_logs,
-        min_quorum: fields.min_quorum,
-        server_stabilization_time: duration::format(fields.server_stabilization_time),
-        redundancy_zone_tag: fields.redundancy_zone_tag.clone(),
-        disable_upgrade_migration: fields.disable_upgrade_migration,
-        upgrade_version_tag: fields.upgrade_version_tag.clone(),
-        create_index: entry.create_index,
-        modify_index: entry.modify_index,
-    }
-}
-
 /// Converts the body to a complete configuration: missing fields get Go's zero value.
-fn to_fields(body: &Fields) -> Result<AutopilotFields, String> {
+fn to_fields(body: &Fields) -> Result<AutopilotFields, Error> {
     let is_negative = |name: &&&str| body.get(name).and_then(Value::as_i64).is_some_and(|nanos| nanos < 0);
     if let Some(name) = ["LastContactThreshold", "ServerStabilizationTime"].iter().find(is_negative) {
-        return Err(format!("{name} is below zero or beyond 292 years"));
+        return Err(Error::DecodeBody(format!("{name} is below zero or beyond 292 years")));
     }
     Ok(AutopilotFields {
         cleanup_dead_servers: body.bool("CleanupDeadServers"),
@@ -116,7 +99,8 @@ mod tests {
     use super::*;
 
     fn parse(body: &[u8]) -> Result<AutopilotFields, String> {
-        to_fields(&shared_go::unmarshal::parse(body, &CONFIGURATION).map_err(|error| error.to_string())?)
+        let fields = shared_go::unmarshal::parse(body, &CONFIGURATION).map_err(|error| error.to_string())?;
+        to_fields(&fields).map_err(|error| error.to_string().replace("Request decode failed: ", ""))
     }
 
     #[track_caller]

@@ -1,5 +1,6 @@
 //! `/v1/catalog/…`: the read endpoints. `catalog_register` has the writes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent_acl::{Access, Resource};
@@ -8,7 +9,7 @@ use agent_backend::topology;
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_store::query as stored;
 use axum::response::Response;
-use shared_api::catalog::{Node, NodeService, NodeServiceList, NodeServices};
+use shared_api::catalog::{Node, NodeService, NodeServices, ServiceNode};
 
 use super::catalog_read::{CatalogRead, RowRenderer};
 use super::convert;
@@ -64,7 +65,7 @@ pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
     let render = |mut instances: Vec<(Arc<stored::Node>, Arc<stored::Service>)>, renderer: &RowRenderer| {
         renderer.sort(&mut instances, |(node, _)| &node.fields.name);
         let tagged = instances.iter().filter(|(_, service)| has_tags(&tags, &service.fields.tags));
-        renderer.rows(tagged.map(|(node, service)| convert::service_node(node, service)))
+        renderer.rows(tagged.map(|(node, service)| ServiceNode::join((&**node).into(), (&**service).into())))
     };
     let read = CatalogRead { view: "service", call, schema: Some(&SERVICE_NODE), render: &render };
     let mut response = request.read_rows(params, read).await?;
@@ -97,8 +98,10 @@ async fn read_node(
 pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let (meta, found, renderer) = read_node(&request).await?;
     let found = found.map(|found| NodeServices {
-        node: Node::from(&*found.node),
-        services: services_of(&found, &renderer).map(|service| (service.id.clone(), service)).collect(),
+        node: Some(Node::from(&*found.node)),
+        services: Some(
+            services_of(&found, &renderer).map(|service| (service.id.clone(), service)).collect::<BTreeMap<_, _>>(),
+        ),
     });
     Ok(response::json_bytes(meta, renderer.json(&found)?, false))
 }
@@ -114,12 +117,12 @@ pub(super) async fn node_services(request: ApiRequest) -> Result<Response, Error
     let (meta, found, renderer) = read_node(&request).await?;
     let list = match found {
         // Consul: an empty list is null, unless a filter was applied.
-        Some(found) => NodeServiceList {
+        Some(found) => NodeServices {
             node: Some(Node::from(&*found.node)),
             services: (renderer.has_filter() || !found.services.is_empty())
-                .then(|| services_of(&found, &renderer).collect()),
+                .then(|| services_of(&found, &renderer).collect::<Vec<_>>()),
         },
-        None => NodeServiceList { node: None, services: None },
+        None => NodeServices { node: None, services: None },
     };
     Ok(response::json_bytes(meta, renderer.json(&list)?, false))
 }

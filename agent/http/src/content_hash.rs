@@ -15,7 +15,7 @@ const PRIME: u64 = 0x0100_0000_01b3;
 
 /// The hash in hexadecimal, without leading zeros.
 pub(super) fn compute(service: &AgentService) -> String {
-    let weight = |weight: u32| integer(u64::from(weight));
+    let weight = |weight: i64| integer(weight.cast_unsigned());
     let weights = [("Passing", weight(service.weights.passing)), ("Warning", weight(service.weights.warning))];
     let fields = [
         ("Kind", text(&service.kind)),
@@ -48,7 +48,10 @@ fn option(value: &Value) -> u64 {
 }
 
 fn address(address: &ServiceAddress) -> u64 {
-    struct_hash("ServiceAddress", &[("Address", text(&address.address)), ("Port", integer(u64::from(address.port)))])
+    struct_hash(
+        "ServiceAddress",
+        &[("Address", text(&address.address)), ("Port", integer(address.port.cast_unsigned()))],
+    )
 }
 
 /// Absent settings are nil pointers, which hash like the number 0. The hash of others is not Consul's.

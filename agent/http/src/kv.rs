@@ -11,11 +11,12 @@ use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_O
 use axum::http::{HeaderValue, Method};
 use axum::response::Response;
 use bytes::Bytes;
+use shared_api::kv::KvPair;
 
 use super::error::{Error, ErrorResponse};
 use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
-use super::{convert, large_json, uuid_param};
+use super::{large_json, uuid_param};
 
 pub(super) async fn kv(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
@@ -48,7 +49,7 @@ async fn list(request: &ApiRequest, params: ReadParams) -> Result<Response, Erro
     if entries.is_empty() {
         return Ok(response::not_found(meta));
     }
-    let pairs = |entries: &[Arc<KvEntry>]| entries.iter().map(|entry| convert::kv_pair(entry)).collect::<Vec<_>>();
+    let pairs = |entries: &[Arc<KvEntry>]| entries.iter().map(|entry| <KvPair>::from(&**entry)).collect::<Vec<_>>();
     let mut response = large_json::respond(request, entries, |entry| large_json::key_bytes(entry), pairs)?;
     meta.insert_into(response.headers_mut());
     Ok(response)
@@ -62,7 +63,7 @@ async fn get(request: &ApiRequest, params: ReadParams) -> Result<Response, Error
     if request.params.has("raw") {
         return Ok(raw_response(&entry, meta));
     }
-    response::json_with_meta(request, meta, &[convert::kv_pair(&entry)])
+    response::json_with_meta(request, meta, &[<KvPair>::from(&*entry)])
 }
 
 /// The plain value, with headers that prevent browsers from executing it.

@@ -2,11 +2,8 @@
 
 use agent_acl::{Access, Authorizer, Resource};
 use agent_backend::calls::prepared_query::{QueryGet, QueryList};
-use agent_backend::id::{self, InvalidId};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
-use agent_store::command::{
-    Command, Outcome, PreparedQueryCommand, PreparedQueryFields, QueriedService, QueryTemplate,
-};
+use agent_store::command::{PreparedQueryCommand, PreparedQueryFields};
 use axum::http::Method;
 use axum::response::Response;
 use shared_api::prepared_query::{self as api, QueryDns, QueryExplanation, QueryResult};
@@ -88,13 +85,12 @@ pub(super) async fn queries(mut request: ApiRequest) -> Result<Response, ErrorRe
         let reason = "ID must be empty when creating a new prepared query";
         return Err(request.as_leader_error(Error::RejectedByServer(reason.to_owned())).into());
     }
-    let query = match validate(authorized(&request, &fields, Uuid::new_v4()).await?, &fields) {
+    let query = match define(&request, &fields, Uuid::new_v4()).await? {
         Ok(query) => query,
         Err(error) => return Err(invalid(&request, &fields, error).await.into()),
     };
     let id = query.id;
-    let created = write(&request, PreparedQueryCommand::Create(Box::new(query))).await?;
-    let id = if let Outcome::Created(id) = created { id } else { id };
+    let id = request.backend.apply(PreparedQueryCommand::Create(Box::new(query))).await?.unwrap_or(id);
     response::json(&request, &Created { id: id.to_string() })
 }
 
@@ -174,71 +170,28 @@ async fn id_to_change(request: &ApiRequest, fields: &Fields) -> Result<Uuid, Err
 async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let fields = request.take_fields(BODY_BYTES_MAX, &QUERY).await?;
     let id = id_to_change(&request, &fields).await?;
-    let query = match validate(authorized(&request, &fields, id).await?, &fields) {
+    let query = match define(&request, &fields, id).await? {
         Ok(query) => query,
         Err(error) => return Err(invalid_update(&request, id, &fields, error).await?.into()),
     };
-    write(&request, PreparedQueryCommand::Update(Box::new(query))).await?;
+    request.backend.apply(PreparedQueryCommand::Update(Box::new(query))).await?;
     Ok(response::empty())
 }
 
 async fn delete(request: &ApiRequest) -> Result<Response, ErrorResponse> {
-    write(request, PreparedQueryCommand::Delete { id: id_to_change(request, &Fields::default()).await? }).await?;
+    request
+        .backend
+        .apply(PreparedQueryCommand::Delete { id: id_to_change(request, &Fields::default()).await? })
+        .await?;
     Ok(response::empty())
 }
 
-async fn write(request: &ApiRequest, command: PreparedQueryCommand) -> Result<Outcome, ErrorResponse> {
-    Ok(request.backend.write(Command::PreparedQuery(command)).await?.1)
-}
-
-/// The query of a body, before it is validated.
-async fn authorized(request: &ApiRequest, fields: &Fields, id: Uuid) -> Result<PreparedQueryFields, Error> {
-    let query = query(fields, id);
-    let is_allowed = agent_prepared_query::authorize_template(&request.backend, &query).await;
-    is_allowed.map(|()| query).map_err(|error| request.as_leader_error(error.into()))
-}
-
-fn query(fields: &Fields, id: Uuid) -> PreparedQueryFields {
-    let (template, service) = (fields.object("Template"), fields.object("Service"));
-    let (template, service) = (template.unwrap_or_default(), service.unwrap_or_default());
-    let failover = service.object("Failover").unwrap_or_default();
-    let session = fields.text("Session");
-    PreparedQueryFields {
-        id,
-        name: fields.text("Name"),
-        // A session that cannot exist, until the query itself is found to be valid.
-        session: (!session.is_empty()).then(Uuid::nil),
-        token: fields.text("Token"),
-        template: QueryTemplate {
-            kind: template.text("Type"),
-            regexp: template.text("Regexp"),
-            remove_empty_tags: template.bool("RemoveEmptyTags"),
-        },
-        service: QueriedService {
-            service: service.text("Service"),
-            nearest_n: failover.number("NearestN"),
-            datacenters: failover.optional_text_list("Datacenters"),
-            only_passing: service.bool("OnlyPassing"),
-            ignore_check_ids: service.optional_text_list("IgnoreCheckIDs"),
-            near: service.text("Near"),
-            tags: service.optional_text_list("Tags"),
-            node_meta: service.optional_text_map("NodeMeta"),
-            service_meta: service.optional_text_map("ServiceMeta"),
-            connect: service.bool("Connect"),
-        },
-        dns_ttl: fields.object("DNS").unwrap_or_default().text("TTL"),
-    }
-}
-
-fn validate(mut query: PreparedQueryFields, fields: &Fields) -> Result<PreparedQueryFields, Error> {
-    let session = fields.text("Session");
-    agent_prepared_query::validate(&query).map_err(Error::RejectedByServer)?;
-    if !session.is_empty() {
-        let invalid =
-            |error: InvalidId| Error::RejectedByServer(format!("invalid session: index error: {}", error.fault));
-        query.session = Some(id::parse(&session, "session").map_err(invalid)?);
-    }
-    Ok(query)
+/// The query of a body. The inner error says why it is invalid.
+async fn define(request: &ApiRequest, fields: &Fields, id: Uuid) -> Result<Result<PreparedQueryFields, Error>, Error> {
+    let query = fields.to().map_err(|reason| Error::DecodeBody(reason.to_string()))?;
+    let defined = agent_prepared_query::define(&request.backend, id, query).await;
+    let defined = defined.map_err(|error| request.as_leader_error(error.into()))?;
+    Ok(defined.map_err(|reason| Error::RejectedByServer(reason.to_string())))
 }
 
 impl From<agent_prepared_query::Error> for Error {
@@ -297,7 +250,7 @@ async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
     let fields = &executed.query.fields;
     let body = QueryResult {
         service: fields.service.service.clone(),
-        nodes: executed.instances.iter().take(limit).map(convert::entry_as_stored).collect(),
+        nodes: executed.instances.iter().take(limit).map(convert::queried_entry).collect(),
         dns: QueryDns { ttl: fields.dns_ttl.clone() },
         datacenter: request.context.datacenter.clone(),
         failovers: 0,

@@ -7,10 +7,10 @@ use agent_acl::{Access, Authorizer, Resource};
 use agent_backend::calls::Call;
 use agent_backend::calls::session::{NodeSessions, SessionGet, SessionList};
 use agent_store::SERF_HEALTH;
-use agent_store::command::{Command, Outcome, ServiceCheck, SessionBehavior, SessionCommand, SessionFields};
+use agent_store::command::{SessionBehavior, SessionCommand, SessionFields};
 use agent_store::query::Session;
 use axum::response::Response;
-use shared_api::session::{self as api, Created};
+use shared_api::session::{self as api, Created, ServiceCheck};
 use shared_go::unmarshal::{self, Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, field};
 use uuid::Uuid;
 
@@ -63,8 +63,7 @@ pub(super) async fn create(mut request: ApiRequest) -> Result<Response, ErrorRes
         }
     };
     let id = session.id;
-    let created = request.backend.write(Command::Session(SessionCommand::Create(Box::new(session)))).await?;
-    let id = if let (_, Outcome::Created(id)) = created { id } else { id };
+    let id = request.backend.apply(SessionCommand::Create(Box::new(session))).await?.unwrap_or(id);
     response::json(&request, &Created { id: id.to_string() })
 }
 
@@ -143,7 +142,7 @@ pub(super) async fn destroy(request: ApiRequest) -> Result<Response, ErrorRespon
             return Err(request.invalid_contents(error, |_| true).await.into());
         }
     };
-    request.backend.write(Command::Session(SessionCommand::Destroy { id })).await?;
+    request.backend.apply(SessionCommand::Destroy { id }).await?;
     response::json(&request, &true)
 }
 

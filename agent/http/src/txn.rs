@@ -1,38 +1,25 @@
 //! `/v1/txn`: runs several operations on keys, nodes, services and checks together. `txn_definition` parses them.
 
 use agent_backend::calls::txn::ReadOnlyTxn;
-use agent_backend::writes::Txn;
+use agent_backend::writes::txn::Txn;
 use agent_definitions::txn::{self, Transaction};
 use agent_store::command::{TxnOp, TxnOutcome, TxnRead, TxnResult};
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Serialize;
-use serde_json::Value;
-use shared_api::catalog::Node;
-use shared_api::kv::KvPair;
 use shared_api::prepared_query::BodyMeta;
-use shared_api::txn::TxnError;
+use shared_api::txn::{self as api, TxnError};
 
 use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;
 use super::response::QueryMeta;
 use super::{convert, large_json, request};
 
-/// An operation's result, under the name of its kind.
-#[derive(Serialize)]
-enum OperationResult {
-    #[serde(rename = "KV")]
-    Kv(KvPair),
-    Node(Node),
-    Service(Value),
-    Check(Value),
-}
-
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct TxnResponse {
     /// Null when there are errors.
-    results: Option<Vec<OperationResult>>,
+    results: Option<Vec<api::TxnResult>>,
     errors: Option<Vec<TxnError>>,
     /// Only for transactions that change nothing.
     #[serde(flatten)]
@@ -76,17 +63,13 @@ async fn query(request: &ApiRequest, transaction: Transaction) -> Result<Respons
 }
 
 fn to_api(outcome: TxnOutcome) -> Result<Vec<TxnResult>, Vec<TxnError>> {
-    let error = |error: agent_store::command::TxnError| TxnError { op_index: error.op as usize, what: error.what };
-    outcome.map_err(|errors| errors.into_iter().map(error).collect())
+    outcome.map_err(|errors| errors.into_iter().map(TxnError::from).collect())
 }
 
-fn result(result: &TxnResult) -> OperationResult {
-    match result {
-        TxnResult::Kv(entry) => OperationResult::Kv(convert::kv_pair(entry)),
-        TxnResult::Node(node) => OperationResult::Node((&**node).into()),
-        TxnResult::Service(service) => OperationResult::Service(convert::service_as_stored(service)),
-        TxnResult::Check(check) => OperationResult::Check(convert::check_as_stored(check)),
-    }
+fn result(stored: &TxnResult) -> api::TxnResult {
+    let mut result = api::TxnResult::from(stored);
+    result.service.iter_mut().for_each(convert::omit_empty_addresses);
+    result
 }
 
 fn respond(

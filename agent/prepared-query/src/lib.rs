@@ -4,21 +4,21 @@ mod validation;
 
 use std::net::IpAddr;
 
-use agent_acl::{Access, Resource};
 use agent_backend::calls::catalog::AtAddress;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::prepared_query::QueryResolve;
 use agent_backend::query_rules::{TemplateError, move_to_front, render, select};
 use agent_backend::{Backend, QueryExecution, ReadOptions};
 use agent_gossip::Gossip;
-use agent_store::command::{PreparedQueryFields, QueriedService};
+use agent_store::command::PreparedQueryFields;
 use agent_store::query::{InstanceHealth, PreparedQuery};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
+use shared_api::prepared_query::ServiceQuery;
 use uuid::Uuid;
 
-pub use self::validation::validate;
+pub use self::validation::{InvalidQuery, define};
 
 /// Values of `Near` that stand for a node: the agent that is asked, and the node with the client's address.
 const NEAR_AGENT: &str = "_agent";
@@ -64,13 +64,6 @@ pub struct Executed {
     pub instances: Vec<InstanceHealth>,
     pub known_leader: bool,
     pub last_contact_ms: u64,
-}
-
-/// Refuses a template unless the token may write it. Called before [`validate`], which compiles and renders it.
-pub async fn authorize_template(backend: &Backend, query: &PreparedQueryFields) -> Result<(), agent_backend::Error> {
-    let is_allowed =
-        !query.is_template() || backend.authorizer().await?.allows(Resource::Query, &query.name, Access::Write);
-    if is_allowed { Ok(()) } else { Err(agent_backend::Error::PermissionDenied) }
 }
 
 impl PreparedQueries {
@@ -124,7 +117,7 @@ impl PreparedQueries {
         };
         let executed = self.backend.execute_query(query, execution.options.consistency).await?;
         let executed = executed.ok_or(Error::NotFound)?;
-        let service = QueriedService { service: executed.service, ..QueriedService::default() };
+        let service = ServiceQuery { service: executed.service, ..ServiceQuery::default() };
         let fields = PreparedQueryFields { service, dns_ttl: executed.dns_ttl, ..PreparedQueryFields::default() };
         Ok(Executed {
             query: PreparedQuery { fields, create_index: 0, modify_index: 0 },

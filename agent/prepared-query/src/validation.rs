@@ -1,53 +1,101 @@
-//! PURE: validates prepared queries.
+//! Validates the prepared query of a request.
 
-use agent_backend::query_rules::render;
-use agent_config::metadata_filter_error;
+use std::time::Duration;
+
+use agent_acl::{Access, Resource};
+use agent_backend::Backend;
+use agent_backend::id::{self, IdFault};
+use agent_backend::query_rules::{TemplateError, render};
+use agent_config::{MetadataError, metadata_filter_error};
 use agent_store::command::{PreparedQueryFields, Secret};
+use shared_api::prepared_query::PreparedQuery;
+use shared_go::duration;
+use uuid::Uuid;
 
-/// Returns the reason why a query cannot be stored, in Consul's words and order.
-pub fn validate(query: &PreparedQueryFields) -> Result<(), String> {
-    let invalid = |reason: String| Err(format!("Invalid prepared query: {reason}"));
+/// Why a query cannot be stored, in Consul's words.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidQuery {
+    #[error("Invalid prepared query: Must be bound to a session")]
+    Unbound,
+    #[error(
+        "Invalid prepared query: Bad Token '{}', it looks like a query definition with a redacted token was submitted",
+        Secret::HIDDEN
+    )]
+    RedactedToken,
+    #[error("Invalid prepared query: Must provide a Service name to query")]
+    NoService,
+    #[error("Invalid prepared query: Bad NearestN '{0}', must be >= 0")]
+    NegativeNearest(i64),
+    #[error("Invalid prepared query: {0}")]
+    NodeMeta(MetadataError),
+    #[error("Invalid prepared query: DNS TTL '-{}', must be >=0", .0.as_nanos())]
+    NegativeTtl(Duration),
+    #[error("Invalid prepared query: Bad DNS TTL '{text}': {cause}")]
+    Ttl { text: String, cause: duration::ParseError },
+    #[error("failed compiling template: {0}")]
+    Template(TemplateError),
+    #[error("invalid session: index error: {0}")]
+    Session(IdFault),
+}
+
+/// Turns the query of a request into the one to store under `id`. Fails for a template that the token may not write,
+/// before that is compiled.
+pub async fn define(
+    backend: &Backend,
+    id: Uuid,
+    query: PreparedQuery,
+) -> Result<Result<PreparedQueryFields, InvalidQuery>, agent_backend::Error> {
+    let session = (!query.session.is_empty()).then(|| id::parse(&query.session, "session"));
+    // Consul: an invalid session is the last fault that is reported.
+    let query = PreparedQueryFields::new(id, session.clone().map(Result::unwrap_or_default), query);
+    if query.is_template() && !backend.authorizer().await?.allows(Resource::Query, &query.name, Access::Write) {
+        return Err(agent_backend::Error::PermissionDenied);
+    }
+    Ok(validate(&query).and(session.transpose().map(|_| query).map_err(|error| InvalidQuery::Session(error.fault))))
+}
+
+/// Returns the first fault in Consul's order.
+fn validate(query: &PreparedQueryFields) -> Result<(), InvalidQuery> {
     if query.name.is_empty() && query.session.is_none() && !query.is_template() {
-        return invalid("Must be bound to a session".to_owned());
+        return Err(InvalidQuery::Unbound);
     }
     if query.token == Secret::HIDDEN {
-        let reason = "it looks like a query definition with a redacted token was submitted";
-        return invalid(format!("Bad Token '{}', {reason}", query.token));
+        return Err(InvalidQuery::RedactedToken);
     }
     if query.service.service.is_empty() {
-        return invalid("Must provide a Service name to query".to_owned());
+        return Err(InvalidQuery::NoService);
     }
-    if query.service.nearest_n < 0 {
-        return invalid(format!("Bad NearestN '{}', must be >= 0", query.service.nearest_n));
+    if query.service.failover.nearest_n < 0 {
+        return Err(InvalidQuery::NegativeNearest(query.service.failover.nearest_n));
     }
-    if let Some(reason) = query.service.node_meta.as_ref().and_then(metadata_filter_error) {
-        return invalid(reason.to_string());
+    if let Some(error) = query.service.node_meta.as_ref().and_then(metadata_filter_error) {
+        return Err(InvalidQuery::NodeMeta(error));
     }
-    match shared_go::duration::parse_signed(&query.dns_ttl) {
+    match duration::parse_signed(&query.dns_ttl) {
         _ if query.dns_ttl.is_empty() => {}
         Ok(_) if query.dns_ttl.starts_with('-') => {
-            let nanoseconds = shared_go::duration::parse(&query.dns_ttl[1..]).map_or(0, |ttl| ttl.as_nanos());
-            if nanoseconds > 0 {
-                return invalid(format!("DNS TTL '-{nanoseconds}', must be >=0"));
+            let ttl = duration::parse(&query.dns_ttl[1..]).unwrap_or_default();
+            if !ttl.is_zero() {
+                return Err(InvalidQuery::NegativeTtl(ttl));
             }
         }
         Ok(_) => {}
-        Err(error) => return invalid(format!("Bad DNS TTL '{}': {error}", query.dns_ttl)),
+        Err(cause) => return Err(InvalidQuery::Ttl { text: query.dns_ttl.clone(), cause }),
     }
     if query.is_template() {
-        render(query, &query.name).map_err(|reason| format!("failed compiling template: {reason}"))?;
+        render(query, &query.name).map_err(InvalidQuery::Template)?;
     }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use agent_store::command::{QueriedService, QueryTemplate};
+    use shared_api::prepared_query::{QueryTemplate, ServiceQuery};
 
     use super::*;
 
     fn query(name: &str, service: &str) -> PreparedQueryFields {
-        let service = QueriedService { service: service.to_owned(), ..QueriedService::default() };
+        let service = ServiceQuery { service: service.to_owned(), ..ServiceQuery::default() };
         PreparedQueryFields { name: name.to_owned(), service, ..PreparedQueryFields::default() }
     }
 
@@ -62,17 +110,20 @@ mod tests {
         let check = |change: &dyn Fn(&mut PreparedQueryFields), expected: &str| {
             let mut query = query("web", "web");
             change(&mut query);
-            assert_eq!(validate(&query), Err(expected.to_owned()));
+            assert_eq!(validate(&query).expect_err(expected).to_string(), expected);
         };
-        assert_eq!(validate(&query("web", "web")), Ok(()));
-        assert_eq!(validate(&template("", "", "web")), Ok(()));
+        validate(&query("web", "web")).expect("valid");
+        validate(&template("", "", "web")).expect("valid");
         check(&|query| query.name.clear(), "Invalid prepared query: Must be bound to a session");
         check(
             &|query| query.token = Secret::HIDDEN.to_owned(),
             "Invalid prepared query: Bad Token '<hidden>', it looks like a query definition with a redacted token was submitted",
         );
         check(&|query| query.service.service.clear(), "Invalid prepared query: Must provide a Service name to query");
-        check(&|query| query.service.nearest_n = -1, "Invalid prepared query: Bad NearestN '-1', must be >= 0");
+        check(
+            &|query| query.service.failover.nearest_n = -1,
+            "Invalid prepared query: Bad NearestN '-1', must be >= 0",
+        );
         for (ttl, reason) in [
             ("soon", "Bad DNS TTL 'soon': time: invalid duration \"soon\""),
             ("10", "Bad DNS TTL '10': time: missing unit in duration \"10\""),

@@ -49,6 +49,7 @@ pub use self::format::FORMAT;
 use self::log_position::LogPosition;
 pub use self::name::{fold as fold_name, is_same as is_same_name};
 use self::query::NodeHealth;
+pub use self::record::InvalidRecord;
 
 /// The state after an entry of the log. A clone is a view that never changes.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -12,22 +12,21 @@ use crate::pseudo_terminal::Launch;
 use crate::scenarios::{assert_hides, assert_shows};
 use crate::screens::check;
 
-/// Base64 of `{"port": 80}` and a newline, of `{"port": 81}` and a newline, and of the bytes FF 00.
-const PORT_80: &str = "eyJwb3J0IjogODB9Cg==";
-const PORT_81: &str = "eyJwb3J0IjogODF9Cg==";
-const BINARY: &str = "/wA=";
+const PORT_80: &[u8] = b"{\"port\": 80}\n";
+const PORT_81: &[u8] = b"{\"port\": 81}\n";
+const BINARY: &[u8] = b"\xff\x00";
 
 fn send_names(scenario: &mut Scenario, folder: &str, names: &[&str]) {
     let names = names.iter().map(|name| (*name).to_owned()).collect();
     scenario.polled(61_000, Polled::Keys { folder: folder.into(), names });
 }
 
-fn send_value(scenario: &mut Scenario, key: &str, value: &str, modify_index: u64) {
-    let pair = KvPair {
+fn send_value(scenario: &mut Scenario, key: &str, value: &[u8], modify_index: u64) {
+    let pair: KvPair = KvPair {
         lock_index: 0,
         key: key.into(),
         flags: 42,
-        value: Some(value.into()),
+        value: value.to_vec().into(),
         session: None,
         create_index: 7,
         modify_index,
@@ -95,11 +94,11 @@ fn job() -> SessionIdentity {
 }
 
 fn send_locked_value(scenario: &mut Scenario, session: Option<&str>) {
-    let pair = KvPair {
+    let pair: KvPair = KvPair {
         lock_index: 1,
         key: "config/web.json".into(),
         flags: 0,
-        value: Some(PORT_80.into()),
+        value: PORT_80.into(),
         session: session.map(str::to_owned),
         create_index: 7,
         modify_index: 118,
@@ -248,7 +247,8 @@ fn history_contains_no_keys_and_values() {
     assert_shows(&mut scenario, &["the history contains no keys and values"]);
     assert_hides(&mut scenario, &["web.json", "port"]);
     let history = format!("{:?}", scenario.model.history);
-    assert!(!history.contains("web.json") && !history.contains(PORT_80), "{history}");
+    // `PORT_80` in base64, as it would be recorded.
+    assert!(!history.contains("web.json") && !history.contains("eyJwb3J0IjogODB9Cg=="), "{history}");
 }
 
 #[test]

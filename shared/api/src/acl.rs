@@ -1,6 +1,10 @@
-//! JSON bodies of `/v1/acl/…`.
+//! Tokens, policies and roles: `/v1/acl/…`.
+
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+use crate::encoding::{Time, hash, is_default, null_as_default};
 
 /// A policy or role that a token or role refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -11,23 +15,27 @@ pub struct Link {
     pub name: String,
 }
 
+/// Grants what an instance of a service needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ServiceIdentity {
-    pub service_name: String,
+    #[serde(rename = "ServiceName")]
+    pub service: String,
     /// Empty: valid in all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub datacenters: Vec<String>,
 }
 
+/// Grants what the agent of a node needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct NodeIdentity {
-    pub node_name: String,
+    #[serde(rename = "NodeName")]
+    pub node: String,
     pub datacenter: String,
 }
 
-/// No `Debug`, because of the secret.
+/// `Debug` shows only the accessor.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Token {
@@ -40,22 +48,39 @@ pub struct Token {
     #[serde(rename = "SecretID", skip_serializing_if = "Option::is_none")]
     pub secret_id: Option<String>,
     pub description: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub policies: Vec<Link>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub roles: Vec<Link>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub service_identities: Vec<ServiceIdentity>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub node_identities: Vec<NodeIdentity>,
+    /// `client` or `management` for the tokens of the API before Consul 1.4.
+    #[serde(rename = "Type", skip_serializing_if = "String::is_empty")]
+    pub kind: String,
+    /// Only those tokens have rules of their own.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub rules: String,
     pub local: bool,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub auth_method: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub expiration_time: Option<String>,
-    pub create_time: String,
-    /// In base64.
+    pub expiration_time: Option<Time>,
+    /// In nanoseconds. Only in requests.
+    #[serde(rename = "ExpirationTTL", skip_serializing_if = "is_default")]
+    pub expiration_ttl: i64,
+    pub create_time: Time,
+    #[serde(with = "hash")]
     pub hash: String,
     pub create_index: u64,
     pub modify_index: u64,
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Token").field("accessor_id", &self.accessor_id).finish_non_exhaustive()
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,10 +91,13 @@ pub struct Policy {
     pub name: String,
     pub description: String,
     pub rules: String,
+    /// 0 is the present syntax of rules, 1 that of before Consul 1.4.
+    #[serde(skip_serializing_if = "is_default")]
+    pub syntax: i64,
     /// Empty: valid in all.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub datacenters: Vec<String>,
-    /// In base64.
+    #[serde(with = "hash")]
     pub hash: String,
     pub create_index: u64,
     pub modify_index: u64,
@@ -85,10 +113,18 @@ pub struct PolicyStub {
     pub description: String,
     /// None: valid in all.
     pub datacenters: Option<Vec<String>>,
-    /// In base64.
+    #[serde(with = "hash")]
     pub hash: String,
     pub create_index: u64,
     pub modify_index: u64,
+}
+
+impl From<Policy> for PolicyStub {
+    fn from(policy: Policy) -> Self {
+        let Policy { id, name, description, datacenters, hash, create_index, modify_index, .. } = policy;
+        let datacenters = Some(datacenters).filter(|datacenters| !datacenters.is_empty());
+        Self { id, name, description, datacenters, hash, create_index, modify_index }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,13 +134,13 @@ pub struct Role {
     pub id: String,
     pub name: String,
     pub description: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub policies: Vec<Link>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub service_identities: Vec<ServiceIdentity>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub node_identities: Vec<NodeIdentity>,
-    /// In base64.
+    #[serde(with = "hash")]
     pub hash: String,
     pub create_index: u64,
     pub modify_index: u64,

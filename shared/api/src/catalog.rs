@@ -1,12 +1,14 @@
-//! JSON bodies of `/v1/catalog/…`.
+//! Nodes and services: `/v1/catalog/…`.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::service_options::{InService, InServiceNode, ServiceOptions};
+use crate::encoding::null_as_default;
+use crate::health::HealthCheck;
+use crate::service_options::{InService, InServiceNode, ServiceOptions};
+use crate::settings::{Connect, Proxy};
 
-/// As JSON, and in Consul's RPC.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Node {
@@ -21,79 +23,57 @@ pub struct Node {
     pub modify_index: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Weights {
-    pub passing: u32,
-    pub warning: u32,
+    #[serde(default)]
+    pub passing: i64,
+    #[serde(default)]
+    pub warning: i64,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct ServiceAddress {
-    pub address: String,
-    pub port: u16,
-}
-
-/// Settings of the service mesh: Consul's default, or the JSON that was registered.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(untagged)]
-pub enum MeshSettings<D> {
-    Default(D),
-    Given(serde_json::Value),
-}
-
-impl<D: Default> Default for MeshSettings<D> {
+impl Default for Weights {
     fn default() -> Self {
-        Self::Default(D::default())
+        Self { passing: 1, warning: 1 }
     }
 }
 
-/// An object without fields, such as the default of `Connect`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct EmptyObject {}
-
-/// The default of `Proxy`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", deny_unknown_fields)]
-pub struct EmptyProxy {
-    #[serde(default)]
-    pub mesh_gateway: EmptyObject,
-    #[serde(default)]
-    pub expose: EmptyObject,
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ServiceAddress {
+    pub address: String,
+    pub port: i64,
 }
 
-/// A service of a node.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+/// A service of a node. Consul does not check the ranges of its numbers everywhere.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct NodeService {
     /// Such as `connect-proxy`; empty for an ordinary service.
-    #[serde(skip_serializing_if = "String::is_empty", default)]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub kind: String,
     #[serde(rename = "ID")]
     pub id: String,
     pub service: String,
-    pub tags: Vec<String>,
+    pub tags: Option<Vec<String>>,
     pub address: String,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
-    pub tagged_addresses: BTreeMap<String, ServiceAddress>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tagged_addresses: Option<BTreeMap<String, ServiceAddress>>,
     pub meta: Option<BTreeMap<String, String>>,
-    pub port: u16,
+    pub port: i64,
+    #[serde(deserialize_with = "null_as_default")]
     pub weights: Weights,
     #[serde(flatten, with = "InService")]
     pub options: ServiceOptions,
-    #[serde(default)]
-    pub proxy: MeshSettings<EmptyProxy>,
-    #[serde(default)]
-    pub connect: MeshSettings<EmptyObject>,
+    pub proxy: Proxy,
+    pub connect: Connect,
     pub create_index: u64,
     pub modify_index: u64,
 }
 
-/// An element of `/v1/catalog/service/…`: a service instance with its node.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+/// An element of `/v1/catalog/service/…`: a service joined with its node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ServiceNode {
     #[serde(rename = "ID")]
     pub id: String,
@@ -102,40 +82,155 @@ pub struct ServiceNode {
     pub datacenter: String,
     pub tagged_addresses: Option<BTreeMap<String, String>>,
     pub node_meta: Option<BTreeMap<String, String>>,
-    #[serde(default)]
     pub service_kind: String,
     #[serde(rename = "ServiceID")]
     pub service_id: String,
     pub service_name: String,
-    pub service_tags: Vec<String>,
+    pub service_tags: Option<Vec<String>>,
     pub service_address: String,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
-    pub service_tagged_addresses: BTreeMap<String, ServiceAddress>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service_tagged_addresses: Option<BTreeMap<String, ServiceAddress>>,
+    #[serde(deserialize_with = "null_as_default")]
     pub service_weights: Weights,
-    pub service_meta: BTreeMap<String, String>,
-    pub service_port: u16,
+    pub service_meta: Option<BTreeMap<String, String>>,
+    pub service_port: i64,
     #[serde(flatten, with = "InServiceNode")]
     pub options: ServiceOptions,
-    #[serde(default)]
-    pub service_proxy: MeshSettings<EmptyProxy>,
-    #[serde(default)]
-    pub service_connect: MeshSettings<EmptyObject>,
+    pub service_proxy: Proxy,
+    pub service_connect: Connect,
     pub create_index: u64,
     pub modify_index: u64,
 }
 
-/// The body of `/v1/catalog/node/…`, with the services by their ID.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct NodeServices {
-    pub node: Node,
-    pub services: BTreeMap<String, NodeService>,
+impl ServiceNode {
+    pub fn join(node: Node, service: NodeService) -> Self {
+        Self {
+            id: node.id,
+            node: node.node,
+            address: node.address,
+            datacenter: node.datacenter,
+            tagged_addresses: node.tagged_addresses,
+            node_meta: node.meta,
+            service_kind: service.kind,
+            service_id: service.id,
+            service_name: service.service,
+            // Consul: these two are never null here, and the next one is if it is empty.
+            service_tags: Some(service.tags.unwrap_or_default()),
+            service_meta: Some(service.meta.unwrap_or_default()),
+            service_tagged_addresses: service.tagged_addresses.filter(|addresses| !addresses.is_empty()),
+            service_address: service.address,
+            service_weights: service.weights,
+            service_port: service.port,
+            options: service.options,
+            service_proxy: service.proxy,
+            service_connect: service.connect,
+            create_index: service.create_index,
+            modify_index: service.modify_index,
+        }
+    }
+
+    /// The node gets the indexes of the service, since the row has no others.
+    pub fn split(self) -> (Node, NodeService) {
+        let (create_index, modify_index) = (self.create_index, self.modify_index);
+        let node = Node {
+            id: self.id,
+            node: self.node,
+            address: self.address,
+            datacenter: self.datacenter,
+            tagged_addresses: self.tagged_addresses,
+            meta: self.node_meta,
+            create_index,
+            modify_index,
+        };
+        let service = NodeService {
+            kind: self.service_kind,
+            id: self.service_id,
+            service: self.service_name,
+            tags: self.service_tags,
+            address: self.service_address,
+            tagged_addresses: self.service_tagged_addresses,
+            meta: self.service_meta,
+            port: self.service_port,
+            weights: self.service_weights,
+            options: self.options,
+            proxy: self.service_proxy,
+            connect: self.service_connect,
+            create_index,
+            modify_index,
+        };
+        (node, service)
+    }
 }
 
-/// The body of `/v1/catalog/node-services/…`. Both fields are null when the node does not exist.
+/// A node with its services: by their IDs in `/v1/catalog/node/…`, as a list in `/v1/catalog/node-services/…`.
+/// Both fields are null when the node does not exist.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct NodeServiceList {
+pub struct NodeServices<S> {
     pub node: Option<Node>,
-    pub services: Option<Vec<NodeService>>,
+    pub services: Option<S>,
+}
+
+/// A node with its services and checks, in a dump. HashiCorp's servers omit its datacenter and its indexes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeInfo {
+    #[serde(flatten)]
+    pub node: Node,
+    #[serde(deserialize_with = "null_as_default")]
+    pub services: Vec<NodeService>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub checks: Vec<HealthCheck>,
+}
+
+/// A node, alone or with a service and checks: the arguments of `Catalog.Register`, and a record of archives.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Registration {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub node: String,
+    pub address: String,
+    pub datacenter: String,
+    pub tagged_addresses: Option<BTreeMap<String, String>>,
+    pub node_meta: Option<BTreeMap<String, String>>,
+    pub skip_node_update: bool,
+    pub service: Option<NodeService>,
+    pub check: Option<HealthCheck>,
+    pub checks: Option<Vec<HealthCheck>>,
+    pub token: String,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
+
+impl From<Node> for Registration {
+    fn from(node: Node) -> Self {
+        let Node { id, node, address, datacenter, tagged_addresses, meta, create_index, modify_index } = node;
+        Self {
+            id,
+            node,
+            address,
+            datacenter,
+            tagged_addresses,
+            node_meta: meta,
+            create_index,
+            modify_index,
+            ..Self::default()
+        }
+    }
+}
+
+impl Registration {
+    pub fn to_node(&self) -> Node {
+        Node {
+            id: self.id.clone(),
+            node: self.node.clone(),
+            address: self.address.clone(),
+            datacenter: self.datacenter.clone(),
+            tagged_addresses: self.tagged_addresses.clone(),
+            meta: self.node_meta.clone(),
+            create_index: self.create_index,
+            modify_index: self.modify_index,
+        }
+    }
 }

@@ -1,11 +1,13 @@
-//! JSON bodies of `/v1/health/…`.
+//! Health checks: `/v1/health/…`.
 
 use serde::{Deserialize, Serialize};
 
-use super::catalog::{Node, NodeService};
+use crate::catalog::{Node, NodeService};
+use crate::encoding::replace_invalid_utf8;
+use crate::settings::CheckDefinition;
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct HealthCheck {
     pub node: String,
     #[serde(rename = "CheckID")]
@@ -13,25 +15,25 @@ pub struct HealthCheck {
     pub name: String,
     pub status: String,
     pub notes: String,
+    /// Scripts print any bytes.
+    #[serde(deserialize_with = "replace_invalid_utf8")]
     pub output: String,
     #[serde(rename = "ServiceID")]
     pub service_id: String,
     pub service_name: String,
-    pub service_tags: Vec<String>,
+    pub service_tags: Option<Vec<String>>,
     #[serde(rename = "Type")]
     pub kind: String,
-    /// An object, empty unless the registration had one.
-    #[serde(default)]
-    pub definition: serde_json::Value,
+    pub definition: CheckDefinition,
     pub create_index: u64,
     pub modify_index: u64,
 }
 
 /// An element of `/v1/health/service/…`: a service instance with its node and the checks of both.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ServiceEntry {
     pub node: Node,
     pub service: NodeService,
-    pub checks: Vec<HealthCheck>,
+    pub checks: Option<Vec<HealthCheck>>,
 }

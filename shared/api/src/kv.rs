@@ -1,17 +1,30 @@
-//! JSON bodies of `/v1/kv/…`.
+//! Keys: `/v1/kv/…`.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct KvPair {
+use crate::encoding::{ByteString, binary, empty_as_none};
+
+/// A key with its value. HashiCorp's agents also have keys whose names are no text: `K` is [`ByteString`] for theirs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct KvPair<K: Default = String> {
     pub lock_index: u64,
-    pub key: String,
+    pub key: K,
     pub flags: u64,
-    /// Base64; null when the value is empty.
-    pub value: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(with = "binary")]
+    pub value: Bytes,
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "empty_as_none")]
     pub session: Option<String>,
     pub create_index: u64,
     pub modify_index: u64,
+}
+
+impl KvPair<ByteString> {
+    /// None if the name of the key is not UTF-8.
+    pub fn into_text(self) -> Option<KvPair> {
+        let Self { lock_index, key, flags, value, session, create_index, modify_index } = self;
+        let key = String::from_utf8(key.0).ok()?;
+        Some(KvPair { lock_index, key, flags, value, session, create_index, modify_index })
+    }
 }

@@ -1,18 +1,24 @@
-//! The JSON bodies of Consul's HTTP API, byte for byte as 1.8.7 writes them.
+//! Consul's records and bodies. Each is one type for the JSON API, byte for byte as 1.8.7 writes it, and for the
+//! MessagePack of Consul's RPC and snapshot archives; `encoding` has the fields that differ between the two.
 //!
-//! Unknown fields are ignored when reading. These structs have no logic; each module converts them to its own types.
+//! Missing fields have Go's zero value, unknown ones are ignored. Lists and maps are optional where Go's nil differs from
+//! empty. The store converts its own records, which are validated and typed, to and from these.
 
 pub mod acl;
 pub mod agent;
 pub mod catalog;
 pub mod coordinate;
+pub mod encoding;
 pub mod event;
 pub mod health;
 pub mod kv;
+pub mod normal_form;
 pub mod operator;
 pub mod prepared_query;
 pub mod query;
 pub mod registration;
+pub mod server_health;
 pub mod service_options;
 pub mod session;
+pub mod settings;
 pub mod txn;

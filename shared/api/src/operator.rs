@@ -1,8 +1,10 @@
-//! JSON bodies of `/v1/operator/…`.
+//! Raft, autopilot and keyrings: `/v1/operator/…`.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+
+use crate::encoding::duration;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -48,9 +50,11 @@ pub struct KeyringResponse {
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutopilotConfiguration {
     pub cleanup_dead_servers: bool,
+    #[serde(with = "duration", default = "duration::zero")]
     pub last_contact_threshold: String,
     pub max_trailing_logs: u64,
     pub min_quorum: u64,
+    #[serde(with = "duration", default = "duration::zero")]
     pub server_stabilization_time: String,
     pub redundancy_zone_tag: String,
     pub disable_upgrade_migration: bool,

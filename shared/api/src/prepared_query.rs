@@ -1,10 +1,10 @@
-//! JSON bodies of `/v1/query…`. Consul's RPC and archives have the same query.
-//!
-//! Lists and maps are optional where Consul tells null from empty.
+//! Prepared queries: `/v1/query…`.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+
+use crate::health::ServiceEntry;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -82,8 +82,7 @@ pub struct BodyMeta {
 #[serde(rename_all = "PascalCase")]
 pub struct QueryResult {
     pub service: String,
-    /// As [`ServiceEntry`](super::health::ServiceEntry), but absent tags are null.
-    pub nodes: Vec<serde_json::Value>,
+    pub nodes: Vec<ServiceEntry>,
     #[serde(rename = "DNS")]
     pub dns: QueryDns,
     pub datacenter: String,

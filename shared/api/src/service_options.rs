@@ -4,6 +4,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::encoding::is_default;
+
 /// A row has the field, its name in Consul's services, and its name in `/v1/catalog/service/…`.
 /// Its attributes apply to those two forms.
 macro_rules! service_options {
@@ -53,10 +55,6 @@ impl ServiceOptions {
             other => unreachable!("a struct of plain values is an object, not {other:?}"),
         }
     }
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
-//! JSON bodies of `/v1/session/…`. Consul's RPC and archives have the same session.
+//! Sessions: `/v1/session/…`.
 
 use serde::{Deserialize, Serialize};
+
+use crate::encoding::null_as_default;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -19,7 +21,7 @@ pub struct Session {
     pub node_checks: Option<Vec<String>>,
     pub service_checks: Option<Vec<ServiceCheck>>,
     /// The old name of `NodeChecks`.
-    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub checks: Vec<String>,
     pub create_index: u64,
     pub modify_index: u64,
@@ -38,8 +40,4 @@ pub struct ServiceCheck {
 pub struct Created {
     #[serde(rename = "ID")]
     pub id: String,
-}
-
-fn null_as_empty<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
-    Option::deserialize(input).map(Option::unwrap_or_default)
 }

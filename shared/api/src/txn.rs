@@ -1,6 +1,25 @@
-//! JSON of `/v1/txn`.
+//! The results of transactions: `/v1/txn`.
 
 use serde::{Deserialize, Serialize};
+
+use crate::catalog::{Node, NodeService};
+use crate::encoding::ByteString;
+use crate::health::HealthCheck;
+use crate::kv::KvPair;
+
+/// The result of an operation: one of these.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TxnResult {
+    #[serde(rename = "KV", skip_serializing_if = "Option::is_none")]
+    pub kv: Option<KvPair<ByteString>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<Node>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<NodeService>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check: Option<HealthCheck>,
+}
 
 /// An operation that failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

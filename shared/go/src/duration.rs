@@ -123,6 +123,16 @@ fn decimal(value: u128, unit: u128) -> String {
     format!("{whole}.{}", digits.trim_end_matches('0'))
 }
 
+/// As Go's `time.Duration`, which ends at 292 years.
+pub fn to_nanos(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
+}
+
+/// Zero for a negative number.
+pub fn from_nanos(nanos: i64) -> Duration {
+    Duration::from_nanos(u64::try_from(nanos).unwrap_or(0))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

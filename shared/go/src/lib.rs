@@ -9,5 +9,6 @@ pub mod json;
 pub mod network;
 pub mod os;
 pub mod quote;
+pub mod time;
 pub mod unmarshal;
 pub mod url;

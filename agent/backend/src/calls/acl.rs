@@ -3,17 +3,16 @@
 use std::sync::Arc;
 
 use agent_acl::Authorizer;
-use agent_archive::{from_policy, from_role, from_token, record, to_policy};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Secret;
 use agent_store::query::{AclIdentity, AclPolicy, AclRoleRow, AclTokenRow};
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
+use shared_api::acl::{Policy, PolicyStub, Role, Token};
 use shared_time::WallTime;
 use uuid::Uuid;
 
 use super::{Attempt, Composed, ConsulMethod, Read, calls};
-use crate::consul::access_control::{role_row, token_row};
 use crate::consul::{ReplyError, Server, reply, unsupported};
 use crate::incoming::{Answered, Incoming, MethodError};
 use crate::permission::Permission;
@@ -73,7 +72,7 @@ impl ConsulMethod for TokenRead {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        reply::row(body, "Token", token_row)
+        reply::row::<Token, _>(body, "Token", AclTokenRow::try_from)
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
@@ -84,7 +83,7 @@ impl ConsulMethod for TokenRead {
         };
         let (meta, token) = incoming.read(call).await?;
         // Consul: a token that does not exist is no error.
-        let out = meta.write().field("Token", &token.as_ref().map(from_token)).field("Redacted", &false);
+        let out = meta.write().field("Token", &token.as_ref().map(Token::from)).field("Redacted", &false);
         Ok(out.field("SourceDatacenter", &incoming.args.datacenter).finish())
     }
 }
@@ -141,14 +140,14 @@ impl ConsulMethod for TokenList {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        reply::rows(body, "Tokens", token_row)
+        reply::rows::<Token, _>(body, "Tokens", AclTokenRow::try_from)
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
         let AclArgs { policy, role, auth_method, .. } = incoming.take_arguments()?;
         let (meta, tokens) = incoming.read(Self::with_filters(&policy, &role, &auth_method)?).await?;
         // A list has no secrets.
-        let stub = |row: &AclTokenRow| record::AclToken { secret_id: Secret::default(), ..from_token(row) };
+        let stub = |row: &AclTokenRow| Token { secret_id: None, ..row.into() };
         Ok(meta.with("Tokens", &tokens.iter().map(stub).collect::<Vec<_>>()))
     }
 }
@@ -266,7 +265,7 @@ impl ConsulMethod for PolicyRead {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        reply::row(body, "Policy", |policy| to_policy(policy).map(Arc::new))
+        reply::row(body, "Policy", |policy: Policy| policy.try_into().map(Arc::new))
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
@@ -276,7 +275,7 @@ impl ConsulMethod for PolicyRead {
             text => Self::Id(id::parse(text, "acl policy")?),
         };
         let (meta, policy) = incoming.read(call).await?;
-        Ok(meta.with("Policy", &policy.as_deref().map(from_policy)))
+        Ok(meta.with("Policy", &policy.as_deref().map(Policy::from)))
     }
 }
 
@@ -311,12 +310,12 @@ impl ConsulMethod for PolicyList {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        reply::rows(body, "Policies", |policy| to_policy(policy).map(Arc::new))
+        reply::rows(body, "Policies", |policy: Policy| policy.try_into().map(Arc::new))
     }
 
     async fn serve(incoming: Incoming) -> Answered {
         let (meta, policies) = incoming.read(Self).await?;
-        let stub = |policy: &Arc<AclPolicy>| record::AclPolicy { rules: String::new(), ..from_policy(policy) };
+        let stub = |policy: &Arc<AclPolicy>| PolicyStub::from(Policy::from(&**policy));
         Ok(meta.with("Policies", &policies.iter().map(stub).collect::<Vec<_>>()))
     }
 }
@@ -361,7 +360,7 @@ impl ConsulMethod for RoleRead {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        reply::row(body, "Role", role_row)
+        reply::row::<Role, _>(body, "Role", AclRoleRow::try_from)
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
@@ -371,7 +370,7 @@ impl ConsulMethod for RoleRead {
             text => Self::Id(id::parse(text, "acl role")?),
         };
         let (meta, role) = incoming.read(call).await?;
-        Ok(meta.with("Role", &role.as_ref().map(from_role)))
+        Ok(meta.with("Role", &role.as_ref().map(Role::from)))
     }
 }
 
@@ -408,13 +407,13 @@ impl ConsulMethod for RoleList {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        reply::rows(body, "Roles", role_row)
+        reply::rows::<Role, _>(body, "Roles", AclRoleRow::try_from)
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
         let AclArgs { policy, .. } = incoming.take_arguments()?;
         let (meta, roles) = incoming.read(Self { policy: id::filter(&policy) }).await?;
-        Ok(meta.with("Roles", &roles.iter().map(from_role).collect::<Vec<_>>()))
+        Ok(meta.with("Roles", &roles.iter().map(Role::from).collect::<Vec<_>>()))
     }
 }
 

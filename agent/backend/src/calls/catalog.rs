@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use agent_acl::{Access, Authorizer, Resource};
-use agent_archive::{catalog_rows as rows, from_service, record, to_service};
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::query::{Node, NodeHealth, NodeMeta, NodeServices, Service};
@@ -152,12 +151,13 @@ impl ConsulMethod for CatalogNode {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        type Found = rows::NodeServices<BTreeMap<String, record::Service>>;
+        type Found = api::NodeServices<BTreeMap<String, api::NodeService>>;
         reply::field::<Option<Found>>(body, "NodeServices")?.try_map(|found| {
             let Some(Found { node: Some(node), services }) = found else { return Ok(None) };
             let node = Arc::new(Node::from(node));
-            let services = services.into_iter().flatten().map(|(_, service)| to_service(service, &node.fields.name));
-            let services = services.map(|service| service.map(Arc::new).map_err(ReplyError::record));
+            let services =
+                services.into_iter().flatten().map(|(_, service)| Service::from_consul(service, &node.fields.name));
+            let services = services.map(|service| service.map(Arc::new).map_err(ReplyError::Record));
             Ok(Some(NodeServices { services: services.collect::<Result<_, _>>()?, node }))
         })
     }
@@ -168,7 +168,7 @@ impl ConsulMethod for CatalogNode {
         let found = found.map(|found| {
             let services = selected_services(&found, &filter).unwrap_or_default().into_iter();
             let services: BTreeMap<_, _> = services.map(|service| (service.id.clone(), service)).collect();
-            rows::NodeServices { node: Some(api::Node::from(&*found.node)), services: Some(services) }
+            api::NodeServices { node: Some(api::Node::from(&*found.node)), services: Some(services) }
         });
         Ok(meta.with("NodeServices", &found))
     }
@@ -187,7 +187,7 @@ impl CatalogNode {
         }
         let node = found.as_ref().map(|found| api::Node::from(&*found.node));
         let services = found.and_then(|found| selected_services(&found, &filter));
-        Ok(meta.with("NodeServices", &rows::NodeServices { node, services }))
+        Ok(meta.with("NodeServices", &api::NodeServices { node, services }))
     }
 
     async fn read(incoming: &mut Incoming) -> Result<(Meta, Option<NodeServices>), MethodError> {
@@ -202,9 +202,9 @@ impl CatalogNode {
 }
 
 /// Consul: a node without services has nil, unless they were filtered.
-fn selected_services(found: &NodeServices, filter: &RowFilter) -> Option<Vec<record::Service>> {
+fn selected_services(found: &NodeServices, filter: &RowFilter) -> Option<Vec<api::NodeService>> {
     let is_nil = found.services.is_empty() && filter.is_empty();
-    (!is_nil).then(|| filter.select(found.services.iter().map(|service| from_service(service))))
+    (!is_nil).then(|| filter.select(found.services.iter().map(|service| api::NodeService::from(&**service))))
 }
 
 fn readable_services(found: Option<NodeServices>, token: &Authorizer) -> Option<NodeServices> {
@@ -273,13 +273,17 @@ impl ConsulMethod for ServiceNodes {
         };
         found.retain(|(_, service)| !args.wants_mesh() && has_tags(&tags, &service.fields.tags));
         incoming.sort(&mut found, |(node, _)| &node.fields.name).await;
-        let found = found.iter().map(|(node, service)| rows::ServiceNode::new(node, service));
+        let found = found.iter().map(|(node, service)| api::ServiceNode::join((&**node).into(), (&**service).into()));
         Ok(meta.with("ServiceNodes", &filter.select(found)))
     }
 }
 
 fn decode_service_nodes(body: &[u8]) -> Result<Reply<<ServiceNodes as Read>::Reply>, ReplyError> {
-    reply::rows(body, "ServiceNodes", rows::ServiceNode::into_stored)
+    reply::rows(body, "ServiceNodes", |row: api::ServiceNode| {
+        let (node, service) = row.split();
+        let service = Service::from_consul(service, &node.node)?;
+        Ok((Arc::new(node.into()), Arc::new(service)))
+    })
 }
 
 /// The first node with this address, without services. Or else the first service with it, alone on its node.
@@ -364,7 +368,7 @@ impl ConsulMethod for NodeInfo {
     async fn serve(mut incoming: Incoming) -> Answered {
         let call: Self = incoming.take_arguments()?;
         let (meta, node) = incoming.read(call).await?;
-        Ok(meta.with("Dump", &node.iter().map(rows::NodeInfo::new).collect::<Vec<_>>()))
+        Ok(meta.with("Dump", &node.iter().map(api::NodeInfo::from).collect::<Vec<_>>()))
     }
 }
 
@@ -399,12 +403,15 @@ impl ConsulMethod for NodeDump {
     }
 
     fn decode(&self, body: &[u8], datacenter: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        reply::rows(body, "Dump", |node: rows::NodeInfo| node.into_stored(datacenter))
+        reply::rows(body, "Dump", |mut info: api::NodeInfo| {
+            datacenter.clone_into(&mut info.node.datacenter);
+            info.try_into()
+        })
     }
 
     async fn serve(incoming: Incoming) -> Answered {
         let (meta, nodes) = incoming.read(Self).await?;
-        Ok(meta.with("Dump", &nodes.iter().map(rows::NodeInfo::new).collect::<Vec<_>>()))
+        Ok(meta.with("Dump", &nodes.iter().map(api::NodeInfo::from).collect::<Vec<_>>()))
     }
 }
 

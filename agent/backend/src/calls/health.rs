@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use agent_acl::Authorizer;
-use agent_archive::{catalog_rows as rows, record, to_check};
 use agent_filter::{CHECK, INSTANCE};
 use agent_rpc::msgpack::StructWriter;
-use agent_store::command::{CheckStatus, QueriedService};
+use agent_store::command::CheckStatus;
 use agent_store::query::{Check, InstanceHealth, NodeMeta, Service};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};
+use shared_api::health::{HealthCheck, ServiceEntry};
+use shared_api::prepared_query::ServiceQuery;
 
 use super::catalog::{CatalogNode, ServiceArgs, has_tags, with_node_meta, with_nodes};
 use super::{ConsulMethod, Read, calls, retained};
@@ -162,8 +163,7 @@ impl ConsulMethod for ChecksInState {
             state: String,
         }
         let Args { state: name } = incoming.take_arguments()?;
-        let states = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];
-        let state = states.into_iter().find(|state| state.as_str() == name);
+        let state = CheckStatus::parse(&name);
         let filter = incoming.filter(&CHECK)?;
         let (meta, mut checks) = incoming.read(Self { state, node_meta: incoming.args.node_meta() }).await?;
         // Consul: an unknown state matches no checks.
@@ -182,11 +182,7 @@ fn readable_checks(checks: Vec<Arc<Check>>, token: &Authorizer) -> Vec<Arc<Check
 }
 
 fn decode_checks(body: &[u8]) -> Result<Reply<Vec<Arc<Check>>>, ReplyError> {
-    let convert = |check: record::Check| {
-        let node = check.node.clone();
-        Arc::new(to_check(check, &node))
-    };
-    Ok(reply::field::<Vec<_>>(body, "HealthChecks")?.map(|checks| checks.into_iter().map(convert).collect()))
+    reply::rows(body, "HealthChecks", |check: HealthCheck| Ok(Arc::new(check.into())))
 }
 
 async fn encode_checks(
@@ -197,7 +193,7 @@ async fn encode_checks(
     services: &[Arc<Service>],
 ) -> Vec<u8> {
     incoming.sort(&mut checks, |check| &check.node).await;
-    meta.with("HealthChecks", &filter.select(checks.iter().map(|check| rows::check(check, services))))
+    meta.with("HealthChecks", &filter.select(checks.iter().map(|check| check.to_consul_with(services))))
 }
 
 /// The instances of a service that have the tag, with their nodes and checks.
@@ -242,7 +238,7 @@ impl Read for ServiceHealth {
         }))
     }
 
-    fn select(instances: &mut Self::Reply, query: &QueriedService) {
+    fn select(instances: &mut Self::Reply, query: &ServiceQuery) {
         query_rules::select(query, instances);
     }
 }
@@ -253,7 +249,8 @@ impl ConsulMethod for ServiceHealth {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        Ok(reply::rows(body, "Nodes", rows::Instance::into_stored)?.map(|instances| self.wanted(instances)))
+        Ok(reply::rows::<ServiceEntry, _>(body, "Nodes", InstanceHealth::try_from)?
+            .map(|instances| self.wanted(instances)))
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
@@ -266,6 +263,6 @@ impl ConsulMethod for ServiceHealth {
         let (meta, mut found) = incoming.read(Self { tag, node_meta, ..Self::of(&args.service_name) }).await?;
         found.retain(|found| !args.wants_mesh() && has_tags(&tags, &found.service.fields.tags));
         incoming.sort(&mut found, |found| &found.node.fields.name).await;
-        Ok(meta.with("Nodes", &filter.select(found.iter().map(rows::Instance::new))))
+        Ok(meta.with("Nodes", &filter.select(found.iter().map(ServiceEntry::from))))
     }
 }

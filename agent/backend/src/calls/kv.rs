@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use agent_acl::Authorizer;
-use agent_archive::{from_key, record, to_key};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::query::KvEntry;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
+use shared_api::encoding::ByteString;
+use shared_api::kv::KvPair;
 
 use super::{ConsulMethod, Read, calls, none_if_empty, retained};
 use crate::consul::{ReplyError, reply};
@@ -57,7 +58,7 @@ impl ConsulMethod for KvGet {
     async fn serve(mut incoming: Incoming) -> Answered {
         let call: Self = incoming.take_arguments()?;
         let (meta, entry) = incoming.read(call).await?;
-        Ok(meta.with("Entries", &entry.map(|entry| [from_key(&entry)])))
+        Ok(meta.with("Entries", &entry.map(|entry| [<KvPair>::from(&*entry)])))
     }
 }
 
@@ -102,7 +103,7 @@ impl ConsulMethod for KvList {
     async fn serve(mut incoming: Incoming) -> Answered {
         let call: Self = incoming.take_arguments()?;
         let (meta, entries) = incoming.read(call).await?;
-        Ok(meta.with("Entries", &none_if_empty(entries.iter().map(|entry| from_key(entry)).collect())))
+        Ok(meta.with("Entries", &none_if_empty(entries.iter().map(|entry| <KvPair>::from(&**entry)).collect())))
     }
 }
 
@@ -144,8 +145,8 @@ impl ConsulMethod for KvKeys {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        let keys = reply::field::<Vec<record::Key>>(body, "Keys")?;
-        Ok(keys.map(|keys| keys.into_iter().filter_map(|key| String::from_utf8(key.0.into()).ok()).collect()))
+        let keys = reply::field::<Vec<ByteString>>(body, "Keys")?;
+        Ok(keys.map(|keys| keys.into_iter().filter_map(|key| String::from_utf8(key.0).ok()).collect()))
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
@@ -157,5 +158,6 @@ impl ConsulMethod for KvKeys {
 
 /// Keys whose names are not UTF-8 are not shown.
 fn decode_entries(body: &[u8]) -> Result<Reply<Vec<Arc<KvEntry>>>, ReplyError> {
-    Ok(reply::rows(body, "Entries", to_key)?.map(|entries| entries.into_iter().flatten().map(Arc::new).collect()))
+    let convert = |pair: KvPair<ByteString>| pair.into_text().map(KvEntry::try_from).transpose();
+    Ok(reply::rows(body, "Entries", convert)?.map(|entries| entries.into_iter().flatten().map(Arc::new).collect()))
 }

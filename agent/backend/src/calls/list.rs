@@ -113,7 +113,7 @@ impl Sources {
         self.sessions.iter().for_each(|session| records.session(session));
         // After the sessions that hold them.
         self.keys.iter().for_each(|entry| records.key(entry));
-        Ok(Store::of(records).map_err(ReplyError::record)?.list(list))
+        Ok(Store::of(records).map_err(|error| ReplyError::Rows(error.to_string()))?.list(list))
     }
 }
 

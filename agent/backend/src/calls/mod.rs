@@ -24,20 +24,21 @@ use std::future::Future;
 
 use agent_acl::Authorizer;
 use agent_rpc::msgpack::StructWriter;
-use agent_store::command::QueriedService;
 use agent_store::{Store, TooLarge, Topic};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use shared_api::prepared_query::ServiceQuery;
 use shared_time::WallTime;
 
 use crate::consul::{ReplyError, Server};
+use crate::exchange::Reading;
 use crate::incoming::{Answered, Incoming};
 use crate::permission::Permission;
 use crate::route::{AttemptError, Origin};
 use crate::wire::Response;
-use crate::{Backend, Error, ReadOptions, Reply};
+use crate::{Backend, Error, LazyAnswer, ReadOptions, Reply};
 
 static FAMILIES: [&[Row]; 9] = [
     acl::ROWS,
@@ -88,7 +89,7 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
     fn drop_expired(&self, _reply: &mut Self::Reply, _now: WallTime) {}
 
     /// Keeps the rows that a prepared query selects. Required with [`Permission::Instances`].
-    fn select(_reply: &mut Self::Reply, _query: &QueriedService) {}
+    fn select(_reply: &mut Self::Reply, _query: &ServiceQuery) {}
 }
 
 /// A read that is one method of Consul's RPC, in both directions.
@@ -114,10 +115,16 @@ pub trait Composed: Read {
 }
 
 /// A read with all its parts, which is in the table. Only `calls!` implements it.
+///
+/// Its futures are boxed in functions without type parameters. Otherwise each package that reads would compile the
+/// whole path of a request again, for each of its calls.
 pub trait Call: Read {
-    fn ask_consul(&self, server: &Server<'_>, options: ReadOptions) -> impl Future<Output = Attempt<Self>> + Send;
+    fn execute<'a>(backend: &'a Backend, origin: Origin, reading: Reading<'a, Self>) -> BoxFuture<'a, Executed<Self>>;
+
+    fn ask_consul<'a>(&'a self, server: &'a Server<'_>, options: ReadOptions) -> BoxFuture<'a, Attempt<Self>>;
 }
 
+type Executed<R> = Result<Reply<LazyAnswer<R>>, Error>;
 type Attempt<R> = Result<Reply<<R as Read>::Reply>, AttemptError>;
 
 /// A call as a server finds it by its method.
@@ -145,28 +152,32 @@ pub(crate) fn find(method: &str) -> Option<&'static Row> {
 /// Lists the calls of a family: each [`ConsulMethod`], then each that is [`Composed`].
 macro_rules! calls {
     (methods: [$($method:ty),* $(,)?], composed: [$($composed:ty),* $(,)?] $(,)?) => {
-        $(impl super::Call for $method {
-            async fn ask_consul(
-                &self,
-                server: &crate::consul::Server<'_>,
-                options: crate::ReadOptions,
-            ) -> super::Attempt<Self> {
-                server.read(self, options).await
-            }
-        })*
-        $(impl super::Call for $composed {
-            async fn ask_consul(
-                &self,
-                server: &crate::consul::Server<'_>,
-                options: crate::ReadOptions,
-            ) -> super::Attempt<Self> {
-                super::Composed::compose(self, server, options).await
-            }
-        })*
+        $(calls!(@call $method, |call, server, options| server.read(call, options));)*
+        $(calls!(@call $composed, |call, server, options| super::Composed::compose(call, server, options));)*
         pub(super) const ROWS: &[super::Row] = &[
             $(super::Row::new::<$method>(Some(|incoming| Box::pin(<$method as super::ConsulMethod>::serve(incoming)))),)*
             $(super::Row::new::<$composed>(None),)*
         ];
+    };
+    (@call $type:ty, |$call:ident, $server:ident, $options:ident| $ask_consul:expr) => {
+        impl super::Call for $type {
+            fn execute<'a>(
+                backend: &'a crate::Backend,
+                origin: super::Origin,
+                reading: super::Reading<'a, Self>,
+            ) -> super::BoxFuture<'a, super::Executed<Self>> {
+                Box::pin(backend.execute(origin, reading))
+            }
+
+            fn ask_consul<'a>(
+                &'a self,
+                $server: &'a crate::consul::Server<'_>,
+                $options: crate::ReadOptions,
+            ) -> super::BoxFuture<'a, super::Attempt<Self>> {
+                let $call = self;
+                Box::pin($ask_consul)
+            }
+        }
     };
 }
 use calls;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use agent_acl::Authorizer;
-use agent_archive::{from_autopilot, to_autopilot};
 use agent_rpc::msgpack::{StructWriter, decode, encode};
 use agent_store::query::AutopilotEntry;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
+use shared_api::operator::AutopilotConfiguration;
 
 use super::{ConsulMethod, Read, calls};
 use crate::consul::ReplyError;
@@ -49,7 +49,7 @@ impl ConsulMethod for AutopilotGet {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        let entry = to_autopilot(decode(body)?);
+        let entry = AutopilotEntry::from(decode::<AutopilotConfiguration>(body)?);
         Ok(Reply { index: entry.modify_index.max(1), ..Reply::without_index(Some(Arc::new(entry))) })
     }
 
@@ -59,6 +59,6 @@ impl ConsulMethod for AutopilotGet {
 
     async fn serve(incoming: Incoming) -> Answered {
         let entry = incoming.backend.call(Self, incoming.args.without_blocking()).await?.answer;
-        Ok(encode(&from_autopilot(&*entry.ok_or(MethodError::AutopilotNotInitialized)?)))
+        Ok(encode(&AutopilotConfiguration::from(&*entry.ok_or(MethodError::AutopilotNotInitialized)?)))
     }
 }

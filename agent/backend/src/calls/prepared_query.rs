@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use agent_acl::{Access, Authorizer, Resource};
-use agent_archive::to_prepared_query;
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Secret;
 use agent_store::query::PreparedQuery;
@@ -112,7 +111,7 @@ impl ConsulMethod for QueryList {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        reply::rows(body, "Queries", |query| to_prepared_query(query).map(Arc::new))
+        reply::rows(body, "Queries", |query: api::PreparedQuery| query.try_into().map(Arc::new))
     }
 
     async fn serve(incoming: Incoming) -> Answered {
@@ -156,7 +155,7 @@ impl QueryResolve {
     }
 
     pub(crate) fn decode(body: &[u8]) -> Result<Reply<Option<Arc<PreparedQuery>>>, ReplyError> {
-        reply::row(body, "Query", |query| to_prepared_query(query).map(Arc::new))
+        reply::row(body, "Query", |query: api::PreparedQuery| query.try_into().map(Arc::new))
     }
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use agent_acl::{Authorizer, Resource};
-use agent_archive::to_session;
 use agent_rpc::msgpack::StructWriter;
 use agent_store::query::Session;
 use agent_store::{Store, Topic};
@@ -163,7 +162,7 @@ impl ConsulMethod for NodeSessions {
 }
 
 pub(crate) fn decode_sessions(body: &[u8]) -> Result<Reply<Vec<Arc<Session>>>, ReplyError> {
-    reply::rows(body, "Sessions", |session| to_session(session).map(Arc::new))
+    reply::rows(body, "Sessions", |session: api::Session| session.try_into().map(Arc::new))
 }
 
 fn encode_sessions(meta: Meta, sessions: &[Arc<Session>]) -> Vec<u8> {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use agent_archive::catalog_rows::Instance;
 use agent_rpc::msgpack::{StructWriter, decode};
 use serde::Deserialize;
+use shared_api::health::ServiceEntry;
 use shared_api::prepared_query::QueryDns;
 
 use super::reply::to_millis;
@@ -28,7 +28,7 @@ struct Executed {
     service: String,
     #[serde(rename = "DNS")]
     dns: QueryDns,
-    nodes: Option<Vec<Instance>>,
+    nodes: Option<Vec<ServiceEntry>>,
     #[serde(default)]
     known_leader: bool,
     /// Nanoseconds.
@@ -38,7 +38,6 @@ struct Executed {
 
 pub(super) fn decode_reply(body: &[u8]) -> Result<ExecutedQuery, ReplyError> {
     let Executed { service, dns, nodes, known_leader, last_contact } = decode(body)?;
-    let instances = nodes.into_iter().flatten().map(Instance::into_stored).collect::<Result<_, _>>();
-    let instances = instances.map_err(ReplyError::record)?;
+    let instances = nodes.into_iter().flatten().map(TryInto::try_into).collect::<Result<_, _>>()?;
     Ok(ExecutedQuery { service, dns_ttl: dns.ttl, instances, known_leader, last_contact_ms: to_millis(last_contact) })
 }

@@ -1,38 +1,38 @@
 //! Requests to HashiCorp's servers, as calls of Consul's RPC. With them a client works on servers of either program.
 //!
-//! A read brings its method, its arguments and the decoding of its reply. Other requests become calls in `write`,
-//! `transaction`, `operator`, `execution` and `access_control`. [`Server`] sends them; a few requests need several.
+//! A read or a write brings its method, its arguments and the decoding of its reply. Other requests become calls in
+//! `operator`, `execution` and `identity`. [`Server`] sends them; a few requests need several.
 
-pub(crate) mod access_control;
 mod archive;
 mod execution;
+mod identity;
 mod operator;
-mod records;
 pub(crate) mod reply;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transaction;
-mod write;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_rpc::msgpack::StructWriter;
-use agent_store::command::Command;
+use agent_store::command::Outcome;
 use agent_store::query::AclIdentity;
 use bytes::Bytes;
 use shared_api::coordinate::Coordinate;
 use tokio::time::timeout;
+use uuid::Uuid;
 
 pub(super) use self::archive::ArchiveStream;
 pub(crate) use self::reply::ReplyError;
 use super::calls::acl::TokenRead;
 use super::calls::prepared_query::none_if_missing;
-use super::calls::session::decode_sessions;
+use super::calls::session::{SessionGet, decode_sessions};
 use super::calls::{ConsulMethod, Read};
 use super::failure::{classify_consul_error, classify_rpc_error};
 use super::route::AttemptError;
 use super::wire::{Request, Response, options};
+use super::writes::{Change, change};
 use super::{Consistency, Error, ReadOptions, Reply};
 
 /// The permissions with which a server executes a call, and the datacenter, which every call names.
@@ -45,7 +45,7 @@ pub(super) struct Caller<'a> {
 
 impl Caller<'_> {
     /// Begins the arguments of a call.
-    fn arguments(self) -> StructWriter {
+    pub(crate) fn arguments(self) -> StructWriter {
         StructWriter::default().field("Datacenter", self.datacenter).field("Token", self.token)
     }
 
@@ -65,13 +65,13 @@ impl Caller<'_> {
 }
 
 /// A method and its arguments.
-struct MethodCall {
-    method: &'static str,
-    arguments: Vec<u8>,
+pub(crate) struct MethodCall {
+    pub(crate) method: &'static str,
+    pub(crate) arguments: Vec<u8>,
 }
 
 impl MethodCall {
-    fn new(method: &'static str, arguments: StructWriter) -> Self {
+    pub(crate) fn new(method: &'static str, arguments: StructWriter) -> Self {
         Self { method, arguments: arguments.finish() }
     }
 }
@@ -107,31 +107,33 @@ impl Server<'_> {
         or_absent(reply, M::reply_for_error)
     }
 
+    async fn write(&self, change: &dyn Change) -> Result<Outcome, AttemptError> {
+        if let Some(outcome) = change.known_outcome() {
+            return Ok(outcome);
+        }
+        match self.call(change.consul_call(self.caller).map_err(AttemptError::Permanent)?).await {
+            Ok(body) => {
+                change.decode(&body).map_err(|reason| AttemptError::MaybeApplied(self.garbage(&reason).error().clone()))
+            }
+            Err(failure) => match failure.error().origin() {
+                Error::Refused(text) => change.outcome_for_error(text).ok_or(failure),
+                _ => Err(failure),
+            },
+        }
+    }
+
     /// Executes a write or the request of an operator.
     pub(super) async fn execute(&self, request: &Request) -> Result<Response, AttemptError> {
         match request {
-            Request::Write(command) => {
-                if let Command::Txn(operations) = command
-                    && let Some(outcome) = transaction::invalid_operations(operations)
-                {
-                    return Ok(Response::Written { index: 0, outcome });
-                }
-                let call = write::call(self.caller, command).map_err(AttemptError::Permanent)?;
-                let outcome = match self.call(call).await {
-                    Ok(answer) => write::outcome(command, &answer)
-                        .map_err(|reason| AttemptError::MaybeApplied(self.garbage(&reason).error().clone()))?,
-                    Err(failure) => write::outcome_of_error(command, failure.error()).ok_or(failure)?,
-                };
-                // Consul's servers do not tell the index.
-                Ok(Response::Written { index: 0, outcome })
-            }
+            // Consul's servers do not tell the index.
+            Request::Write(command) => Ok(Response::Written { index: 0, outcome: self.write(change(command)).await? }),
             Request::RaftPeers { stale: true } => {
                 let leader = self.call(MethodCall::new("Status.Leader", self.caller.arguments())).await?;
                 let peers = self.call(MethodCall::new("Status.Peers", self.caller.arguments())).await?;
                 operator::addresses(&leader, &peers).map_err(|reason| self.garbage(&reason))
             }
             Request::RenewSession(id) => {
-                let answer = self.call(write::renewal(self.caller, *id)).await?;
+                let answer = self.call(renewal(self.caller, *id)).await?;
                 let sessions = decode_sessions(&answer).map_err(|reason| self.garbage(&reason))?;
                 Ok(Response::Session(sessions.answer.into_iter().next()))
             }
@@ -165,7 +167,7 @@ impl Server<'_> {
         let caller = Caller { token: secret, ..self.caller };
         let garbage = |reason| self.garbage(&reason);
         let arguments = TokenRead::Secret(secret.into()).arguments(caller.read_arguments(ReadOptions::STALE));
-        let Some(mut identity) = self.ask(TokenRead::METHOD, arguments, access_control::Identity::new).await? else {
+        let Some(mut identity) = self.ask(TokenRead::METHOD, arguments, identity::Identity::new).await? else {
             return Ok(None);
         };
         if let Some(call) = identity.roles_call(caller, options) {
@@ -187,7 +189,7 @@ impl Server<'_> {
         decode(&self.call(MethodCall::new(method, arguments)).await?).map_err(|reason| self.garbage(&reason))
     }
 
-    /// Returns the document that answers a call.
+    /// Returns the body of the reply.
     async fn call(&self, call: MethodCall) -> Result<Bytes, AttemptError> {
         let answer = self.connections.call_consul(self.address, call.method, call.arguments, self.within).await;
         let answer = answer.map_err(classify_rpc_error)?;
@@ -199,6 +201,11 @@ impl Server<'_> {
         metrics::counter!("quorate.rpc.garbage").increment(1);
         AttemptError::Permanent(Error::Unreachable(format!("answer of {}: {reason}", self.address)))
     }
+}
+
+/// Starts the TTL of a session again.
+fn renewal(caller: Caller<'_>, id: Uuid) -> MethodCall {
+    MethodCall::new("Session.Renew", SessionGet { id }.arguments(caller.arguments()))
 }
 
 /// Replaces an error by the reply that its text stands for, if there is one.

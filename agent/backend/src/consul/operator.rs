@@ -1,11 +1,8 @@
 //! PURE: the Raft configuration, the health of the servers, and what no other file has.
 
-use agent_archive::to_micros;
 use agent_rpc::msgpack::decode;
-use bytes::Bytes;
-use jiff::Timestamp;
-use serde::Deserialize;
-use shared_api::operator::{OperatorHealth, RaftConfiguration, RaftServer, ServerHealth};
+use shared_api::operator::{RaftConfiguration, RaftServer};
+use shared_api::server_health::RpcHealth;
 
 use super::{Caller, MethodCall, ReplyError, unsupported};
 use crate::wire::{Request, Response};
@@ -50,7 +47,7 @@ pub(super) fn response(request: &Request, document: &[u8]) -> Result<Response, R
             let leader = peers.iter().find(|peer| peer.is_leader);
             Ok(RaftPeers { leader: leader.map(|peer| peer.address.clone()).unwrap_or_default(), peers }.into())
         }
-        Request::Health => Ok(Response::Health(health(decode(document)?))),
+        Request::Health => Ok(Response::Health(decode::<RpcHealth>(document)?.into())),
         _ => Ok(Response::Operated(String::new())),
     }
 }
@@ -67,64 +64,4 @@ pub(super) fn addresses(leader: &[u8], peers: &[u8]) -> Result<Response, ReplyEr
     };
     let peers = decode::<Option<Vec<String>>>(peers)?.into_iter().flatten().map(peer).collect();
     Ok(RaftPeers { leader, peers }.into())
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Health {
-    healthy: bool,
-    failure_tolerance: i64,
-    servers: Option<Vec<Server>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Server {
-    address: String,
-    healthy: bool,
-    #[serde(rename = "ID")]
-    id: String,
-    /// Nanoseconds; below zero for a server that does not answer.
-    last_contact: i64,
-    last_index: u64,
-    last_term: u64,
-    leader: bool,
-    name: String,
-    /// The number of serf's status.
-    serf_status: u8,
-    stable_since: Bytes,
-    version: String,
-    voter: bool,
-}
-
-fn health(health: Health) -> OperatorHealth {
-    OperatorHealth {
-        healthy: health.healthy,
-        failure_tolerance: u64::try_from(health.failure_tolerance).unwrap_or(0),
-        servers: health.servers.into_iter().flatten().map(server).collect(),
-    }
-}
-
-fn server(server: Server) -> ServerHealth {
-    // Consul: rounded.
-    let seconds = to_micros(&server.stable_since).ok().map(|micros| (micros + 500_000).div_euclid(1_000_000));
-    let stable_since = seconds.and_then(|seconds| Timestamp::from_second(seconds).ok());
-    let status = ["none", "alive", "leaving", "left", "failed"];
-    ServerHealth {
-        id: server.id,
-        name: server.name,
-        address: server.address,
-        serf_status: status.get(usize::from(server.serf_status)).copied().unwrap_or("none").to_owned(),
-        version: server.version,
-        leader: server.leader,
-        last_contact: match u64::try_from(server.last_contact) {
-            Ok(nanos) => shared_go::duration::format(std::time::Duration::from_nanos(nanos)),
-            Err(_) => format!("{}ns", server.last_contact),
-        },
-        last_term: server.last_term,
-        last_index: server.last_index,
-        healthy: server.healthy,
-        voter: server.voter,
-        stable_since: stable_since.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), |time| time.to_string()),
-    }
 }

@@ -1,9 +1,10 @@
 //! PURE: decodes the replies of HashiCorp's servers to reads: Consul's `QueryMeta`, and one field with the rows.
 
-use std::fmt::{self, Display};
+use std::fmt;
 use std::marker::PhantomData;
 
 use agent_rpc::msgpack::{DecodeError, decode_with};
+use agent_store::InvalidRecord;
 use serde::Deserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, IgnoredAny, MapAccess, Visitor};
 
@@ -16,15 +17,11 @@ pub enum ReplyError {
     Decode(#[from] DecodeError),
     #[error("the ID {0:?} is not a UUID")]
     Id(String),
-    /// A row that the store cannot hold.
+    #[error(transparent)]
+    Record(#[from] InvalidRecord),
+    /// Rows that do not form a state.
     #[error("{0}")]
-    Record(String),
-}
-
-impl ReplyError {
-    pub(crate) fn record(reason: impl Display) -> Self {
-        Self::Record(reason.to_string())
-    }
+    Rows(String),
 }
 
 /// Decodes a reply with the field `name`. One that is absent or nil is `T::default()`.
@@ -33,22 +30,22 @@ pub(crate) fn field<T: DeserializeOwned + Default>(body: &[u8], name: &'static s
 }
 
 /// Decodes a reply whose field `name` is a list, and converts each row.
-pub(crate) fn rows<T: DeserializeOwned, U, E: Display>(
+pub(crate) fn rows<T: DeserializeOwned, U>(
     body: &[u8],
     name: &'static str,
-    convert: impl FnMut(T) -> Result<U, E>,
+    convert: impl FnMut(T) -> Result<U, InvalidRecord>,
 ) -> Result<Reply<Vec<U>>, ReplyError> {
-    let convert_all = |rows: Vec<T>| rows.into_iter().map(convert).collect::<Result<_, E>>();
-    field(body, name)?.try_map(convert_all).map_err(ReplyError::record)
+    let convert_all = |rows: Vec<T>| rows.into_iter().map(convert).collect::<Result<_, _>>();
+    field(body, name)?.try_map(convert_all).map_err(ReplyError::Record)
 }
 
 /// Decodes a reply whose field `name` is one row or nil, and converts it.
-pub(crate) fn row<T: DeserializeOwned, U, E: Display>(
+pub(crate) fn row<T: DeserializeOwned, U>(
     body: &[u8],
     name: &'static str,
-    convert: impl FnOnce(T) -> Result<U, E>,
+    convert: impl FnOnce(T) -> Result<U, InvalidRecord>,
 ) -> Result<Reply<Option<U>>, ReplyError> {
-    field::<Option<T>>(body, name)?.try_map(|row| row.map(convert).transpose()).map_err(ReplyError::record)
+    field::<Option<T>>(body, name)?.try_map(|row| row.map(convert).transpose()).map_err(ReplyError::Record)
 }
 
 /// Converts Consul's `LastContact`.

@@ -131,13 +131,13 @@ fn queries_have_the_arguments_of_a_genuine_client() {
         Ok(MethodCall::new(execution::METHOD, execution::arguments(CALLER, &query, options))),
         "PreparedQuery.Execute",
     );
-    check_call(Ok(write::renewal(CALLER, id)), "Session.Renew");
+    check_call(Ok(renewal(CALLER, id)), "Session.Renew");
 }
 
 #[test]
 fn commands_have_the_arguments_of_a_genuine_client() {
     let id = Uuid::from_u128(5);
-    let check = |command: Command, method: &str| check_call(write::call(CALLER, &command), method);
+    let check = |command: Command, method: &str| check_call(change(&command).consul_call(CALLER), method);
     let node = NodeFields { name: text("n"), meta: [(text("a"), text("b"))].into(), ..NodeFields::default() };
     let service = ServiceFields { id: text("w"), name: text("web"), ..ServiceFields::default() };
     let registration = Registration { node: node.clone(), service: Some(service.clone()), ..Registration::default() };
@@ -164,7 +164,7 @@ fn commands_have_the_arguments_of_a_genuine_client() {
     check(AclCommand::DeleteToken { accessor: id }.into(), "ACL.TokenDelete");
     check(AclCommand::CreatePolicy(AclPolicyFields::default()).into(), "ACL.PolicySet");
     check(AclCommand::UpdateRole(AclRoleDraft::default()).into(), "ACL.RoleSet");
-    let refused = write::call(CALLER, &Command::Restore(RestoreCommand::Abort { id })).err().expect("an error");
+    let refused = RestoreCommand::Abort { id }.consul_call(CALLER).err().expect("an error");
     assert!(refused.to_string().contains("needs servers of Quorate"), "{refused}");
 }
 
@@ -245,7 +245,7 @@ fn a_page_of_a_list_is_made_of_what_the_server_has() {
 #[test]
 fn recorded_outcomes_are_understood() {
     let check = |command: Command, method: &str, expected: &[&str]| {
-        check_text(&write::outcome(&command, &recorded(ANSWERS, method)), expected);
+        check_text(&change(&command).decode(&recorded(ANSWERS, method)), expected);
     };
     let set = KvCommand::Set { key: text("a"), value: "v".into(), flags: 0 };
     // Consul: a plain write answers false.
@@ -256,15 +256,14 @@ fn recorded_outcomes_are_understood() {
     let query = PreparedQueryCommand::Create(Box::<PreparedQueryFields>::default());
     check(Command::PreparedQuery(query), "PreparedQuery.Apply", &["Created(d5c6d787"]);
     check(Command::Txn(Vec::new()), "Txn.Apply", &["Txn(Ok([Kv(KvEntry"]);
-    assert!(write::outcome(&Command::Txn(Vec::new()), b"\xa5wrong").is_err());
-    let gone = Error::Remote(Box::new(Error::Refused(text("Unknown service 'w'"))));
+    assert!(change(&Command::Txn(Vec::new())).decode(b"\xa5wrong").is_err());
     let deregistration = Command::Deregister(Deregistration::Service { node: text("n"), service_id: text("w") });
-    assert_eq!(write::outcome_of_error(&deregistration, &gone), Some(Outcome::Done));
+    assert_eq!(change(&deregistration).outcome_for_error("Unknown service 'w'"), Some(Outcome::Done));
 }
 
 #[test]
-fn the_rights_of_a_token_come_from_its_policies_and_roles() {
-    let mut identity = access_control::Identity::new(&recorded(ANSWERS, "ACL.TokenRead")).expect("understood").unwrap();
+fn the_permissions_of_a_token_come_from_its_policies_and_roles() {
+    let mut identity = identity::Identity::new(&recorded(ANSWERS, "ACL.TokenRead")).expect("understood").unwrap();
     let options = ReadOptions::default();
     check_call(identity.roles_call(CALLER, options).ok_or(Error::NoServers), "ACL.RoleResolve");
     identity.add_roles(&recorded(ANSWERS, "ACL.RoleResolve")).expect("understood");
@@ -274,7 +273,7 @@ fn the_rights_of_a_token_come_from_its_policies_and_roles() {
     assert_eq!(accessor.to_string(), "837dd3a8-4cde-b2ea-a1f2-c028f623b064");
     assert!(rules.len() == 1 && rules[0].contains("key_prefix"), "{rules:?}");
     // `Token` is null for a secret that no token has.
-    assert!(access_control::Identity::new(b"\x81\xa5Token\xc0").expect("understood").is_none());
+    assert!(identity::Identity::new(b"\x81\xa5Token\xc0").expect("understood").is_none());
 }
 
 #[test]
@@ -289,6 +288,6 @@ fn a_read_names_its_consistency() {
 #[test]
 fn a_change_of_a_token_leaves_its_expiration_time_to_the_server() {
     let draft = AclTokenDraft { expires_at: Some(1), ..AclTokenDraft::default() };
-    let call = write::call(CALLER, &AclCommand::UpdateToken(draft).into()).expect("a call");
+    let call = AclCommand::UpdateToken(draft).consul_call(CALLER).expect("a call");
     assert_eq!(decode::<Json>(&call.arguments).expect("a document").0["ACLToken"]["ExpirationTime"], Value::Null);
 }

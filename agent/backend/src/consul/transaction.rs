@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
-use agent_archive::record::{self, Key, KeyEntry};
-use agent_archive::{to_check as check_of, to_key, to_service as service_of};
 use agent_rpc::msgpack::decode;
 use agent_store::command::{
     CheckFields, Deregistration, NodeFields, Outcome, ServiceFields, TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult,
 };
-use agent_store::query::Node as StoredNode;
+use agent_store::query::{KvEntry, Service};
 use serde::{Deserialize, Serialize};
-use shared_api::catalog::Node;
-use shared_api::txn::TxnError as FailedOperation;
+use shared_api::catalog::{Node, NodeService};
+use shared_api::health::HealthCheck;
+use shared_api::kv::KvPair;
+use shared_api::txn as api;
 
 use super::ReplyError;
-use super::records::{key_operation, to_check, to_service};
 use super::reply::to_millis;
+use crate::writes::catalog::{to_check, to_node};
+use crate::writes::kv::{self, named};
 
 /// One of these is set.
 #[derive(Default, Serialize)]
@@ -35,7 +36,7 @@ pub(crate) struct Operation {
 #[serde(rename_all = "PascalCase")]
 struct KeyOperation {
     verb: &'static str,
-    dir_ent: KeyEntry,
+    dir_ent: KvPair,
 }
 
 #[derive(Serialize)]
@@ -50,34 +51,33 @@ struct NodeOperation {
 struct ServiceOperation {
     verb: &'static str,
     node: String,
-    service: record::Service,
+    service: NodeService,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct CheckOperation {
     verb: &'static str,
-    check: record::Check,
+    check: HealthCheck,
 }
 
 impl Operation {
-    fn key(verb: &'static str, dir_ent: KeyEntry) -> Self {
+    fn key(verb: &'static str, dir_ent: KvPair) -> Self {
         Self { kv: Some(KeyOperation { verb, dir_ent }), ..Self::default() }
     }
 
     fn node(verb: &'static str, fields: &NodeFields, index: Option<u64>) -> Self {
-        let modify_index = index.unwrap_or(0);
-        let node = Node::from(&StoredNode { fields: fields.clone(), create_index: 0, modify_index });
+        let node = Node { modify_index: index.unwrap_or(0), ..to_node(fields) };
         Self { node: Some(NodeOperation { verb, node }), ..Self::default() }
     }
 
     fn service(verb: &'static str, node: &str, fields: &ServiceFields, index: Option<u64>) -> Self {
-        let service = record::Service { modify_index: index.unwrap_or(0), ..to_service(fields) };
+        let service = NodeService { modify_index: index.unwrap_or(0), ..fields.into() };
         Self { service: Some(ServiceOperation { verb, node: node.to_owned(), service }), ..Self::default() }
     }
 
     fn check(verb: &'static str, node: &str, fields: &CheckFields, index: Option<u64>) -> Self {
-        let check = record::Check { modify_index: index.unwrap_or(0), ..to_check(node, fields) };
+        let check = HealthCheck { modify_index: index.unwrap_or(0), ..to_check(node, fields) };
         Self { check: Some(CheckOperation { verb, check }), ..Self::default() }
     }
 }
@@ -96,22 +96,21 @@ fn check_with(id: &str) -> CheckFields {
 }
 
 fn read(read: &TxnRead) -> Operation {
-    let entry = |key: &str| KeyEntry { key: Key(key.as_bytes().to_vec().into()), ..KeyEntry::default() };
     match read {
-        TxnRead::Get { key } => Operation::key("get", entry(key)),
-        TxnRead::GetTree { prefix } => Operation::key("get-tree", entry(prefix)),
+        TxnRead::Get { key } => Operation::key("get", named(key)),
+        TxnRead::GetTree { prefix } => Operation::key("get-tree", named(prefix)),
         TxnRead::CheckIndex { key, index } => {
-            Operation::key("check-index", KeyEntry { modify_index: *index, ..entry(key) })
+            Operation::key("check-index", KvPair { modify_index: *index, ..named(key) })
         }
         TxnRead::CheckSession { key, session } => {
-            Operation::key("check-session", KeyEntry { session: session.clone(), ..entry(key) })
+            Operation::key("check-session", KvPair { session: Some(session.clone()), ..named(key) })
         }
-        TxnRead::CheckNotExists { key } => Operation::key("check-not-exists", entry(key)),
+        TxnRead::CheckNotExists { key } => Operation::key("check-not-exists", named(key)),
         TxnRead::Node { id, name } => Operation::node("get", &named_node(name, id), None),
         TxnRead::Service { node, id } => Operation::service("get", node, &service_with(id), None),
         TxnRead::Check { node, id } => Operation::check("get", node, &check_with(id), None),
         // A server refuses an operation without a verb. [`invalid_reads`] answers most of them before.
-        TxnRead::Invalid(_) => Operation::key("", entry("")),
+        TxnRead::Invalid(_) => Operation::key("", named("")),
     }
 }
 
@@ -119,7 +118,7 @@ pub(crate) fn reads(reads: &[TxnRead]) -> Vec<Operation> {
     reads.iter().map(read).collect()
 }
 
-pub(super) fn operations(operations: &[TxnOp]) -> Vec<Operation> {
+pub(crate) fn operations(operations: &[TxnOp]) -> Vec<Operation> {
     operations.iter().map(operation).collect()
 }
 
@@ -128,7 +127,7 @@ fn operation(operation: &TxnOp) -> Operation {
     match operation {
         TxnOp::Read(operation) => read(operation),
         TxnOp::Kv(command) => {
-            let (verb, entry) = key_operation(command);
+            let (verb, entry) = kv::operation(command);
             Operation::key(verb, entry)
         }
         TxnOp::Node { node, index } => Operation::node(set(index), node, *index),
@@ -148,7 +147,7 @@ fn operation(operation: &TxnOp) -> Operation {
 }
 
 /// The failures of operations that are invalid by themselves. None if there are none.
-pub(super) fn invalid(reads: impl Iterator<Item = Option<String>>) -> Option<TxnOutcome> {
+fn invalid(reads: impl Iterator<Item = Option<String>>) -> Option<TxnOutcome> {
     let failed = |(op, what): (u32, Option<String>)| Some(TxnError { op, what: what? });
     let errors: Vec<_> = (0..).zip(reads).filter_map(failed).collect();
     (!errors.is_empty()).then_some(Err(errors))
@@ -167,7 +166,7 @@ pub(crate) fn invalid_reads(reads: &[TxnRead]) -> Option<TxnOutcome> {
 }
 
 /// The same for a transaction that writes.
-pub(super) fn invalid_operations(operations: &[TxnOp]) -> Option<Outcome> {
+pub(crate) fn invalid_operations(operations: &[TxnOp]) -> Option<Outcome> {
     let reason = |operation: &TxnOp| match operation {
         TxnOp::Read(read) => reason(read),
         _ => None,
@@ -178,8 +177,8 @@ pub(super) fn invalid_operations(operations: &[TxnOp]) -> Option<Outcome> {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Reply {
-    results: Option<Vec<Row>>,
-    errors: Option<Vec<FailedOperation>>,
+    results: Option<Vec<api::TxnResult>>,
+    errors: Option<Vec<api::TxnError>>,
     #[serde(default)]
     known_leader: bool,
     /// Nanoseconds.
@@ -187,46 +186,31 @@ struct Reply {
     last_contact: i64,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Row {
-    #[serde(rename = "KV")]
-    kv: Option<KeyEntry>,
-    node: Option<Node>,
-    service: Option<record::Service>,
-    check: Option<record::Check>,
-}
-
-impl Row {
-    /// None for a key whose name is not UTF-8.
-    fn result(self) -> Result<Option<TxnResult>, ReplyError> {
-        Ok(match self {
-            Self { kv: Some(entry), .. } => {
-                to_key(entry).map_err(ReplyError::record)?.map(|entry| TxnResult::Kv(Arc::new(entry)))
-            }
-            Self { node: Some(node), .. } => Some(TxnResult::Node(Arc::new(node.into()))),
-            Self { service: Some(service), .. } => {
-                Some(TxnResult::Service(Arc::new(service_of(service, "").map_err(ReplyError::record)?)))
-            }
-            Self { check: Some(check), .. } => {
-                let node = check.node.clone();
-                Some(TxnResult::Check(Arc::new(check_of(check, &node))))
-            }
-            _ => None,
-        })
-    }
+/// None for a key whose name is not UTF-8.
+fn result(row: api::TxnResult) -> Result<Option<TxnResult>, ReplyError> {
+    Ok(match row {
+        api::TxnResult { kv: Some(pair), .. } => {
+            pair.into_text().map(KvEntry::try_from).transpose()?.map(|entry| TxnResult::Kv(Arc::new(entry)))
+        }
+        api::TxnResult { node: Some(node), .. } => Some(TxnResult::Node(Arc::new(node.into()))),
+        api::TxnResult { service: Some(service), .. } => {
+            Some(TxnResult::Service(Arc::new(Service::from_consul(service, "")?)))
+        }
+        api::TxnResult { check: Some(check), .. } => Some(TxnResult::Check(Arc::new(check.into()))),
+        _ => None,
+    })
 }
 
 impl Reply {
     fn outcome(self) -> Result<TxnOutcome, ReplyError> {
-        let error = |failed: FailedOperation| TxnError {
+        let error = |failed: api::TxnError| TxnError {
             op: u32::try_from(failed.op_index).unwrap_or(u32::MAX),
             what: failed.what,
         };
         match self.errors.filter(|errors| !errors.is_empty()) {
             Some(errors) => Ok(Err(errors.into_iter().map(error).collect())),
             None => {
-                let results = self.results.into_iter().flatten().filter_map(|row| row.result().transpose());
+                let results = self.results.into_iter().flatten().filter_map(|row| result(row).transpose());
                 Ok(Ok(results.collect::<Result<_, _>>()?))
             }
         }

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use agent_store::command::{CheckStatus, QueriedService};
+use agent_store::command::CheckStatus;
 use agent_store::query::InstanceHealth;
+use shared_api::prepared_query::ServiceQuery;
 
 /// Consul: the instance on the node itself is looked for among this many.
 const FRONT_SEARCH_MAX: usize = 10;
 
 /// Removes the instances that the query does not want.
-pub fn select(query: &QueriedService, instances: &mut Vec<InstanceHealth>) {
+pub fn select(query: &ServiceQuery, instances: &mut Vec<InstanceHealth>) {
     let tags: Vec<_> = query.tags.iter().flatten().map(|tag| tag.to_lowercase()).collect();
     instances.retain(|instance| {
         is_healthy(query, instance)
@@ -19,7 +20,7 @@ pub fn select(query: &QueriedService, instances: &mut Vec<InstanceHealth>) {
     });
 }
 
-fn is_healthy(query: &QueriedService, instance: &InstanceHealth) -> bool {
+fn is_healthy(query: &ServiceQuery, instance: &InstanceHealth) -> bool {
     let is_ignored = |id: &String| query.ignore_check_ids.iter().flatten().any(|ignored| ignored == id);
     instance.checks.iter().filter(|check| !is_ignored(&check.fields.id)).all(|check| match check.fields.status {
         CheckStatus::Passing => true,
@@ -93,28 +94,28 @@ mod tests {
 
     #[test]
     fn instances_are_selected_by_health_tags_and_metadata() {
-        let check = |query: QueriedService, expected: &[&str]| {
+        let check = |query: ServiceQuery, expected: &[&str]| {
             let mut instances = instances();
             select(&query, &mut instances);
             assert_eq!(nodes(&instances), expected, "{query:?}");
         };
-        let default = QueriedService::default;
+        let default = ServiceQuery::default;
         let list = |texts: &[&str]| Some(texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>());
         let zone = |zone: &str| Some([("zone".to_owned(), zone.to_owned())].into());
         check(default(), &["w1", "w2", "w3"]);
-        check(QueriedService { only_passing: true, ..default() }, &["w1", "w2"]);
+        check(ServiceQuery { only_passing: true, ..default() }, &["w1", "w2"]);
         check(
-            QueriedService { only_passing: true, ignore_check_ids: list(&["web"]), ..default() },
+            ServiceQuery { only_passing: true, ignore_check_ids: list(&["web"]), ..default() },
             &["w1", "w2", "w3", "w4"],
         );
-        check(QueriedService { tags: list(&["V2"]), ..default() }, &["w2", "w3"]);
-        check(QueriedService { tags: list(&["v2", "main"]), ..default() }, &["w3"]);
-        check(QueriedService { tags: list(&["main", "!V1"]), ..default() }, &["w3"]);
-        check(QueriedService { tags: list(&["!v1"]), ..default() }, &["w2", "w3"]);
-        check(QueriedService { tags: list(&[""]), ..default() }, &[]);
-        check(QueriedService { node_meta: zone("a"), ..default() }, &["w1", "w2"]);
-        check(QueriedService { service_meta: zone("b"), ..default() }, &["w3"]);
-        check(QueriedService { service_meta: zone("c"), ..default() }, &[]);
+        check(ServiceQuery { tags: list(&["V2"]), ..default() }, &["w2", "w3"]);
+        check(ServiceQuery { tags: list(&["v2", "main"]), ..default() }, &["w3"]);
+        check(ServiceQuery { tags: list(&["main", "!V1"]), ..default() }, &["w3"]);
+        check(ServiceQuery { tags: list(&["!v1"]), ..default() }, &["w2", "w3"]);
+        check(ServiceQuery { tags: list(&[""]), ..default() }, &[]);
+        check(ServiceQuery { node_meta: zone("a"), ..default() }, &["w1", "w2"]);
+        check(ServiceQuery { service_meta: zone("b"), ..default() }, &["w3"]);
+        check(ServiceQuery { service_meta: zone("c"), ..default() }, &[]);
     }
 
     #[test]

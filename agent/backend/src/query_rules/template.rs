@@ -1,8 +1,9 @@
 //! PURE: turns a template into the query for one name.
 
 use agent_filter::regex;
-use agent_store::command::{PreparedQueryFields, QueriedService, QueryTemplate};
+use agent_store::command::PreparedQueryFields;
 use regex_lite::Regex;
+use shared_api::prepared_query::{QueryTemplate, ServiceQuery};
 
 use super::interpolation::{self, Variables, interpolate};
 
@@ -74,12 +75,12 @@ fn compile(regexp: &str) -> Result<Regex, TemplateError> {
 
 /// Calls `change` for every text of the query that may have expressions, with its place.
 fn for_each_text(
-    service: &mut QueriedService,
+    service: &mut ServiceQuery,
     change: &mut dyn FnMut(&str, &mut String) -> Result<(), TemplateError>,
 ) -> Result<(), TemplateError> {
-    let QueriedService { service, datacenters, ignore_check_ids, near, tags, node_meta, service_meta, .. } = service;
+    let ServiceQuery { service, failover, ignore_check_ids, near, tags, node_meta, service_meta, .. } = service;
     change(".Service", service)?;
-    for (name, list) in [(".Failover.Datacenters", datacenters), (".IgnoreCheckIDs", ignore_check_ids)] {
+    for (name, list) in [(".Failover.Datacenters", &mut failover.datacenters), (".IgnoreCheckIDs", ignore_check_ids)] {
         for (at, text) in list.iter_mut().flatten().enumerate() {
             change(&format!("{name}[{at}]"), text)?;
         }
@@ -98,10 +99,12 @@ fn for_each_text(
 
 #[cfg(test)]
 mod tests {
+    use shared_api::prepared_query::QueryFailover;
+
     use super::*;
 
     fn query(name: &str, service: &str) -> PreparedQueryFields {
-        let service = QueriedService { service: service.to_owned(), ..QueriedService::default() };
+        let service = ServiceQuery { service: service.to_owned(), ..ServiceQuery::default() };
         PreparedQueryFields { name: name.to_owned(), service, ..PreparedQueryFields::default() }
     }
 
@@ -131,21 +134,21 @@ mod tests {
         let meta = |value: &str| Some([("k".to_owned(), value.to_owned())].into());
         let mut query = template("a-", "", "${name.suffix}");
         query.template.remove_empty_tags = true;
-        query.service.datacenters = list(&["${name.suffix}"]);
+        query.service.failover.datacenters = list(&["${name.suffix}"]);
         query.service.ignore_check_ids = list(&["x${name.suffix}"]);
         query.service.near = "${name.full}".to_owned();
         query.service.tags = list(&["", "${match(1)}", "${name.prefix}"]);
         query.service.node_meta = meta("${name.full}");
         query.service.service_meta = meta("$${name.full}");
-        let expected = QueriedService {
+        let expected = ServiceQuery {
             service: "b".to_owned(),
-            datacenters: list(&["b"]),
+            failover: QueryFailover { nearest_n: 0, datacenters: list(&["b"]) },
             ignore_check_ids: list(&["xb"]),
             near: "a-b".to_owned(),
             tags: list(&["a-"]),
             node_meta: meta("a-b"),
             service_meta: meta("${name.full}"),
-            ..QueriedService::default()
+            ..ServiceQuery::default()
         };
         assert_eq!(render(&query, "a-b").map(|query| query.service), Ok(expected));
     }

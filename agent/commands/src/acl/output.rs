@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use shared_api::acl::{Link, NodeIdentity, Policy, PolicyStub, Role, ServiceIdentity, Token};
+use shared_api::encoding::Time;
 use shared_go::flags::{Flag, Kind};
 use shared_go::json;
 
@@ -164,10 +165,10 @@ impl Lines {
                 [] => "all".to_owned(),
                 names => names.join(", "),
             };
-            format!("{} (Datacenters: {datacenters})", identity.service_name)
+            format!("{} (Datacenters: {datacenters})", identity.service)
         });
         self.list("Node Identities", nodes, |identity| {
-            format!("{} (Datacenter: {})", identity.node_name, identity.datacenter)
+            format!("{} (Datacenter: {})", identity.node, identity.datacenter)
         });
     }
 }
@@ -189,8 +190,8 @@ pub(super) fn token_text(token: &Token, has_meta: bool) -> String {
     }
     lines.add("Description:", &token.description);
     lines.add("Local:", token.local);
-    lines.add("Create Time:", time(&token.create_time));
-    if let Some(at) = &token.expiration_time {
+    lines.add("Create Time:", time(&token.create_time.0));
+    if let Some(Time(at)) = &token.expiration_time {
         lines.add("Expiration Time:", time(at));
     }
     if token.secret_id.is_none() {

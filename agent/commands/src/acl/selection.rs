@@ -116,10 +116,10 @@ pub(super) async fn links(call: &Call, client: &Client, kind: Kind) -> Result<Ve
 /// The values of `-service-identity`.
 pub(super) fn service_identities(call: &Call) -> Result<Vec<ServiceIdentity>, Output> {
     let parse = |text: &String| match *text.split(':').collect::<Vec<_>>() {
-        [name] => Ok(ServiceIdentity { service_name: name.to_owned(), datacenters: Vec::new() }),
+        [name] => Ok(ServiceIdentity { service: name.to_owned(), datacenters: Vec::new() }),
         [name, datacenters] => {
             let datacenters = datacenters.split(',').map(str::to_owned).collect();
-            Ok(ServiceIdentity { service_name: name.to_owned(), datacenters })
+            Ok(ServiceIdentity { service: name.to_owned(), datacenters })
         }
         _ => Err(Output::failure(format!("Malformed -service-identity argument: {text:?}"))),
     };
@@ -129,7 +129,7 @@ pub(super) fn service_identities(call: &Call) -> Result<Vec<ServiceIdentity>, Ou
 /// The values of `-node-identity`.
 pub(super) fn node_identities(call: &Call) -> Result<Vec<NodeIdentity>, Output> {
     let parse = |text: &String| match *text.split(':').collect::<Vec<_>>() {
-        [name, datacenter] => Ok(NodeIdentity { node_name: name.to_owned(), datacenter: datacenter.to_owned() }),
+        [name, datacenter] => Ok(NodeIdentity { node: name.to_owned(), datacenter: datacenter.to_owned() }),
         _ => Err(Output::failure(format!("Malformed -node-identity argument: {text:?}"))),
     };
     call.flags.list("node-identity").iter().map(parse).collect()
@@ -180,7 +180,7 @@ pub(super) fn merge_links(present: &mut Vec<Link>, added: Vec<Link>) {
 /// Adds identities. One of a service that is there already is replaced.
 pub(super) fn merge_services(present: &mut Vec<ServiceIdentity>, added: Vec<ServiceIdentity>) {
     for identity in added {
-        present.retain(|other| other.service_name != identity.service_name);
+        present.retain(|other| other.service != identity.service);
         present.push(identity);
     }
 }

@@ -82,14 +82,6 @@ async fn get_recursively(call: &Call, client: &shared_client::Client, prefix: &s
     Ok(request.json_if_found().await.map_err(read_failure)?.unwrap_or_default())
 }
 
-/// Decodes the value, which the API returns in base64.
-fn decode_value(pair: &KvPair) -> Result<Vec<u8>, Output> {
-    let decoded = pair.value.as_deref().map(|text| STANDARD.decode(text)).transpose();
-    decoded
-        .map(Option::unwrap_or_default)
-        .map_err(|e| Output::failure(format!("Error decoding value of {}: {e}", pair.key)))
-}
-
 async fn get(call: &Call) -> Result<Output, Output> {
     let key = without_slash(call.at_most_one()?.unwrap_or_default());
     let (is_keys, is_recurse) = (call.flags.is_on("keys"), call.flags.is_on("recurse"));
@@ -106,55 +98,54 @@ async fn get(call: &Call) -> Result<Output, Output> {
         return Ok(Output::success(keys.iter().map(|key| format!("{key}\n")).collect::<String>()));
     }
     if is_recurse {
-        return format_all(call, &get_recursively(call, &client, key).await?);
+        return Ok(format_all(call, &get_recursively(call, &client, key).await?));
     }
     let found: Option<Vec<KvPair>> = call.scoped(client.get(&path)).json_if_found().await.map_err(read_failure)?;
     let Some(pair) = found.into_iter().flatten().next() else {
         return Err(Output::failure(format!("Error! No key exists at: {key}")));
     };
-    let mut out = if call.flags.is_on("detailed") { format_details(call, &pair)? } else { format_value(call, &pair)? };
+    let mut out = if call.flags.is_on("detailed") { format_details(call, &pair) } else { format_value(call, &pair) };
     out.push(b'\n');
     Ok(Output::success(out))
 }
 
-fn format_all(call: &Call, pairs: &[KvPair]) -> Result<Output, Output> {
+fn format_all(call: &Call, pairs: &[KvPair]) -> Output {
     let mut out = Vec::new();
     for (at, pair) in pairs.iter().enumerate() {
         if call.flags.is_on("detailed") {
             if at > 0 {
                 out.push(b'\n');
             }
-            out.extend(format_details(call, pair)?);
+            out.extend(format_details(call, pair));
         } else {
             out.extend(format!("{}:", pair.key).into_bytes());
-            out.extend(format_value(call, pair)?);
+            out.extend(format_value(call, pair));
         }
         out.push(b'\n');
     }
-    Ok(Output::success(out))
+    Output::success(out)
 }
 
 /// The value, in base64 if requested.
-fn format_value(call: &Call, pair: &KvPair) -> Result<Vec<u8>, Output> {
-    let value = decode_value(pair)?;
-    Ok(if call.flags.is_on("base64") { STANDARD.encode(value).into_bytes() } else { value })
+fn format_value(call: &Call, pair: &KvPair) -> Vec<u8> {
+    if call.flags.is_on("base64") { STANDARD.encode(&pair.value).into_bytes() } else { pair.value.to_vec() }
 }
 
 /// The value with its metadata, without a final line end.
-fn format_details(call: &Call, pair: &KvPair) -> Result<Vec<u8>, Output> {
-    let session = pair.session.as_deref().filter(|session| !session.is_empty()).unwrap_or("-");
+fn format_details(call: &Call, pair: &KvPair) -> Vec<u8> {
+    let session = pair.session.as_deref().unwrap_or("-");
     let mut out = format!(
         "CreateIndex      {}\nFlags            {}\nKey              {}\nLockIndex        {}\nModifyIndex      {}\n\
          Session          {session}\nValue",
         pair.create_index, pair.flags, pair.key, pair.lock_index, pair.modify_index
     )
     .into_bytes();
-    let value = format_value(call, pair)?;
+    let value = format_value(call, pair);
     if !value.is_empty() {
         out.extend(b"            ");
         out.extend(value);
     }
-    Ok(out)
+    out
 }
 
 async fn delete(call: &Call) -> Result<Output, Output> {

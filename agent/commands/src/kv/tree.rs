@@ -8,7 +8,7 @@ use shared_go::base64::decode;
 
 use super::super::{Call, Command, Output, Target};
 use super::write::{check_key, put_request, read};
-use super::{decode_value, get_recursively, without_slash};
+use super::{get_recursively, without_slash};
 
 pub(super) const EXPORT: Command = Command {
     path: "kv export",
@@ -77,7 +77,7 @@ async fn export(call: &Call) -> Result<Output, Output> {
     let client = call.client()?;
     let mut entries = Vec::new();
     for pair in get_recursively(call, &client, prefix).await? {
-        let value = Some(STANDARD.encode(decode_value(&pair)?));
+        let value = Some(STANDARD.encode(&pair.value));
         entries.push(Entry { key: pair.key, flags: Some(pair.flags), value, ..Entry::default() });
     }
     let mut text = Vec::new();

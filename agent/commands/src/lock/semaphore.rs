@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::CleanUp;
 use super::error::LockError;
-use crate::requests::{Requests, Scope, is_done, is_temporary, join, value};
+use crate::requests::{Requests, Scope, is_done, is_temporary, join};
 
 /// Consul: marks the keys of a semaphore.
 const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
@@ -40,7 +40,7 @@ impl Slots {
         if entry.flags != FLAGS {
             return Err(LockError::NotSemaphore);
         }
-        let mut slots: Self = serde_json::from_slice(&value(entry)).map_err(LockError::InvalidSemaphore)?;
+        let mut slots: Self = serde_json::from_slice(&entry.value).map_err(LockError::InvalidSemaphore)?;
         if slots.limit != limit {
             return Err(LockError::LimitConflict { stored: slots.limit, local: limit });
         }
@@ -140,12 +140,11 @@ impl<'a> Semaphore<'a> {
 
 #[cfg(test)]
 mod tests {
-    use base64::Engine;
 
     use super::*;
 
     fn entry(key: &str, session: Option<&str>, flags: u64, value: &str) -> KvPair {
-        let value = Some(base64::engine::general_purpose::STANDARD.encode(value));
+        let value = value.to_owned().into();
         let (key, session) = (key.to_owned(), session.map(str::to_owned));
         KvPair { lock_index: 0, key, flags, value, session, create_index: 1, modify_index: 7 }
     }

@@ -1,10 +1,10 @@
 //! The first token of a cluster.
 
-use agent_backend::writes::Bootstrap;
+use agent_backend::writes::acl::Bootstrap;
 use axum::response::Response;
+use shared_api::acl::Token;
 use uuid::Uuid;
 
-use super::token::to_json;
 use crate::error::{Error, ErrorResponse};
 use crate::request::ApiRequest;
 use crate::response;
@@ -13,11 +13,7 @@ use crate::response;
 pub(crate) async fn bootstrap(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let secret = Uuid::new_v4();
     match request.backend.apply(Bootstrap { accessor: Uuid::new_v4(), secret }).await? {
-        Ok(token) => {
-            let mut token = to_json(&token, Some(secret.to_string()));
-            token.id = Some(secret.to_string());
-            response::json(&request, &token)
-        }
+        Ok(token) => response::json(&request, &Token { id: Some(secret.to_string()), ..(&token).into() }),
         Err(refusal) => {
             let text = request.as_leader_error(Error::RejectedByServer(refusal.to_string())).to_string();
             Err(Error::AclBootstrapped(text).into())

@@ -9,18 +9,18 @@ mod rules;
 mod token;
 mod unused;
 
+use std::fmt::Display;
+
 use agent_acl::{Access, Scope};
 use agent_backend::Reply;
 use agent_backend::calls::Call;
-use agent_store::command::{AclCommand, AclDraft, AclReference, NodeIdentity, ServiceIdentity};
-use agent_store::query::AclLink;
+use agent_backend::writes::Write;
+use agent_definitions::acl::AclError;
+use agent_store::command::AclCommand;
 use axum::http::StatusCode;
 use axum::response::Response;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use jiff::Timestamp;
-use shared_api::acl;
-use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, field, parse};
+use serde::de::DeserializeOwned;
+use shared_go::unmarshal::{Decoding, GoType, Struct, TEXT, TEXT_LIST, field, parse};
 use uuid::Uuid;
 
 pub(super) use self::bootstrap::bootstrap;
@@ -64,37 +64,27 @@ const SERVICE_IDENTITIES: GoType = GoType::List("[]*structs.ACLServiceIdentity",
 const NODE_IDENTITIES: GoType = GoType::List("[]*structs.ACLNodeIdentity", &GoType::Struct(&NODE_IDENTITY));
 
 /// Receives the body of a request that creates or changes something. `kind` names it in errors.
-async fn read_body(request: &mut ApiRequest, kind: &str, target: &'static Struct) -> Result<Fields, Error> {
+async fn read_body<T: DeserializeOwned>(
+    request: &mut ApiRequest,
+    kind: &str,
+    target: &'static Struct,
+) -> Result<T, Error> {
     let body = request.take_json(BODY_BYTES_MAX).await?;
-    parse(&body, target).map_err(|reason| Error::BadRequest(format!("{kind} decoding failed: {reason}")))
+    let failed = |reason: &dyn Display| Error::BadRequest(format!("{kind} decoding failed: {reason}"));
+    parse(&body, target).map_err(|reason| failed(&reason))?.to().map_err(|reason| failed(&reason))
 }
 
-/// The fields that tokens and roles share.
-fn draft(fields: &Fields) -> Result<AclDraft, Error> {
-    let service = |identity: &Fields| ServiceIdentity {
-        service: identity.text("ServiceName"),
-        datacenters: identity.text_list("Datacenters"),
-    };
-    let node =
-        |identity: &Fields| NodeIdentity { node: identity.text("NodeName"), datacenter: identity.text("Datacenter") };
-    Ok(AclDraft {
-        description: fields.text("Description"),
-        policies: references(fields, "Policies", "policy")?,
-        service_identities: fields.objects("ServiceIdentities").iter().map(service).collect(),
-        node_identities: fields.objects("NodeIdentities").iter().map(node).collect(),
-    })
+/// Asks for permission, validates the entry with `define`, and writes it.
+async fn save<W: Write>(
+    request: &ApiRequest,
+    define: impl FnOnce() -> Result<W, AclError>,
+) -> Result<W::Reply, ErrorResponse> {
+    require_write(request).await?;
+    Ok(request.backend.apply(define().map_err(|error| rejected(request, &error))?).await?)
 }
 
-/// Consul: an ID counts before a name.
-fn references(fields: &Fields, name: &str, kind: &str) -> Result<Vec<AclReference>, Error> {
-    let reference = |link: &Fields| match link.text("ID") {
-        id if id.is_empty() => Ok(AclReference::Name(link.text("Name"))),
-        id => {
-            let failed = |error| Error::RejectedByServer(format!("Error looking up {kind} for id {id:?}: {error}"));
-            uuid_param::parse(&id, &format!("acl {kind}")).map(AclReference::Id).map_err(failed)
-        }
-    };
-    fields.objects(name).iter().map(reference).collect()
+fn rejected(request: &ApiRequest, reason: &dyn Display) -> Error {
+    request.as_leader_error(Error::RejectedByServer(reason.to_string()))
 }
 
 async fn require_write(request: &ApiRequest) -> Result<(), ErrorResponse> {
@@ -152,33 +142,4 @@ fn one<T, J: serde::Serialize>(
         return Ok(response);
     };
     response::json_with_meta(request, QueryMeta::new(reply), &to_json(found))
-}
-
-fn to_links(links: &[AclLink]) -> Vec<acl::Link> {
-    links.iter().map(|link| acl::Link { id: link.id.to_string(), name: link.name.clone() }).collect()
-}
-
-fn to_service_identities(identities: &[ServiceIdentity]) -> Vec<acl::ServiceIdentity> {
-    let identity = |identity: &ServiceIdentity| acl::ServiceIdentity {
-        service_name: identity.service.clone(),
-        datacenters: identity.datacenters.clone(),
-    };
-    identities.iter().map(identity).collect()
-}
-
-fn to_node_identities(identities: &[NodeIdentity]) -> Vec<acl::NodeIdentity> {
-    let identity = |identity: &NodeIdentity| acl::NodeIdentity {
-        node_name: identity.node.clone(),
-        datacenter: identity.datacenter.clone(),
-    };
-    identities.iter().map(identity).collect()
-}
-
-/// A time as Go writes it: without zeros at the end of the fraction.
-fn to_time(micros: i64) -> String {
-    Timestamp::from_microsecond(micros).unwrap_or(Timestamp::UNIX_EPOCH).to_string()
-}
-
-fn to_base64(hash: [u8; 32]) -> String {
-    STANDARD.encode(hash)
 }

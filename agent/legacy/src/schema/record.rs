@@ -31,7 +31,8 @@ frozen! {
         id: Uuid, name: String, node: String, lock_delay: Duration, behavior: SessionBehavior, ttl: String,
         node_checks: Option<Vec<String>>, service_checks: Option<Vec<ServiceCheck>>, checks: Option<Vec<String>>,
     }
-    struct ServiceCheck { id: String, namespace: String }
+    #[serde(rename_all = "PascalCase")]
+    struct ServiceCheck { #[serde(rename = "ID")] id: String, namespace: String }
     enum SessionBehavior { Release, Delete }
     pub(crate) struct Session { fields: SessionFields, create_index: u64, modify_index: u64 }
 
@@ -39,12 +40,17 @@ frozen! {
         id: Uuid, name: String, session: Option<Uuid>, token: String, template: QueryTemplate,
         service: QueriedService, dns_ttl: String,
     }
-    struct QueryTemplate { kind: String, regexp: String, remove_empty_tags: bool }
+    #[serde(rename_all = "PascalCase")]
+    struct QueryTemplate { #[serde(rename = "Type")] kind: String, regexp: String, remove_empty_tags: bool }
+    #[serde(rename_all = "PascalCase")]
     struct QueriedService {
-        service: String, nearest_n: i64, datacenters: Option<Vec<String>>, only_passing: bool,
-        ignore_check_ids: Option<Vec<String>>, near: String, tags: Option<Vec<String>>, node_meta: Option<Texts>,
-        service_meta: Option<Texts>, connect: bool,
+        service: String, failover: Failover, only_passing: bool,
+        #[serde(rename = "IgnoreCheckIDs")] ignore_check_ids: Option<Vec<String>>, near: String,
+        tags: Option<Vec<String>>, node_meta: Option<Texts>, service_meta: Option<Texts>, connect: bool,
     }
+    /// Positional: the same bytes as two fields of the service.
+    #[serde(rename_all = "PascalCase")]
+    struct Failover { nearest_n: i64, datacenters: Option<Vec<String>> }
     pub(crate) struct PreparedQuery { fields: PreparedQueryFields, create_index: u64, modify_index: u64 }
 
     pub(crate) struct AclPolicyFields {
@@ -54,8 +60,10 @@ frozen! {
     struct AclGrants {
         policies: Vec<Uuid>, service_identities: Vec<ServiceIdentity>, node_identities: Vec<NodeIdentity>,
     }
-    pub(crate) struct ServiceIdentity { service: String, datacenters: Vec<String> }
-    pub(crate) struct NodeIdentity { node: String, datacenter: String }
+    #[serde(rename_all = "PascalCase")]
+    pub(crate) struct ServiceIdentity { service_name: String, #[serde(default)] datacenters: Vec<String> }
+    #[serde(rename_all = "PascalCase")]
+    pub(crate) struct NodeIdentity { node_name: String, datacenter: String }
     struct AclRoleFields { id: Uuid, name: String, description: String, grants: AclGrants }
     pub(crate) struct AclRole { fields: AclRoleFields, create_index: u64, modify_index: u64 }
     struct AclTokenFields {

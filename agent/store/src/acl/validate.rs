@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::record::{NodeIdentity, ServiceIdentity};
+use shared_api::acl::{NodeIdentity, ServiceIdentity};
 
 const NAME_LEN_MAX: usize = 128;
 const IDENTITY_LEN_MAX: usize = 256;

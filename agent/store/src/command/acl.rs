@@ -4,12 +4,10 @@ use std::sync::Arc;
 
 use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
+use shared_api::acl::{NodeIdentity, ServiceIdentity};
 use uuid::Uuid;
 
-use crate::record::{
-    AclPolicy, AclPolicyFields, AclRole, AclRoleRow, AclToken, AclTokenRow, NodeIdentity, Secret, ServiceIdentity,
-    spell,
-};
+use crate::record::{AclPolicy, AclPolicyFields, AclRole, AclRoleRow, AclToken, AclTokenRow, Secret, spell};
 
 /// The policy that grants everything.
 pub const MANAGEMENT_POLICY: Uuid = Uuid::from_u128(1);

@@ -16,9 +16,8 @@ pub use self::acl::{
 };
 pub use self::txn::{TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult};
 pub use super::record::{
-    AclPolicyFields, AutopilotFields, CheckFields, CheckStatus, LOCK_DELAY_MAX, NodeFields, NodeIdentity,
-    PreparedQueryFields, QueriedService, QueryTemplate, Secret, ServiceCheck, ServiceFields, ServiceIdentity,
-    SessionBehavior, SessionFields, upper_case_spelling,
+    AclPolicyFields, AutopilotFields, CheckFields, CheckStatus, LOCK_DELAY_MAX, NodeFields, PreparedQueryFields,
+    Secret, ServiceFields, SessionBehavior, SessionFields, upper_case_spelling,
 };
 
 /// The longest value of a key. A message between servers has 64 MiB at most, including the key and its headers.

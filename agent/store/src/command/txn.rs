@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use shared_api::txn as api;
 
 use super::{Deregistration, KvCommand};
 use crate::record::{Check, CheckFields, KvEntry, Node, NodeFields, Service, ServiceFields};
@@ -90,4 +91,21 @@ pub struct TxnError {
     pub op: u32,
     /// Consul's text.
     pub what: String,
+}
+
+impl From<&TxnResult> for api::TxnResult {
+    fn from(result: &TxnResult) -> Self {
+        match result {
+            TxnResult::Kv(entry) => Self { kv: Some((&**entry).into()), ..Self::default() },
+            TxnResult::Node(node) => Self { node: Some((&**node).into()), ..Self::default() },
+            TxnResult::Service(service) => Self { service: Some((&**service).into()), ..Self::default() },
+            TxnResult::Check(check) => Self { check: Some((&**check).into()), ..Self::default() },
+        }
+    }
+}
+
+impl From<TxnError> for api::TxnError {
+    fn from(error: TxnError) -> Self {
+        Self { op_index: error.op as usize, what: error.what }
+    }
 }

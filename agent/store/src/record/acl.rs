@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
+use shared_api::acl::{NodeIdentity, ServiceIdentity};
 use uuid::Uuid;
 
 /// The secret of a token: a UUID, or any text if it comes from the configuration. `Debug` does not show it.
@@ -66,21 +67,6 @@ pub struct AclGrants {
     pub policies: Vec<Uuid>,
     pub service_identities: Vec<ServiceIdentity>,
     pub node_identities: Vec<NodeIdentity>,
-}
-
-/// Grants what an instance of a service needs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceIdentity {
-    pub service: String,
-    /// Empty: valid in all.
-    pub datacenters: Vec<String>,
-}
-
-/// Grants what the agent of a node needs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeIdentity {
-    pub node: String,
-    pub datacenter: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

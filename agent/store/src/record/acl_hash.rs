@@ -1,44 +1,47 @@
-//! Consul's hashes of tokens, policies and roles: BLAKE2b with 256 bits over their contents. Clients compare them.
+//! Consul's hashes of tokens, policies and roles: BLAKE2b with 256 bits over their contents, in base64. Clients compare them.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use blake2::Blake2b;
 use blake2::digest::Digest;
 use blake2::digest::consts::U32;
 
 use super::acl::{AclGrants, AclPolicyFields, AclRoleFields, AclTokenFields};
 
-/// The hash of a token, policy or role.
-pub(super) type ContentHash = [u8; 32];
-
 type Hasher = Blake2b<U32>;
 
+fn to_base64(hasher: Hasher) -> String {
+    STANDARD.encode(hasher.finalize())
+}
+
 impl AclPolicyFields {
-    pub fn hash(&self) -> ContentHash {
+    pub(super) fn hash(&self) -> String {
         let mut hasher = Hasher::new();
         [&self.name, &self.description, &self.rules].into_iter().for_each(|text| hasher.update(text));
         self.datacenters.iter().for_each(|datacenter| hasher.update(datacenter));
-        hasher.finalize().into()
+        to_base64(hasher)
     }
 }
 
 impl AclRoleFields {
-    pub fn hash(&self) -> ContentHash {
+    pub(super) fn hash(&self) -> String {
         let mut hasher = Hasher::new();
         hasher.update(&self.name);
         hasher.update(&self.description);
         self.grants.policies.iter().for_each(|id| hasher.update(id.to_string()));
         self.grants.add_identities(&mut hasher);
-        hasher.finalize().into()
+        to_base64(hasher)
     }
 }
 
 impl AclTokenFields {
-    pub fn hash(&self) -> ContentHash {
+    pub(super) fn hash(&self) -> String {
         let mut hasher = Hasher::new();
         hasher.update(&self.description);
         hasher.update(if self.is_local { "local" } else { "global" });
         self.grants.policies.iter().chain(&self.roles).for_each(|id| hasher.update(id.to_string()));
         self.grants.add_identities(&mut hasher);
-        hasher.finalize().into()
+        to_base64(hasher)
     }
 }
 
@@ -57,17 +60,10 @@ impl AclGrants {
 
 #[cfg(test)]
 mod tests {
-    use base64::Engine;
-    use base64::engine::general_purpose::STANDARD;
+    use shared_api::acl::{NodeIdentity, ServiceIdentity};
     use uuid::Uuid;
 
-    use super::super::acl::{NodeIdentity, ServiceIdentity};
     use super::*;
-
-    #[track_caller]
-    fn check(hash: ContentHash, expected: &str) {
-        assert_eq!(STANDARD.encode(hash), expected);
-    }
 
     /// The expected values are those of Consul 1.8.7.
     #[test]
@@ -80,7 +76,7 @@ mod tests {
             datacenters: vec![text("dc1"), text("dc2")],
             ..AclPolicyFields::default()
         };
-        check(policy.hash(), "vFu9wxaZd6E3DwebqzpfVVgzDiHZ9EabEw1slxDteBc=");
+        assert_eq!(policy.hash(), "vFu9wxaZd6E3DwebqzpfVVgzDiHZ9EabEw1slxDteBc=");
         let service = |name: &str, datacenters: &[&str]| ServiceIdentity {
             service: text(name),
             datacenters: datacenters.iter().copied().map(text).collect(),
@@ -93,13 +89,13 @@ mod tests {
             node_identities: vec![node("m"), node("n")],
         };
         let token = AclTokenFields { description: text("t"), grants, ..AclTokenFields::default() };
-        check(token.hash(), "GqG6QbqLJZzPg8tTPFNFBpWnDB/l6HnsBJHyCEAY6EY=");
+        assert_eq!(token.hash(), "GqG6QbqLJZzPg8tTPFNFBpWnDB/l6HnsBJHyCEAY6EY=");
         let grants = AclGrants {
             policies: vec![reader],
             service_identities: vec![service("db", &[])],
             node_identities: vec![node("n")],
         };
         let role = AclRoleFields { name: text("ops"), grants, ..AclRoleFields::default() };
-        check(role.hash(), "zsqB5S16a1ual+M66W/0075B7TbOczHl+L9Wa63TG7c=");
+        assert_eq!(role.hash(), "zsqB5S16a1ual+M66W/0075B7TbOczHl+L9Wa63TG7c=");
     }
 }

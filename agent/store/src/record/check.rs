@@ -1,7 +1,13 @@
 //! Health checks.
 
+use std::sync::Arc;
+
 use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
+use shared_api::health::HealthCheck;
+use shared_api::settings::CheckDefinition;
+
+use super::Service;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum CheckStatus {
@@ -12,6 +18,10 @@ pub enum CheckStatus {
 }
 
 impl CheckStatus {
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::Passing, Self::Warning, Self::Critical].into_iter().find(|status| status.as_str() == text)
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Passing => "passing",
@@ -37,7 +47,7 @@ pub struct CheckFields {
     pub definition: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
     pub node: String,
     pub fields: CheckFields,
@@ -46,4 +56,60 @@ pub struct Check {
     pub service_tags: Vec<String>,
     pub create_index: u64,
     pub modify_index: u64,
+}
+
+impl Check {
+    /// Consul's form. The check does not tell absent from empty tags of its service, but the service does.
+    pub fn to_consul_with(&self, services: &[Arc<Service>]) -> HealthCheck {
+        let mut check = HealthCheck::from(self);
+        if services.iter().any(|service| service.fields.id == check.service_id && service.fields.has_empty_tags) {
+            check.service_tags.get_or_insert_default();
+        }
+        check
+    }
+}
+
+impl From<&Check> for HealthCheck {
+    fn from(check: &Check) -> Self {
+        let fields = &check.fields;
+        Self {
+            node: check.node.clone(),
+            check_id: fields.id.clone(),
+            name: fields.name.clone(),
+            status: fields.status.as_str().to_owned(),
+            notes: fields.notes.clone(),
+            output: fields.output.clone(),
+            service_id: fields.service_id.clone(),
+            service_name: check.service_name.clone(),
+            service_tags: (!check.service_tags.is_empty()).then(|| check.service_tags.clone()),
+            kind: fields.kind.clone(),
+            definition: CheckDefinition(fields.definition.clone()),
+            create_index: check.create_index,
+            modify_index: check.modify_index,
+        }
+    }
+}
+
+impl From<HealthCheck> for Check {
+    /// Consul stores any text as a status. An unknown one is critical here.
+    fn from(check: HealthCheck) -> Self {
+        let fields = CheckFields {
+            id: check.check_id,
+            name: check.name,
+            status: CheckStatus::parse(&check.status).unwrap_or_default(),
+            notes: check.notes,
+            output: check.output,
+            service_id: check.service_id,
+            kind: check.kind.replace('\0', ""),
+            definition: check.definition.0,
+        };
+        Self {
+            node: check.node,
+            fields,
+            service_name: check.service_name,
+            service_tags: check.service_tags.unwrap_or_default(),
+            create_index: check.create_index,
+            modify_index: check.modify_index,
+        }
+    }
 }

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use shared_api::catalog::{NodeInfo, NodeService};
+use shared_api::health::{HealthCheck, ServiceEntry};
 
-use super::{Check, Node, Service};
+use super::{Check, InvalidRecord, Node, Service};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InstanceHealth {
@@ -19,4 +21,54 @@ pub struct NodeHealth {
     pub node: Arc<Node>,
     pub services: Vec<Arc<Service>>,
     pub checks: Vec<Arc<Check>>,
+}
+
+impl From<&InstanceHealth> for ServiceEntry {
+    fn from(instance: &InstanceHealth) -> Self {
+        let checks = to_consul(&instance.checks, std::slice::from_ref(&instance.service));
+        Self { node: (&*instance.node).into(), service: (&*instance.service).into(), checks: Some(checks) }
+    }
+}
+
+impl TryFrom<ServiceEntry> for InstanceHealth {
+    type Error = InvalidRecord;
+
+    fn try_from(entry: ServiceEntry) -> Result<Self, InvalidRecord> {
+        Ok(Self {
+            service: Arc::new(Service::from_consul(entry.service, &entry.node.node)?),
+            checks: from_consul(entry.checks.unwrap_or_default()),
+            node: Arc::new(entry.node.into()),
+        })
+    }
+}
+
+impl From<&NodeHealth> for NodeInfo {
+    fn from(found: &NodeHealth) -> Self {
+        Self {
+            node: (&*found.node).into(),
+            services: found.services.iter().map(|service| NodeService::from(&**service)).collect(),
+            checks: to_consul(&found.checks, &found.services),
+        }
+    }
+}
+
+impl TryFrom<NodeInfo> for NodeHealth {
+    type Error = InvalidRecord;
+
+    fn try_from(info: NodeInfo) -> Result<Self, InvalidRecord> {
+        let service = |service| Service::from_consul(service, &info.node.node).map(Arc::new);
+        Ok(Self {
+            services: info.services.into_iter().map(service).collect::<Result<_, _>>()?,
+            checks: from_consul(info.checks),
+            node: Arc::new(info.node.into()),
+        })
+    }
+}
+
+fn to_consul(checks: &[Arc<Check>], services: &[Arc<Service>]) -> Vec<HealthCheck> {
+    checks.iter().map(|check| check.to_consul_with(services)).collect()
+}
+
+fn from_consul(checks: Vec<HealthCheck>) -> Vec<Arc<Check>> {
+    checks.into_iter().map(|check| Arc::new(check.into())).collect()
 }

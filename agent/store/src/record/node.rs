@@ -19,7 +19,7 @@ pub struct NodeFields {
     pub meta: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     pub fields: NodeFields,
     pub create_index: u64,

@@ -1,12 +1,11 @@
 //! Prepared queries.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
-use shared_api::prepared_query as api;
+use shared_api::prepared_query::{self as api, QueryDns, QueryTemplate, ServiceQuery};
 use uuid::Uuid;
 
-/// `None` in a list or map is shown as `null`.
+use super::invalid::{InvalidRecord, uuid};
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedQueryFields {
     /// Made by the server or agent that proposes the query.
@@ -16,12 +15,18 @@ pub struct PreparedQueryFields {
     pub session: Option<Uuid>,
     pub token: String,
     pub template: QueryTemplate,
-    pub service: QueriedService,
+    pub service: ServiceQuery,
     /// As given, such as `10s`.
     pub dns_ttl: String,
 }
 
 impl PreparedQueryFields {
+    /// Takes all but the IDs from Consul's form.
+    pub fn new(id: Uuid, session: Option<Uuid>, query: api::PreparedQuery) -> Self {
+        let api::PreparedQuery { name, token, template, service, dns, .. } = query;
+        Self { id, name, session, token, template, service, dns_ttl: dns.ttl }
+    }
+
     pub fn is_template(&self) -> bool {
         !self.template.kind.is_empty()
     }
@@ -40,28 +45,6 @@ impl PreparedQueryFields {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct QueryTemplate {
-    /// `name_prefix_match`. Empty: the query is not a template.
-    pub kind: String,
-    pub regexp: String,
-    pub remove_empty_tags: bool,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct QueriedService {
-    pub service: String,
-    pub nearest_n: i64,
-    pub datacenters: Option<Vec<String>>,
-    pub only_passing: bool,
-    pub ignore_check_ids: Option<Vec<String>>,
-    pub near: String,
-    pub tags: Option<Vec<String>>,
-    pub node_meta: Option<BTreeMap<String, String>>,
-    pub service_meta: Option<BTreeMap<String, String>>,
-    pub connect: bool,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedQuery {
     pub fields: PreparedQueryFields,
     pub create_index: u64,
@@ -70,33 +53,29 @@ pub struct PreparedQuery {
 
 impl From<&PreparedQuery> for api::PreparedQuery {
     fn from(stored: &PreparedQuery) -> Self {
-        let fields = &stored.fields;
-        let (template, service) = (&fields.template, &fields.service);
+        let PreparedQueryFields { id, name, session, token, template, service, dns_ttl } = stored.fields.clone();
         Self {
-            id: fields.id.to_string(),
-            name: fields.name.clone(),
-            session: fields.session.map(|session| session.to_string()).unwrap_or_default(),
-            token: fields.token.clone(),
-            template: api::QueryTemplate {
-                kind: template.kind.clone(),
-                regexp: template.regexp.clone(),
-                remove_empty_tags: template.remove_empty_tags,
-            },
-            service: api::ServiceQuery {
-                service: service.service.clone(),
-                failover: api::QueryFailover { nearest_n: service.nearest_n, datacenters: service.datacenters.clone() },
-                only_passing: service.only_passing,
-                ignore_check_ids: service.ignore_check_ids.clone(),
-                near: service.near.clone(),
-                tags: service.tags.clone(),
-                node_meta: service.node_meta.clone(),
-                service_meta: service.service_meta.clone(),
-                connect: service.connect,
-            },
-            dns: api::QueryDns { ttl: fields.dns_ttl.clone() },
+            id: id.to_string(),
+            name,
+            session: session.map(|session| session.to_string()).unwrap_or_default(),
+            token,
+            template,
+            service,
+            dns: QueryDns { ttl: dns_ttl },
             create_index: stored.create_index,
             modify_index: stored.modify_index,
         }
+    }
+}
+
+impl TryFrom<api::PreparedQuery> for PreparedQuery {
+    type Error = InvalidRecord;
+
+    fn try_from(query: api::PreparedQuery) -> Result<Self, InvalidRecord> {
+        let api::PreparedQuery { create_index, modify_index, .. } = query;
+        let id = uuid(&query.id, "prepared query")?;
+        let session = (!query.session.is_empty()).then(|| uuid(&query.session, "session")).transpose()?;
+        Ok(Self { fields: PreparedQueryFields::new(id, session, query), create_index, modify_index })
     }
 }
 

@@ -5,9 +5,12 @@ use std::net::IpAddr;
 
 use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
+use shared_api::catalog::{NodeService, ServiceAddress, Weights};
 use shared_api::service_options::ServiceOptions;
+use shared_api::settings::{Connect, Proxy};
 
 use super::address::ip;
+use super::invalid::InvalidRecord;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceFields {
@@ -50,7 +53,7 @@ impl ServiceFields {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
     pub node: String,
     pub fields: ServiceFields,
@@ -62,5 +65,74 @@ impl Service {
     /// The service's own address. None when that is a name, or empty because the node's counts.
     pub fn ip(&self) -> Option<IpAddr> {
         ip(&self.fields.address)
+    }
+
+    pub fn from_consul(service: NodeService, node: &str) -> Result<Self, InvalidRecord> {
+        let out_of_range = |what, number| InvalidRecord::OutOfRange {
+            what,
+            number,
+            service: service.id.clone(),
+            node: node.to_owned(),
+        };
+        let port = |port: i64| u16::try_from(port).map_err(|_| out_of_range("port", port));
+        let weight = |weight: i64| u32::try_from(weight).map_err(|_| out_of_range("weight", weight));
+        let addresses = service.tagged_addresses.into_iter().flatten();
+        let fields = ServiceFields {
+            tagged_addresses: addresses
+                .map(|(tag, at)| Ok((tag, (at.address, port(at.port)?))))
+                .collect::<Result<_, InvalidRecord>>()?,
+            port: port(service.port)?,
+            weights: (weight(service.weights.passing)?, weight(service.weights.warning)?),
+            has_empty_tags: service.tags.as_ref().is_some_and(Vec::is_empty),
+            has_empty_meta: service.meta.as_ref().is_some_and(BTreeMap::is_empty),
+            id: service.id,
+            name: service.service,
+            tags: service.tags.unwrap_or_default(),
+            address: service.address,
+            meta: service.meta.unwrap_or_default(),
+            options: service.options,
+            kind: service.kind,
+            proxy: service.proxy.0,
+            connect: service.connect.0,
+        };
+        Ok(Self {
+            node: node.to_owned(),
+            fields,
+            create_index: service.create_index,
+            modify_index: service.modify_index,
+        })
+    }
+}
+
+/// HashiCorp's clients compare what they registered with what comes back, and register it again if it differs. So absent
+/// lists and maps stay apart from empty ones.
+impl From<&ServiceFields> for NodeService {
+    fn from(fields: &ServiceFields) -> Self {
+        let address = |(tag, (address, port)): (&String, &(String, u16))| {
+            (tag.clone(), ServiceAddress { address: address.clone(), port: i64::from(*port) })
+        };
+        Self {
+            kind: fields.kind.clone(),
+            id: fields.id.clone(),
+            service: fields.name.clone(),
+            tags: (fields.has_empty_tags || !fields.tags.is_empty()).then(|| fields.tags.clone()),
+            address: fields.address.clone(),
+            // Consul: agents register an empty map, not none.
+            tagged_addresses: Some(fields.tagged_addresses.iter().map(address).collect()),
+            meta: (fields.has_empty_meta || !fields.meta.is_empty()).then(|| fields.meta.clone()),
+            port: fields.port.into(),
+            weights: Weights { passing: fields.weights.0.into(), warning: fields.weights.1.into() },
+            options: fields.options.clone(),
+            proxy: Proxy(fields.proxy.clone()),
+            connect: Connect(fields.connect.clone()),
+            create_index: 0,
+            modify_index: 0,
+        }
+    }
+}
+
+impl From<&Service> for NodeService {
+    fn from(service: &Service) -> Self {
+        Self { create_index: service.create_index, modify_index: service.modify_index, ..Self::from(&service.fields) }
     }
 }

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use shared_api::session as api;
+use shared_api::session::{self as api, ServiceCheck};
+use shared_go::duration;
 use uuid::Uuid;
+
+use super::invalid::{InvalidRecord, uuid};
 
 /// The keys of a session that ended cannot be locked for this long at most, whatever its lock delay.
 pub const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
@@ -37,15 +40,8 @@ impl SessionFields {
 
     /// `None` when the session does not expire.
     pub fn ttl(&self) -> Option<Duration> {
-        shared_go::duration::parse(&self.ttl).ok().filter(|ttl| !ttl.is_zero())
+        duration::parse(&self.ttl).ok().filter(|ttl| !ttl.is_zero())
     }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceCheck {
-    pub id: String,
-    /// Stored for clients.
-    pub namespace: String,
 }
 
 /// The effect of a session's end on its keys.
@@ -75,20 +71,37 @@ pub struct Session {
 impl From<&Session> for api::Session {
     fn from(stored: &Session) -> Self {
         let fields = &stored.fields;
-        let check =
-            |check: &ServiceCheck| api::ServiceCheck { id: check.id.clone(), namespace: check.namespace.clone() };
         Self {
             id: fields.id.to_string(),
             name: fields.name.clone(),
             node: fields.node.clone(),
-            lock_delay: i64::try_from(fields.lock_delay.as_nanos()).unwrap_or(i64::MAX),
+            lock_delay: duration::to_nanos(fields.lock_delay),
             behavior: fields.behavior.as_str().to_owned(),
             ttl: fields.ttl.clone(),
             node_checks: fields.node_checks.clone(),
-            service_checks: fields.service_checks.as_ref().map(|checks| checks.iter().map(check).collect()),
+            service_checks: fields.service_checks.clone(),
             checks: fields.checks.clone().unwrap_or_default(),
             create_index: stored.create_index,
             modify_index: stored.modify_index,
         }
+    }
+}
+
+impl TryFrom<api::Session> for Session {
+    type Error = InvalidRecord;
+
+    fn try_from(session: api::Session) -> Result<Self, InvalidRecord> {
+        let fields = SessionFields {
+            id: uuid(&session.id, "session")?,
+            name: session.name,
+            node: session.node,
+            lock_delay: duration::from_nanos(session.lock_delay),
+            behavior: if session.behavior == "delete" { SessionBehavior::Delete } else { SessionBehavior::Release },
+            ttl: session.ttl,
+            node_checks: session.node_checks,
+            service_checks: session.service_checks,
+            checks: Some(session.checks).filter(|checks| !checks.is_empty()),
+        };
+        Ok(Self { fields, create_index: session.create_index, modify_index: session.modify_index })
     }
 }

@@ -1,11 +1,11 @@
 //! Access control: refusals with Consul's texts, what a token may do, and commands for random logs.
 
 use proptest::prelude::*;
+use shared_api::acl::{NodeIdentity, ServiceIdentity};
 use uuid::Uuid;
 
 use super::super::command::{
     AclBuiltin, AclCommand, AclDraft, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft,
-    NodeIdentity, ServiceIdentity,
 };
 use super::super::query::{AclIdentity, AclTokenRow};
 use super::reads::Read;

@@ -1,10 +1,11 @@
 //! Golden bytes of access control, in the log and in snapshots.
 
+use shared_api::acl::{NodeIdentity, ServiceIdentity};
 use uuid::Uuid;
 
 use super::super::command::{
     AclBuiltin, AclCommand, AclDraft, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft,
-    AdoptedAcl, NodeIdentity, RestoreCommand, ServiceIdentity, upper_case_spelling,
+    AdoptedAcl, RestoreCommand, upper_case_spelling,
 };
 use super::formats::{check_golden, hex, positional};
 use super::*;

@@ -4,12 +4,13 @@
 
 use std::time::Duration;
 
+use shared_api::prepared_query::{QueryFailover, QueryTemplate, ServiceQuery};
+use shared_api::session::ServiceCheck;
 use uuid::Uuid;
 
 use super::super::command::{
     AutopilotCommand, AutopilotFields, Deregistration, LockFields, PreparedQueryCommand, PreparedQueryFields,
-    QueriedService, QueryTemplate, RestoreCommand, ServiceCheck, SessionBehavior, SessionCommand, SessionFields, TxnOp,
-    TxnRead,
+    RestoreCommand, SessionBehavior, SessionCommand, SessionFields, TxnOp, TxnRead,
 };
 use super::super::{LoadError, query, restore};
 use super::*;
@@ -153,10 +154,9 @@ fn prepared_query() -> PreparedQueryFields {
         session: Some(Uuid::from_u128(7)),
         token: text("t"),
         template: QueryTemplate { kind: text("k"), regexp: text("r"), remove_empty_tags: true },
-        service: QueriedService {
+        service: ServiceQuery {
             service: text("s"),
-            nearest_n: 3,
-            datacenters: Some(vec![text("d")]),
+            failover: QueryFailover { nearest_n: 3, datacenters: Some(vec![text("d")]) },
             only_passing: true,
             ignore_check_ids: Some(vec![text("c")]),
             near: text("n"),

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
+use shared_api::prepared_query::QueryTemplate;
 use uuid::Uuid;
 
 use super::super::command::{
-    Deregistration, LockFields, PreparedQueryCommand, PreparedQueryFields, QueryTemplate, SessionBehavior,
-    SessionCommand, SessionFields, TxnOp, TxnRead,
+    Deregistration, LockFields, PreparedQueryCommand, PreparedQueryFields, SessionBehavior, SessionCommand,
+    SessionFields, TxnOp, TxnRead,
 };
 use super::super::notice::SessionNotice;
 use super::*;

@@ -1,8 +1,9 @@
 //! The table of prepared queries.
 
+use shared_api::prepared_query::QueryTemplate;
 use uuid::Uuid;
 
-use super::super::command::{PreparedQueryCommand, PreparedQueryFields, QueryTemplate, SessionCommand, SessionFields};
+use super::super::command::{PreparedQueryCommand, PreparedQueryFields, SessionCommand, SessionFields};
 use super::*;
 
 fn query(id: u128, name: &str) -> PreparedQueryFields {

@@ -16,7 +16,7 @@ use agent_backend::{Backend, Consistency, ReadOptions};
 use agent_runtime::output_tail::Tail;
 use agent_runtime::subprocess::{self, Program, Subprocess, shell_words};
 use agent_runtime::tasks::Tasks;
-use agent_store::command::{Command, KvCommand, LockFields, Outcome};
+use agent_store::command::{KvCommand, LockFields};
 use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -126,8 +126,8 @@ impl Settings {
     async fn answer(&self, announcement: &Announcement, name: &str, value: Bytes) -> Result<(), Error> {
         let key = announcement.answer_key(&self.node_name, name);
         let fields = LockFields { key, value, flags: 0, session: announcement.session };
-        match self.backend.write(Command::Kv(KvCommand::Lock(Box::new(fields)))).await {
-            Ok((_, Outcome::Cas(true))) => Ok(()),
+        match self.backend.apply(KvCommand::Lock(Box::new(fields))).await {
+            Ok(Some(true)) => Ok(()),
             Ok(_) => Err(Error::SessionLost { name: name.to_owned() }),
             Err(source) => Err(Error::Write { name: name.to_owned(), source }),
         }

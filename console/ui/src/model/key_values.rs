@@ -2,8 +2,6 @@
 //!
 //! Never part of the history or of a recording: values may be secrets.
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use shared_api::kv::KvPair;
 use shared_cluster::key_value::ValueFormat;
 use shared_cluster::locks::{self, LockChangeKind, LockLog};
@@ -35,7 +33,7 @@ pub struct KeyValue {
 impl KeyValue {
     fn new(pair: KvPair) -> Self {
         Self {
-            value: pair.value.and_then(|value| BASE64_STANDARD.decode(value).ok()).unwrap_or_default(),
+            value: pair.value.into(),
             key: pair.key,
             flags: pair.flags,
             session: pair.session,
@@ -249,7 +247,7 @@ mod tests {
     }
 
     fn pair(key: &str, value: &str, modify_index: u64) -> KvPair {
-        let value = Some(BASE64_STANDARD.encode(value));
+        let value = value.to_owned().into();
         KvPair { lock_index: 0, key: key.into(), flags: 0, value, session: None, create_index: 1, modify_index }
     }
 

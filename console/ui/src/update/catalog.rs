@@ -59,7 +59,7 @@ fn instance(entry: InstanceEntry) -> Instance {
 
 fn instance_check(check: HealthCheck) -> InstanceCheck {
     InstanceCheck {
-        definition: definition(&check.definition),
+        definition: definition(&serde_json::from_str(&check.definition.0).unwrap_or_default()),
         id: check.check_id,
         name: check.name,
         is_node_check: check.service_id.is_empty(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 /// Decoded fields. Fields that were null count as missing, except for [`Fields::is_null`].
@@ -25,6 +26,13 @@ impl Fields {
 
     pub fn as_map(&self) -> &Map<String, Value> {
         &self.0
+    }
+
+    /// Converts to a type with the same fields. Those that are null count as absent.
+    pub fn to<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
+        let mut fields = Value::Object(self.0.clone());
+        remove_nulls(&mut fields);
+        serde_json::from_value(fields)
     }
 
     pub fn text(&self, name: &str) -> String {
@@ -116,6 +124,20 @@ impl Fields {
 
     fn map(&self, name: &str) -> impl Iterator<Item = (&String, &Value)> {
         self.0.get(name).and_then(Value::as_object).into_iter().flatten()
+    }
+}
+
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, value| !value.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(list) => {
+            list.retain(|value| !value.is_null());
+            list.iter_mut().for_each(remove_nulls);
+        }
+        _ => {}
     }
 }
 

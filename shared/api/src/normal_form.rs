@@ -1,4 +1,4 @@
-//! PURE: Consul's JSON of the settings that the agent stores for clients without using them: the proxy of a service in
+//! Consul's JSON of the settings that the agent stores for clients without using them: the proxy of a service in
 //! the mesh, and the definition of a check that an external monitor runs.
 //!
 //! Fields are in the order of Consul's declarations, without those that Go's `omitempty` leaves out. Clients compare

@@ -1,0 +1,81 @@
+//! PURE: resolves a token from the replies of HashiCorp's servers about it, its roles and its policies.
+
+use std::collections::BTreeSet;
+
+use agent_store::query::{AclIdentity, AclTokenRow};
+use shared_api::acl::{NodeIdentity, Policy, Role, ServiceIdentity, Token};
+use uuid::Uuid;
+
+use super::{Caller, MethodCall, ReplyError, reply};
+use crate::ReadOptions;
+
+/// A token while its roles and policies are read.
+pub(super) struct Identity {
+    identity: AclIdentity,
+    roles: Vec<String>,
+    policies: BTreeSet<String>,
+    services: Vec<ServiceIdentity>,
+    nodes: Vec<NodeIdentity>,
+    rules: Vec<Policy>,
+}
+
+impl Identity {
+    /// None: no token has the secret.
+    pub(super) fn new(document: &[u8]) -> Result<Option<Self>, ReplyError> {
+        let Some(token) = reply::field::<Option<Token>>(document, "Token")?.answer else { return Ok(None) };
+        let row = AclTokenRow::try_from(token)?;
+        let fields = &row.token.fields;
+        Ok(Some(Self {
+            identity: AclIdentity {
+                accessor: fields.accessor,
+                expires_at: fields.expires_at,
+                ..AclIdentity::default()
+            },
+            roles: fields.roles.iter().map(Uuid::to_string).collect(),
+            // The converted token also has the policy that an old type of token implies.
+            policies: fields.grants.policies.iter().map(Uuid::to_string).collect(),
+            services: fields.grants.service_identities.clone(),
+            nodes: fields.grants.node_identities.clone(),
+            rules: Vec::new(),
+        }))
+    }
+
+    pub(super) fn roles_call(&self, caller: Caller<'_>, options: ReadOptions) -> Option<MethodCall> {
+        let arguments = caller.read_arguments(ReadOptions { min_index: 0, ..options }).field("RoleIDs", &self.roles);
+        (!self.roles.is_empty()).then(|| MethodCall::new("ACL.RoleResolve", arguments))
+    }
+
+    pub(super) fn add_roles(&mut self, document: &[u8]) -> Result<(), ReplyError> {
+        for role in reply::field::<Vec<Role>>(document, "Roles")?.answer {
+            self.policies.extend(role.policies.into_iter().map(|link| link.id));
+            self.services.extend(role.service_identities);
+            self.nodes.extend(role.node_identities);
+        }
+        Ok(())
+    }
+
+    pub(super) fn policies_call(&self, caller: Caller<'_>, options: ReadOptions) -> Option<MethodCall> {
+        let arguments =
+            caller.read_arguments(ReadOptions { min_index: 0, ..options }).field("PolicyIDs", &self.policies);
+        (!self.policies.is_empty()).then(|| MethodCall::new("ACL.PolicyResolve", arguments))
+    }
+
+    pub(super) fn add_policies(&mut self, document: &[u8]) -> Result<(), ReplyError> {
+        self.rules = reply::field(document, "Policies")?.answer;
+        Ok(())
+    }
+
+    /// The permissions in a datacenter.
+    pub(super) fn resolve(self, datacenter: &str) -> AclIdentity {
+        let counts = |datacenters: &[String]| datacenters.is_empty() || datacenters.iter().any(|one| one == datacenter);
+        let rules = self.rules.into_iter().filter(|policy| counts(&policy.datacenters));
+        let services = self.services.into_iter().filter(|identity| counts(&identity.datacenters));
+        let nodes = self.nodes.into_iter().filter(|identity| identity.datacenter == datacenter);
+        AclIdentity {
+            rules: rules.map(|policy| policy.rules).collect(),
+            service_identities: services.map(|identity| identity.service).collect(),
+            node_identities: nodes.map(|identity| identity.node).collect(),
+            ..self.identity
+        }
+    }
+}

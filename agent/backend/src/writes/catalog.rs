@@ -1,0 +1,160 @@
+//! Registrations and deregistrations.
+
+use agent_acl::{Access, Authorizer, Resource};
+use agent_rpc::msgpack::encode;
+use agent_store::command::{CheckFields, Deregistration, NodeFields, Outcome, Registration, ServiceFields};
+use agent_store::query::{Check, Node, NodeHealth};
+use agent_store::{SERF_HEALTH, Store, is_same_name};
+use shared_api::catalog as api;
+use shared_api::health::HealthCheck;
+
+use super::Change;
+use crate::Error;
+use crate::authorization::Decision;
+use crate::consul::{Caller, MethodCall, ReplyError};
+
+pub const REGISTER: &str = "Catalog.Register";
+pub const DEREGISTER: &str = "Catalog.Deregister";
+
+impl Change for Registration {
+    /// Consul: a registration needs the permissions for what it changes, so that services can be registered together
+    /// with their node by a token that may not change the node.
+    fn authorize(&self, view: &Store, token: &Authorizer) -> Decision {
+        let Self { node: fields, skip_node_update, service, checks } = self;
+        let found = view.node_health(&fields.name);
+        let writes_service = |name: &str| token.allows(Resource::Service, name, Access::Write);
+        let writes_node = || writes_on_node(Resource::Node, &fields.name, view, token);
+        let is_node_changed = match &found {
+            Some(found) => !skip_node_update && found.node.fields != *fields,
+            None => true,
+        };
+        if is_node_changed && !may_put_node(fields, view, token) {
+            return Decision::Denied;
+        }
+        if service.as_ref().is_some_and(|service| !may_put_service(found.as_ref(), service, token)) {
+            return Decision::Denied;
+        }
+        for check in checks {
+            let is_allowed = match (&*check.service_id, service) {
+                ("", _) => writes_node(),
+                (id, Some(service)) if is_same_name(&service.id, id) => writes_service(&service.name),
+                (id, _) => match name_of_service(found.as_ref(), id) {
+                    Some(service) => writes_service(service),
+                    None => return Decision::Refused(format!("Unknown service '{id}' for check '{}'", check.id)),
+                },
+            };
+            if !is_allowed || !may_replace_check(&fields.name, &check.id, view, token) {
+                return Decision::Denied;
+            }
+        }
+        Decision::Allowed
+    }
+
+    fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
+        let Self { node, skip_node_update, service, checks } = self;
+        let registration = api::Registration {
+            datacenter: caller.datacenter.to_owned(),
+            token: caller.token.to_owned(),
+            skip_node_update: *skip_node_update,
+            service: service.as_ref().map(Into::into),
+            checks: Some(checks.iter().map(|check| to_check(&node.name, check)).collect()),
+            // Consul: agents register empty maps, not none.
+            node_meta: Some(node.meta.clone()),
+            tagged_addresses: Some(node.tagged_addresses.clone()),
+            ..to_node(node).into()
+        };
+        Ok(MethodCall { method: REGISTER, arguments: encode(&registration) })
+    }
+
+    fn decode(&self, _: &[u8]) -> Result<Outcome, ReplyError> {
+        Ok(Outcome::Done)
+    }
+}
+
+impl Change for Deregistration {
+    fn authorize(&self, view: &Store, token: &Authorizer) -> Decision {
+        let (Self::Node { node: name } | Self::Service { node: name, .. } | Self::Check { node: name, .. }) = self;
+        if writes_on_node(Resource::Node, name, view, token) {
+            return Decision::Allowed;
+        }
+        let found = view.node_health(name);
+        let service = match self {
+            Self::Node { .. } => "",
+            Self::Service { service_id, .. } => match name_of_service(found.as_ref(), service_id) {
+                Some(service) => service,
+                None => return Decision::Refused(format!("Unknown service '{service_id}'")),
+            },
+            Self::Check { check_id, .. } => {
+                let checks = found.as_ref().map(|node| &*node.checks).unwrap_or_default();
+                match checks.iter().find(|check| is_same_name(&check.fields.id, check_id)) {
+                    Some(check) => &check.service_name,
+                    None => return Decision::Refused(format!("Unknown check '{check_id}'")),
+                }
+            }
+        };
+        (!service.is_empty() && token.allows(Resource::Service, service, Access::Write)).into()
+    }
+
+    fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
+        let out = caller.arguments();
+        let out = match self {
+            Self::Node { node } => out.field("Node", node),
+            Self::Service { node, service_id } => out.field("Node", node).field("ServiceID", service_id),
+            Self::Check { node, check_id } => out.field("Node", node).field("CheckID", check_id),
+        };
+        Ok(MethodCall::new(DEREGISTER, out))
+    }
+
+    fn decode(&self, _: &[u8]) -> Result<Outcome, ReplyError> {
+        Ok(Outcome::Done)
+    }
+
+    /// Consul, with access control: what does not exist cannot be deregistered.
+    fn outcome_for_error(&self, text: &str) -> Option<Outcome> {
+        (text.starts_with("Unknown service") || text.starts_with("Unknown check")).then_some(Outcome::Done)
+    }
+}
+
+/// Finds the service as the store does: without regard to case.
+pub(super) fn name_of_service<'a>(node: Option<&'a NodeHealth>, id: &str) -> Option<&'a str> {
+    let service = node?.services.iter().find(|service| is_same_name(&service.fields.id, id))?;
+    Some(&service.fields.name)
+}
+
+/// Whether the token may write a resource of the node, under the given name and under the stored one: the store finds
+/// nodes without regard to case, and rules do not.
+pub(super) fn writes_on_node(resource: Resource, name: &str, view: &Store, token: &Authorizer) -> bool {
+    let may_write = |name: &str| token.allows(resource, name, Access::Write);
+    may_write(name) && view.node_name(name).is_none_or(may_write)
+}
+
+/// A node replaces the one that has its ID.
+pub(super) fn may_put_node(node: &NodeFields, view: &Store, token: &Authorizer) -> bool {
+    let may_write = |name: &str| writes_on_node(Resource::Node, name, view, token);
+    may_write(&node.name) && view.node_name_by_id(&node.id).is_none_or(may_write)
+}
+
+/// Whether a check may take this ID: the token could deregister the check that has it. Gossip's check belongs to the
+/// node before it exists.
+pub(super) fn may_replace_check(node: &str, id: &str, view: &Store, token: &Authorizer) -> bool {
+    let is_own = |service: &str| !service.is_empty() && token.allows(Resource::Service, service, Access::Write);
+    let is_free = !is_same_name(id, SERF_HEALTH) && view.service_of_check(node, id).is_none_or(is_own);
+    is_free || writes_on_node(Resource::Node, node, view, token)
+}
+
+/// A service replaces the one that has its ID, and a proxy receives the requests of its destination.
+pub(super) fn may_put_service(node: Option<&NodeHealth>, service: &ServiceFields, token: &Authorizer) -> bool {
+    let may_write = |name: &str| token.allows(Resource::Service, name, Access::Write);
+    may_write(&service.name)
+        && name_of_service(node, &service.id).is_none_or(may_write)
+        && service.destination().as_deref().is_none_or(may_write)
+}
+
+pub(crate) fn to_node(fields: &NodeFields) -> api::Node {
+    (&Node { fields: fields.clone(), ..Node::default() }).into()
+}
+
+/// The server adds the name and the tags of the check's service.
+pub(crate) fn to_check(node: &str, fields: &CheckFields) -> HealthCheck {
+    (&Check { node: node.to_owned(), fields: fields.clone(), ..Check::default() }).into()
+}

@@ -1,0 +1,78 @@
+//! PURE: the table of writes. A write becomes a [`Command`], the enum of the log. Each kind of command has the
+//! permission that it needs, and its method on HashiCorp's servers with the decoding of their reply.
+//!
+//! Each file has one family. To add a kind of command, implement `Change` for it and name it in `change`; implement
+//! [`Write`] if callers use its outcome. `agent-consul-rpc` validates the writes of HashiCorp's clients.
+
+pub mod acl;
+pub mod catalog;
+pub mod kv;
+pub mod operator;
+pub mod prepared_query;
+pub mod session;
+pub mod txn;
+
+use agent_acl::Authorizer;
+use agent_rpc::msgpack::decode;
+use agent_store::Store;
+use agent_store::command::{Command, Outcome};
+use uuid::Uuid;
+
+use crate::Error;
+use crate::authorization::Decision;
+use crate::consul::{Caller, MethodCall, ReplyError};
+use crate::expected::Expected;
+
+/// A write with the type of its reply, for [`Backend::apply`](crate::Backend::apply).
+pub trait Write {
+    type Reply: Expected<Outcome>;
+
+    fn into_command(self) -> Command;
+}
+
+/// The parts of a kind of command.
+pub(crate) trait Change: Sync {
+    /// The leader asks before it writes, whoever forwarded the command.
+    fn authorize(&self, store: &Store, token: &Authorizer) -> Decision;
+
+    /// Removes from the outcome what the token may not read.
+    fn filter(&self, outcome: Outcome, _token: &Authorizer) -> Outcome {
+        outcome
+    }
+
+    /// The method of HashiCorp's servers, with its arguments.
+    fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error>;
+
+    /// Decodes their reply.
+    fn decode(&self, body: &[u8]) -> Result<Outcome, ReplyError>;
+
+    /// The outcome that one of their error texts stands for.
+    fn outcome_for_error(&self, _text: &str) -> Option<Outcome> {
+        None
+    }
+
+    /// The outcome for which they are not asked.
+    fn known_outcome(&self) -> Option<Outcome> {
+        None
+    }
+}
+
+pub(crate) fn change(command: &Command) -> &dyn Change {
+    match command {
+        Command::Register(registration) => &**registration,
+        Command::Deregister(what) => what,
+        Command::Kv(command) => command,
+        Command::Autopilot(command) => &**command,
+        Command::Session(command) => command,
+        Command::Txn(operations) => operations,
+        Command::PreparedQuery(command) => command,
+        Command::Restore(command) => command,
+        Command::Acl(command) => &**command,
+    }
+}
+
+/// Decodes the ID that one of HashiCorp's servers chose for a new entry.
+fn created(body: &[u8]) -> Result<Outcome, ReplyError> {
+    let id: String = decode(body)?;
+    Uuid::try_parse(&id).map(Outcome::Created).map_err(|_| ReplyError::Id(id))
+}

@@ -1,0 +1,63 @@
+//! Writes of operators: autopilot's configuration, and the steps of a restore.
+
+use agent_acl::{Access, Authorizer, Scope};
+use agent_rpc::msgpack::decode;
+use agent_store::Store;
+use agent_store::command::{AutopilotCommand, Command, Outcome, RestoreCommand};
+use agent_store::query::AutopilotEntry;
+use shared_api::operator::AutopilotConfiguration;
+
+use super::{Change, Write};
+use crate::Error;
+use crate::authorization::Decision;
+use crate::consul::{Caller, MethodCall, ReplyError, unsupported};
+
+pub const SET_AUTOPILOT: &str = "Operator.AutopilotSetConfiguration";
+
+impl Write for AutopilotCommand {
+    /// Whether its condition was met. None for an unconditional write.
+    type Reply = Option<bool>;
+
+    fn into_command(self) -> Command {
+        self.into()
+    }
+}
+
+impl Change for AutopilotCommand {
+    fn authorize(&self, _: &Store, token: &Authorizer) -> Decision {
+        token.allows_scope(Scope::Operator, Access::Write).into()
+    }
+
+    fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
+        let (fields, index) = match self {
+            Self::Set { fields } => (fields, None),
+            Self::Cas { fields, index } => (fields, Some(*index)),
+        };
+        let entry = AutopilotEntry { fields: fields.clone(), create_index: 0, modify_index: index.unwrap_or(0) };
+        let out = caller.arguments().field("Config", &AutopilotConfiguration::from(&entry));
+        Ok(MethodCall::new(SET_AUTOPILOT, out.field("CAS", &index.is_some())))
+    }
+
+    fn decode(&self, body: &[u8]) -> Result<Outcome, ReplyError> {
+        Ok(match self {
+            Self::Set { .. } => Outcome::Done,
+            Self::Cas { .. } => Outcome::Cas(decode(body)?),
+        })
+    }
+}
+
+impl Change for RestoreCommand {
+    /// An archive replaces all tokens.
+    fn authorize(&self, _: &Store, token: &Authorizer) -> Decision {
+        token.allows_scope(Scope::Acl, Access::Write).into()
+    }
+
+    /// They take the archive as a whole.
+    fn consul_call(&self, _: Caller<'_>) -> Result<MethodCall, Error> {
+        Err(unsupported("restoring a snapshot through a client"))
+    }
+
+    fn decode(&self, _: &[u8]) -> Result<Outcome, ReplyError> {
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,58 @@
+//! Writes of sessions.
+
+use agent_acl::{Access, Authorizer, Resource};
+use agent_store::Store;
+use agent_store::command::{Command, Outcome, SessionCommand};
+use agent_store::query::Session;
+use shared_api::session as api;
+use uuid::Uuid;
+
+use super::catalog::writes_on_node;
+use super::{Change, Write, created};
+use crate::Error;
+use crate::authorization::Decision;
+use crate::consul::{Caller, MethodCall, ReplyError, unsupported};
+
+pub const APPLY: &str = "Session.Apply";
+
+impl Write for SessionCommand {
+    /// The ID of a new entry, if one of HashiCorp's servers chose another one than that of the command.
+    type Reply = Option<Uuid>;
+
+    fn into_command(self) -> Command {
+        Command::Session(self)
+    }
+}
+
+impl Change for SessionCommand {
+    fn authorize(&self, view: &Store, token: &Authorizer) -> Decision {
+        match self {
+            Self::Create(session) => writes_on_node(Resource::Session, &session.node, view, token).into(),
+            Self::Destroy { id } => may_change(view, *id, token).into(),
+            // Only the leader proposes it, for itself.
+            Self::Expire { .. } => Decision::Denied,
+        }
+    }
+
+    fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
+        let (op, session) = match self {
+            Self::Create(fields) => {
+                let session = Session { fields: (**fields).clone(), ..Session::default() };
+                // The server chooses the ID.
+                ("create", api::Session { id: String::new(), ..(&session).into() })
+            }
+            Self::Destroy { id } => ("destroy", api::Session { id: id.to_string(), ..api::Session::default() }),
+            Self::Expire { .. } => return Err(unsupported("the end of an expired session")),
+        };
+        Ok(MethodCall::new(APPLY, caller.arguments().field("Op", op).field("Session", &session)))
+    }
+
+    fn decode(&self, body: &[u8]) -> Result<Outcome, ReplyError> {
+        if matches!(self, Self::Create(_)) { created(body) } else { Ok(Outcome::Done) }
+    }
+}
+
+/// A session that does not exist is not changed.
+pub(crate) fn may_change(view: &Store, id: Uuid, token: &Authorizer) -> bool {
+    view.session(id).is_none_or(|session| token.allows(Resource::Session, &session.fields.node, Access::Write))
+}

@@ -1,0 +1,78 @@
+//! Transactions that write.
+
+use agent_acl::{Access, Authorizer, Resource};
+use agent_store::command::{Command, Outcome, TxnOp, TxnOutcome};
+use agent_store::{Store, is_same_name};
+
+use super::catalog::{may_put_node, may_put_service, may_replace_check, name_of_service, writes_on_node};
+use super::{Change, Write};
+use crate::Error;
+use crate::authorization::Decision;
+use crate::calls::txn::{denied_operations, may_read, readable_results};
+use crate::consul::{Caller, MethodCall, ReplyError, transaction};
+
+pub const APPLY: &str = "Txn.Apply";
+
+/// Operations that take effect together or not at all.
+pub struct Txn(pub Vec<TxnOp>);
+
+impl Write for Txn {
+    type Reply = TxnOutcome;
+
+    fn into_command(self) -> Command {
+        Command::Txn(self.0)
+    }
+}
+
+impl Change for Vec<TxnOp> {
+    fn authorize(&self, view: &Store, token: &Authorizer) -> Decision {
+        let errors = denied_operations(self.iter().map(|operation| may_operate(operation, self, view, token)));
+        if errors.is_empty() { Decision::Allowed } else { Decision::Outcome(Outcome::Txn(Box::new(Err(errors)))) }
+    }
+
+    fn filter(&self, outcome: Outcome, token: &Authorizer) -> Outcome {
+        match outcome {
+            Outcome::Txn(outcome) => Outcome::Txn(Box::new(readable_results(*outcome, token))),
+            other => other,
+        }
+    }
+
+    fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
+        Ok(MethodCall::new(APPLY, caller.arguments().field("Ops", &transaction::operations(self))))
+    }
+
+    fn decode(&self, body: &[u8]) -> Result<Outcome, ReplyError> {
+        Ok(Outcome::Txn(Box::new(transaction::decode_reply(body)?.answer)))
+    }
+
+    fn known_outcome(&self) -> Option<Outcome> {
+        transaction::invalid_operations(self)
+    }
+}
+
+/// Whether one of the operations registers this service. That one needs the permissions for it.
+fn registers(operations: &[TxnOp], name: &str, id: &str) -> bool {
+    operations.iter().any(|operation| match operation {
+        TxnOp::Service { node, service, .. } => is_same_name(node, name) && is_same_name(&service.id, id),
+        _ => false,
+    })
+}
+
+fn may_operate(operation: &TxnOp, all: &[TxnOp], view: &Store, token: &Authorizer) -> bool {
+    match operation {
+        TxnOp::Read(read) => may_read(read, token),
+        TxnOp::Kv(command) => command.authorize(view, token) == Decision::Allowed,
+        TxnOp::Node { node, .. } => may_put_node(node, view, token),
+        TxnOp::Service { node, service, .. } => may_put_service(view.node_health(node).as_ref(), service, token),
+        TxnOp::Check { node, check, .. } if !may_replace_check(node, &check.id, view, token) => false,
+        TxnOp::Check { node: name, check, .. } => match &*check.service_id {
+            "" => writes_on_node(Resource::Node, name, view, token),
+            // The store refuses a check of an unknown service, unless an earlier operation registers it.
+            id => match name_of_service(view.node_health(name).as_ref(), id) {
+                Some(service) => token.allows(Resource::Service, service, Access::Write),
+                None => registers(all, name, id) || writes_on_node(Resource::Node, name, view, token),
+            },
+        },
+        TxnOp::Deregister { what, .. } => what.authorize(view, token) == Decision::Allowed,
+    }
+}
