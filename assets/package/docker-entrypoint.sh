@@ -42,6 +42,7 @@ if [ "$1" = consul ]; then
         for directory in "$data" "$config"; do
             [ "$(stat -c %u "$directory")" = "$(id -u consul)" ] || chown -R consul:consul "$directory"
         done
+        # shellcheck disable=SC2016 # expanded by the inner shell
         exec su -p -s /bin/sh -- consul -c 'exec "$0" "$@"' "$@"
     fi
 fi
