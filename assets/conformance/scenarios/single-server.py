@@ -30,9 +30,10 @@ log(
         "cluster leadership acquired",
         "New leader elected: payload=alpha",
         "member joined, marking health alive: member=alpha",
-        "Synced node info",
     ],
 )
+# The first sync races with the leader's own registration.
+log("n1", ["entering leader state", "Synced node info"], timeout=40)
 log("n1", ["Started DNS server: address=127.0.0.1:8600 network=udp"])
 log("n1", ["Started HTTP server: address=127.0.0.1:8500 network=tcp"])
 log("n1", ["Consul agent running!|Agent running!"])
