@@ -4,7 +4,7 @@
 #   vagrant up                   # all five, or: vagrant up n1 n2
 #   vagrant ssh n1               # `agent`, `consul` (a link to it) and `console` are on the PATH
 #
-# No agent is started, so that the guides can be followed by hand. To run them as services:
+# No agent is started, so that a cluster can be set up by hand. To run them as services:
 #   vagrant ssh n1 -c 'sudo systemctl start quorate'
 
 MACHINES = { "n1" => "server", "n2" => "server", "n3" => "server", "n4" => "client", "n5" => "client" }
