@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use shared_api::coordinate::Coordinate;
 
 use super::query_execution::{ExecutedQuery, QueryExecution};
-use super::wire::{Request, WireConsistency};
+use super::wire::Request;
 use super::{Backend, Consistency, Error};
 
 impl Backend {
@@ -26,7 +26,6 @@ impl Backend {
         query: QueryExecution,
         consistency: Consistency,
     ) -> Result<Option<ExecutedQuery>, Error> {
-        let consistency = WireConsistency::from(consistency);
         self.send(Request::ExecuteQuery { query: Box::new(query), consistency }).await
     }
 

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::calls::Read;
 use crate::query_execution::ExecutedQuery;
 use crate::snapshot::OpenedSnapshot;
-use crate::wire::{self, Response};
+use crate::wire::Response;
 use crate::writes::acl::{AlreadyBootstrapped, Bootstrapped};
 use crate::{Error, RaftPeers, Reply, released};
 
@@ -51,7 +51,7 @@ macro_rules! expected {
 
 expected!(Response {
     (u64, Outcome) { Response::Written { index, outcome } => Ok((index, outcome)) }
-    RaftPeers { Response::RaftPeers { leader, peers } => Ok(wire::raft_peers(leader, peers)) }
+    RaftPeers { Response::RaftPeers(peers) => Ok(peers) }
     String { Response::Operated(name) => Ok(name) }
     OperatorHealth { Response::Health(health) => Ok(health) }
     Option<Arc<Session>> { Response::Session(session) => Ok(session) }

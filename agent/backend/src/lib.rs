@@ -83,7 +83,7 @@ use self::wire::{Envelope, Request, Response};
 const JITTER_FRACTION: u32 = 16;
 
 /// Consul's consistency modes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Consistency {
     #[default]
     Default,
@@ -235,7 +235,7 @@ pub struct Status {
 }
 
 /// A server of the Raft configuration.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     pub id: String,
     pub name: String,
@@ -252,7 +252,7 @@ pub enum PeerSelector {
 }
 
 /// The leader and the Raft configuration, as one server knows them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftPeers {
     /// The leader's RPC address; empty when there is none.
     pub leader: String,

@@ -144,7 +144,7 @@ impl LocalServer {
                     (written, _) => written,
                 })
             }
-            Request::RaftPeers { .. } => Ok(self.raft_peers().into()),
+            Request::RaftPeers { .. } => Ok(Response::RaftPeers(self.raft_peers())),
             Request::Operate(operation) => self.operate(*operation).boxed().await,
             Request::RemovePeer(peer) => self.remove_peer(peer).boxed().await,
             Request::Health => self.health(hold_until).boxed().await,

@@ -16,7 +16,7 @@ use super::credentials::Execution;
 use super::query_execution::{ExecutedQuery, QueryExecution};
 use super::released::{Answer, Query};
 use super::route::RequestKind;
-use super::{Consistency, Error, Operation, Peer, PeerSelector, RaftPeers, ReadOptions, Reply};
+use super::{Consistency, Error, Operation, PeerSelector, RaftPeers, ReadOptions, Reply};
 
 /// Servers that read this format of the state also read [`Request::WithToken`].
 pub(super) const TOKEN_FORMAT: u32 = 3;
@@ -38,7 +38,7 @@ pub(super) struct Envelope {
 pub(super) enum Request {
     Read {
         query: Query,
-        consistency: WireConsistency,
+        consistency: Consistency,
         min_index: u64,
         wait_ms: u64,
     },
@@ -77,24 +77,17 @@ pub(super) enum Request {
     /// To HashiCorp's servers only.
     ExecuteQuery {
         query: Box<QueryExecution>,
-        consistency: WireConsistency,
+        consistency: Consistency,
     },
     /// Any read of the table of calls, answered with `Reply`. Servers of earlier formats get `Read` instead.
     Call {
         method: String,
         /// The call, encoded like a message.
         arguments: Bytes,
-        consistency: WireConsistency,
+        consistency: Consistency,
         min_index: u64,
         wait_ms: u64,
     },
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum WireConsistency {
-    Default,
-    Consistent,
-    Stale,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -109,10 +102,7 @@ pub(super) enum Response {
         index: u64,
         outcome: Outcome,
     },
-    RaftPeers {
-        leader: String,
-        peers: Vec<WirePeer>,
-    },
+    RaftPeers(RaftPeers),
     Failed {
         hops: u8,
         error: WireError,
@@ -143,15 +133,6 @@ pub(super) enum Response {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct WirePeer {
-    id: String,
-    name: String,
-    address: String,
-    is_voter: bool,
-    is_leader: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum WireError {
     NoLeader,
     NoServers,
@@ -162,26 +143,6 @@ pub(super) enum WireError {
     Unreachable(String),
     PermissionDenied,
     AclNotFound,
-}
-
-impl From<Consistency> for WireConsistency {
-    fn from(consistency: Consistency) -> Self {
-        match consistency {
-            Consistency::Default => Self::Default,
-            Consistency::Consistent => Self::Consistent,
-            Consistency::Stale => Self::Stale,
-        }
-    }
-}
-
-impl From<WireConsistency> for Consistency {
-    fn from(consistency: WireConsistency) -> Self {
-        match consistency {
-            WireConsistency::Default => Self::Default,
-            WireConsistency::Consistent => Self::Consistent,
-            WireConsistency::Stale => Self::Stale,
-        }
-    }
 }
 
 impl Request {
@@ -205,7 +166,7 @@ impl Request {
         match self {
             Self::Read { consistency, .. }
             | Self::Call { consistency, .. }
-            | Self::ExecuteQuery { consistency, .. } => RequestKind::Read((*consistency).into()),
+            | Self::ExecuteQuery { consistency, .. } => RequestKind::Read(*consistency),
             // The last one is never executed: its token is taken off first.
             Self::Write(_) | Self::Operate(_) | Self::RemovePeer(_) | Self::WithToken { .. } => RequestKind::Write,
             Self::RaftPeers { stale: true } | Self::OpenSnapshot { stale: true } | Self::ReadSnapshot { .. } => {
@@ -261,13 +222,12 @@ impl Request {
 
     pub(super) fn read(query: Query, options: ReadOptions) -> Self {
         let ReadOptions { consistency, min_index, wait } = options;
-        Self::Read { query, consistency: consistency.into(), min_index, wait_ms: to_millis(wait) }
+        Self::Read { query, consistency, min_index, wait_ms: to_millis(wait) }
     }
 
     pub(super) fn call(method: &str, arguments: Bytes, options: ReadOptions) -> Self {
-        let (consistency, min_index, wait_ms) =
-            (options.consistency.into(), options.min_index, to_millis(options.wait));
-        Self::Call { method: method.to_owned(), arguments, consistency, min_index, wait_ms }
+        let ReadOptions { consistency, min_index, wait } = options;
+        Self::Call { method: method.to_owned(), arguments, consistency, min_index, wait_ms: to_millis(wait) }
     }
 }
 
@@ -276,8 +236,8 @@ fn to_millis(wait: Duration) -> u64 {
     u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-pub(super) fn options(consistency: WireConsistency, min_index: u64, wait_ms: u64) -> ReadOptions {
-    ReadOptions { consistency: consistency.into(), min_index, wait: Duration::from_millis(wait_ms) }
+pub(super) fn options(consistency: Consistency, min_index: u64, wait_ms: u64) -> ReadOptions {
+    ReadOptions { consistency, min_index, wait: Duration::from_millis(wait_ms) }
 }
 
 impl From<Reply<Answer>> for Response {
@@ -285,19 +245,6 @@ impl From<Reply<Answer>> for Response {
         let Reply { index, answer, known_leader, last_contact_ms } = reply;
         Self::Read { index, answer, known_leader, last_contact_ms }
     }
-}
-
-impl From<RaftPeers> for Response {
-    fn from(RaftPeers { leader, peers }: RaftPeers) -> Self {
-        let peer =
-            |Peer { id, name, address, is_voter, is_leader }| WirePeer { id, name, address, is_voter, is_leader };
-        Self::RaftPeers { leader, peers: peers.into_iter().map(peer).collect() }
-    }
-}
-
-pub(super) fn raft_peers(leader: String, peers: Vec<WirePeer>) -> RaftPeers {
-    let peer = |WirePeer { id, name, address, is_voter, is_leader }| Peer { id, name, address, is_voter, is_leader };
-    RaftPeers { leader, peers: peers.into_iter().map(peer).collect() }
 }
 
 impl From<Error> for Response {
@@ -402,7 +349,7 @@ mod tests {
     }
 
     fn read(query: Query) -> Request {
-        Request::Read { query, consistency: WireConsistency::Stale, min_index: 300, wait_ms: 5 }
+        Request::Read { query, consistency: Consistency::Stale, min_index: 300, wait_ms: 5 }
     }
 
     #[test]
@@ -498,8 +445,11 @@ mod tests {
         check_response(&read(Answer::KvPairs(vec![pair])), "0100070801016b01760102030401ac02");
         check_response(&read(Answer::KvKeys(vec![text("k")])), "0100070901016b01ac02");
         check_response(&Response::Written { index: 300, outcome: Outcome::Cas(true) }, "0101ac020101");
-        let peer = WirePeer { id: text("i"), name: text("n"), address: text("a"), is_voter: true, is_leader: false };
-        check_response(&Response::RaftPeers { leader: text("a"), peers: vec![peer] }, "01020161010169016e01610100");
+        let peer = crate::Peer { id: text("i"), name: text("n"), address: text("a"), is_voter: true, is_leader: false };
+        check_response(
+            &Response::RaftPeers(RaftPeers { leader: text("a"), peers: vec![peer] }),
+            "01020161010169016e01610100",
+        );
         let failed = |error| Response::Failed { hops: 1, error };
         check_response(&failed(WireError::NoLeader), "01030100");
         check_response(&failed(WireError::NoServers), "01030101");

@@ -45,7 +45,10 @@ pub(super) fn response(request: &Request, document: &[u8]) -> Result<Response, R
             };
             let peers: Vec<_> = decode::<RaftConfiguration>(document)?.servers.into_iter().map(peer).collect();
             let leader = peers.iter().find(|peer| peer.is_leader);
-            Ok(RaftPeers { leader: leader.map(|peer| peer.address.clone()).unwrap_or_default(), peers }.into())
+            Ok(Response::RaftPeers(RaftPeers {
+                leader: leader.map(|peer| peer.address.clone()).unwrap_or_default(),
+                peers,
+            }))
         }
         Request::Health => Ok(Response::Health(decode::<RpcHealth>(document)?.into())),
         _ => Ok(Response::Operated(String::new())),
@@ -63,5 +66,5 @@ pub(super) fn addresses(leader: &[u8], peers: &[u8]) -> Result<Response, ReplyEr
         is_voter: true,
     };
     let peers = decode::<Option<Vec<String>>>(peers)?.into_iter().flatten().map(peer).collect();
-    Ok(RaftPeers { leader, peers }.into())
+    Ok(Response::RaftPeers(RaftPeers { leader, peers }))
 }
