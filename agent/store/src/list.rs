@@ -97,11 +97,26 @@ pub enum ListRows {
     Locks(Vec<ListedLock>),
 }
 
-impl ListRows {
-    /// Empty in a list of something else.
-    pub fn nodes(&self) -> &[ListedNode] {
-        if let Self::Nodes(rows) = self { rows } else { &[] }
-    }
+/// Defines the rows of each list as a slice, which is empty in a list of something else.
+macro_rules! rows {
+    ($($name:ident: $variant:ident($row:ty),)*) => {
+        impl ListRows {
+            $(pub fn $name(&self) -> &[$row] {
+                if let Self::$variant(rows) = self { rows.as_slice() } else { &[] }
+            })*
+        }
+    };
+}
+
+rows! {
+    services: Services(ListedService),
+    instances: Instances(InstanceHealth),
+    nodes: Nodes(ListedNode),
+    node: Node(NodeHealth),
+    problems: Problems(Arc<Check>),
+    keys: Keys(ListedKey),
+    sessions: Sessions(ListedSession),
+    locks: Locks(ListedLock),
 }
 
 impl Default for ListRows {

@@ -1,7 +1,7 @@
 //! A folder of keys.
 
 use agent_acl::Resource;
-use agent_store::list::{ListOf, ListPage, ListRows, ListedKey};
+use agent_store::list::{ListOf, ListPage, ListedKey};
 use maud::{Markup, html};
 use shared_text::{format, t};
 
@@ -26,7 +26,7 @@ pub(super) async fn page(request: PageRequest, prefix: String) -> PageResult {
 }
 
 fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage) -> Markup {
-    let ListRows::Keys(rows) = &page.rows else { return Markup::default() };
+    let rows = page.rows.keys();
     let (parent, name) = split_key(prefix);
     html! {
         div .title {

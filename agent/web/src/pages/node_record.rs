@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use agent_store::list::{CheckHistory, ListOf, ListRows};
+use agent_store::list::{CheckHistory, ListOf};
 use agent_store::query::NodeHealth;
 use agent_stream::snapshot::Key;
 use maud::Markup;
@@ -37,10 +37,7 @@ pub(super) async fn load(request: &PageRequest) -> Result<Node, Failure> {
         Err(_) if member.is_some() => Arc::default(),
         Err(failure) => return Err(failure),
     };
-    let record = match &page.rows {
-        ListRows::Node(record) => record.clone(),
-        _ => None,
-    };
+    let record = page.rows.node().first().cloned();
     let name = match (&record, &member) {
         (Some(record), _) => record.node.fields.name.clone(),
         (None, Some(member)) => member.name.clone(),

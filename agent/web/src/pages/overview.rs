@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use agent_store::list::{ListOf, ListPage, ListQuery, ListRows};
+use agent_store::list::{ListOf, ListPage, ListQuery};
 use agent_store::query::Check;
 use agent_stream::snapshot::Key;
 use maud::{Markup, html};
@@ -93,7 +93,7 @@ async fn unregistered(request: &PageRequest) -> Unregistered {
     let filter = "registered=no type=client".to_owned();
     let rows = ListQuery { of, filter, order: "node".to_owned(), skip: 0, rows_max: 500 };
     let Ok(page) = request.reader.rows(rows).await else { return Unregistered::default() };
-    let ListRows::Nodes(rows) = &page.rows else { return Unregistered::default() };
+    let rows = page.rows.nodes();
     if rows.is_empty() {
         return Unregistered::default();
     }
@@ -239,10 +239,8 @@ fn concerns(
     }
     concerns.registrations(unregistered);
     concerns.servers(&scene.cluster.servers, &scene.cluster.raft);
-    if let Some(page) = checks
-        && let ListRows::Problems(rows) = &page.rows
-    {
-        for check in rows {
+    if let Some(page) = checks {
+        for check in page.rows.problems() {
             let fields = &check.fields;
             let history = history(&page.histories, check);
             concerns.check(&CheckReport {
@@ -282,10 +280,7 @@ fn concern(scene: &Scene<'_>, row: &Concern) -> Markup {
 }
 
 fn check_panel(scene: &Scene<'_>, checks: Option<&Arc<ListPage>>) -> Markup {
-    let rows: &[Arc<Check>] = match checks.map(|page| &page.rows) {
-        Some(ListRows::Problems(rows)) => rows,
-        _ => &[],
-    };
+    let rows = checks.map(|page| page.rows.problems()).unwrap_or_default();
     let is_hidden = checks.is_some_and(|page| elements::is_hidden(scene, SHOWN, page.counts.total()));
     html! {
         section .panel aria-labelledby="checks" {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use agent_store::list::{CheckHistory, ListOf, ListPage, ListRows};
+use agent_store::list::{CheckHistory, ListOf, ListPage};
 use agent_store::query::{Check, InstanceHealth};
 use maud::{Markup, html};
 use shared_cluster::health::{Health, is_flapping, is_maintenance};
@@ -54,7 +54,7 @@ pub(super) fn anchor(id: &str) -> String {
 }
 
 fn draw(scene: &Scene<'_>, name: &str, address: &ListAddress, page: &ListPage) -> Markup {
-    let ListRows::Instances(rows) = &page.rows else { return Markup::default() };
+    let rows = page.rows.instances();
     html! {
         div .title { h1 { (text(name)) } (health(page.counts)) }
         (elements::filter(scene, SHOWN, address, page, "status=critical meta.rack=3"))

@@ -2,7 +2,7 @@
 
 use agent_acl::Resource;
 use agent_store::command::CheckStatus;
-use agent_store::list::{ListOf, ListPage, ListRows, ListedService};
+use agent_store::list::{ListOf, ListPage, ListedService};
 use maud::{Markup, html};
 use shared_cluster::mark::Mark;
 use shared_text::{format, t};
@@ -30,7 +30,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
 }
 
 fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
-    let ListRows::Services(rows) = &page.rows else { return Markup::default() };
+    let rows = page.rows.services();
     html! {
         div .title { h1 { (t!("Services")) } (health(page.counts)) }
         (elements::filter(scene, SHOWN, address, page, "status=critical meta.rack=3"))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_backend::calls::session::SessionGet;
 use agent_store::command::SessionBehavior;
-use agent_store::list::{ListOf, ListPage, ListQuery, ListRows};
+use agent_store::list::{ListOf, ListPage, ListQuery};
 use agent_store::query::Session;
 use agent_stream::Filter;
 use maud::{Markup, html};
@@ -67,7 +67,7 @@ fn ended(request: &PageRequest, id: &str) -> Failure {
 fn draw(scene: &Scene<'_>, session: &Session, locks: &ListPage, log: &LockLog) -> Markup {
     let fields = &session.fields;
     let checks: Vec<&str> = fields.check_ids().collect();
-    let rows = if let ListRows::Locks(rows) = &locks.rows { rows.as_slice() } else { &[] };
+    let rows = locks.rows.locks();
     let id = fields.id.to_string();
     html! {
         div .title {

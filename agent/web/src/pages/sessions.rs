@@ -1,7 +1,7 @@
 //! The list of sessions, and the list of locks.
 
 use agent_acl::Resource;
-use agent_store::list::{ListOf, ListPage, ListRows, ListedLock, ListedSession};
+use agent_store::list::{ListOf, ListPage, ListedLock, ListedSession};
 use agent_store::query::Session;
 use maud::{Markup, html};
 use shared_cluster::locks::LockLog;
@@ -52,7 +52,7 @@ fn lists(scene: &Scene<'_>, here: &str) -> Markup {
 }
 
 fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
-    let ListRows::Sessions(rows) = &page.rows else { return Markup::default() };
+    let rows = page.rows.sessions();
     html! {
         div .title { h1 { (t!("Sessions")) } (lists(scene, "sessions")) }
         (elements::filter(scene, SHOWN, address, page, "node=web-1 locks!=0"))
@@ -97,7 +97,7 @@ pub(super) async fn locks(request: PageRequest) -> PageResult {
 }
 
 fn draw_locks(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, log: &LockLog) -> Markup {
-    let ListRows::Locks(rows) = &page.rows else { return Markup::default() };
+    let rows = page.rows.locks();
     html! {
         div .title { h1 { (t!("Locks")) } (lists(scene, "locks")) }
         (elements::filter(scene, SHOWN, address, page, "node=web-1"))
