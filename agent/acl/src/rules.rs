@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_policy_keeps_its_rights_beside_a_rule_of_an_unknown_kind() {
+    fn a_stored_policy_keeps_its_permissions_beside_a_rule_of_an_unknown_kind() {
         let known = r#"key "a" { policy = "read" }"#;
         assert_eq!(Rules::parse_stored(&format!(r#"keys "b" {{ policy = "write" }} {known}"#)), Rules::parse(known));
     }

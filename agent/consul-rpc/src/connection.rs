@@ -24,7 +24,7 @@ use super::{Context, table};
 
 /// The stream is closed when a call that has begun does not go on for this long.
 const IDLE_MAX: Duration = Duration::from_secs(10);
-/// Memory is reserved in steps of this size as a document arrives. The first step is free.
+/// Memory is reserved in steps of this size as a message arrives. The first step is free.
 const STEP_BYTES: usize = 64 << 10;
 /// The memory for the calls that arrive on one connection: twice the largest one.
 const STEPS_MAX: usize = 2 * FRAME_BYTES_MAX / STEP_BYTES;
@@ -133,15 +133,15 @@ pub(super) async fn serve_stream(
 
 type Call = (Bytes, Bytes, Vec<OwnedSemaphorePermit>);
 
-/// Reads the two documents of a call. None: the client has ended the stream before it.
+/// Reads the two messages of a call. None: the client has ended the stream before it.
 async fn read_call(
     stream: &mut (impl AsyncRead + Unpin),
     received: &mut BytesMut,
     memory: &Arc<Semaphore>,
 ) -> Result<Option<Call>, ReadError> {
     let mut permits = Vec::new();
-    let Some(header) = read_document(stream, received, memory, &mut permits, true).await? else { return Ok(None) };
-    let arguments = read_document(stream, received, memory, &mut permits, false).await?;
+    let Some(header) = read_message(stream, received, memory, &mut permits, true).await? else { return Ok(None) };
+    let arguments = read_message(stream, received, memory, &mut permits, false).await?;
     Ok(Some((header, arguments.ok_or(ReadError::Cut)?, permits)))
 }
 
@@ -174,8 +174,8 @@ impl From<Malformed> for ReadError {
     }
 }
 
-/// Reads the next document. `may_wait`: the stream may be idle before it. None: the stream ended before it.
-pub(super) async fn read_document(
+/// Reads the next message. `may_wait`: the stream may be idle before it. None: the stream ended before it.
+pub(super) async fn read_message(
     stream: &mut (impl AsyncRead + Unpin),
     received: &mut BytesMut,
     memory: &Arc<Semaphore>,

@@ -286,6 +286,6 @@ pub(super) async fn resolve_service_config(_: &Context, incoming: Incoming) -> A
     }
     let settings = Meta { index: 1, known_leader: true, last_contact_ms: 0 }.write();
     let settings = settings.field("ProxyConfig", &None::<()>).field("UpstreamIDConfigs", &None::<()>);
-    // Consul: a string that has the document.
+    // Consul: a string with the encoded settings.
     Ok(encode(&Bytes::from(settings.finish())))
 }

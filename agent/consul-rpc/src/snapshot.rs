@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::Context;
-use super::connection::{ReadError, read_document};
+use super::connection::{ReadError, read_message};
 
 const SAVE: u8 = 0;
 const RESTORE: u8 = 1;
@@ -40,7 +40,7 @@ struct Request {
 pub(super) async fn serve(connection: ConsulConnection, context: &Context) {
     let (mut stream, mut received) = (connection.stream, BytesMut::new());
     let memory = Arc::new(Semaphore::new(0));
-    let request = match read_document(&mut stream, &mut received, &memory, &mut Vec::new(), false).await {
+    let request = match read_message(&mut stream, &mut received, &memory, &mut Vec::new(), false).await {
         Ok(Some(request)) => request,
         Ok(None) => return,
         Err(error) => return error.count(),

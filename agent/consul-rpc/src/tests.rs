@@ -23,7 +23,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::connection::{ReadError, read_document};
+use super::connection::{ReadError, read_message};
 use super::*;
 
 struct Fixture {
@@ -82,7 +82,7 @@ impl Fixture {
         let mut all = json!({"Datacenter": "dc1"});
         all.as_object_mut().expect("an object").extend(arguments.as_object().expect("an object").clone());
         let answer = soon(call(&self.context, method, encode(&all).into())).await.map_err(|error| error.to_string())?;
-        Ok(decode::<Json>(&answer).expect("a document").0)
+        Ok(decode::<Json>(&answer).expect("MessagePack").0)
     }
 
     async fn register(&self, service: Value) {
@@ -173,7 +173,7 @@ async fn a_call_with_too_many_values_is_not_decoded() {
     for (count, expected) in [(100_000, Ok(())), (200_000, Err(ReadError::TooLarge))] {
         let list = encode(&vec![0_u8; count]);
         let (mut stream, mut received, mut permits) = (&list[..], BytesMut::new(), Vec::new());
-        let read = read_document(&mut stream, &mut received, &memory, &mut permits, false).await;
+        let read = read_message(&mut stream, &mut received, &memory, &mut permits, false).await;
         assert_eq!(read.map(drop), expected);
     }
 }
@@ -345,9 +345,9 @@ async fn incomplete_and_too_large_calls_end_the_stream() {
         client.write_all(sent).await.expect("sent");
         let kept = is_open.then_some(client);
         let memory = Arc::new(Semaphore::new(1));
-        let read = read_document(&mut stream, &mut BytesMut::new(), &memory, &mut Vec::new(), false).await;
+        let read = read_message(&mut stream, &mut BytesMut::new(), &memory, &mut Vec::new(), false).await;
         drop(kept);
-        read.map(|document| document.map(|document| document.len()))
+        read.map(|message| message.map(|message| message.len()))
     };
     assert_eq!(read(b"\x80rest", true).await, Ok(Some(1)));
     assert_eq!(read(b"\x81\xa1a", true).await, Err(ReadError::Stalled));

@@ -146,7 +146,7 @@ fn may_write(token: &Authorizer, name: &str) -> bool {
     name.is_empty() || token.allows(Resource::Query, name, Access::Write)
 }
 
-/// As [`invalid`], for the change of an existing query. Consul: the token must also have the right to write that one,
+/// As [`invalid`], for the change of an existing query. Consul: the token must also be permitted to write that one,
 /// and a missing one is reported first.
 async fn invalid_update(request: &ApiRequest, id: Uuid, fields: &Fields, error: Error) -> Result<Error, ErrorResponse> {
     let stored = request.read(QueryGet { id }, request.read_params()?).await?.answer;

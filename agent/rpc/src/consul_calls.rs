@@ -44,7 +44,7 @@ const READ_BYTES: usize = 4 << 10;
 pub struct ConsulAnswer {
     /// Consul's text. Empty: the call succeeded.
     pub error: String,
-    /// The document that follows.
+    /// The message that follows.
     pub body: Bytes,
 }
 
@@ -86,7 +86,7 @@ struct Header {
 }
 
 impl Pool {
-    /// Calls a method of Consul's RPC at `address`, with a time limit of `within`. `arguments` are a document.
+    /// Calls a method of Consul's RPC at `address`, with a time limit of `within`. `arguments` are MessagePack.
     pub async fn call_consul(
         &self,
         address: SocketAddr,
@@ -135,7 +135,7 @@ impl Pool {
         Ok(answer)
     }
 
-    /// Opens a connection for the transfer of a snapshot, and sends the request, which is a document.
+    /// Opens a connection for the transfer of a snapshot, and sends the request, which is MessagePack.
     pub async fn open_consul_snapshot(
         &self,
         address: SocketAddr,
@@ -241,8 +241,8 @@ async fn exchange(stream: &mut YamuxStream, method: &str, arguments: Vec<u8>) ->
     }
     drop(request);
     let mut received = BytesMut::new();
-    let header = read_document(stream, &mut received).await?;
-    let body = read_document(stream, &mut received).await?;
+    let header = read_message(stream, &mut received).await?;
+    let body = read_message(stream, &mut received).await?;
     match decode(&header) {
         Ok(Header { error }) => Some(ConsulAnswer { error, body }),
         Err(_) => {
@@ -252,8 +252,8 @@ async fn exchange(stream: &mut YamuxStream, method: &str, arguments: Vec<u8>) ->
     }
 }
 
-/// Reads a document of up to [`FRAME_BYTES_MAX`]. None: the connection ended, or what arrived is none.
-pub async fn read_document(stream: &mut (impl AsyncRead + Unpin), received: &mut BytesMut) -> Option<Bytes> {
+/// Reads a message of up to [`FRAME_BYTES_MAX`]. None: the connection ended, or sent invalid MessagePack.
+pub async fn read_message(stream: &mut (impl AsyncRead + Unpin), received: &mut BytesMut) -> Option<Bytes> {
     let mut scan = Scan::default();
     loop {
         match scan.end(received) {

@@ -12,16 +12,16 @@ use tokio::time::timeout;
 use tokio_yamux::{Config, Session, StreamHandle};
 
 use super::msgpack::{Json, StructWriter, decode};
-use super::{ConsulAnswer, Error, Pool, Unsent, read_document};
+use super::{ConsulAnswer, Error, Pool, Unsent, read_message};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Answers a call as its method demands, and returns whether the client ended the stream in order.
 async fn answer(mut stream: StreamHandle) -> bool {
     let mut received = Default::default();
-    let header = read_document(&mut stream, &mut received).await.expect("a header");
-    read_document(&mut stream, &mut received).await.expect("arguments");
-    let Json(header) = decode(&header).expect("a document");
+    let header = read_message(&mut stream, &mut received).await.expect("a header");
+    read_message(&mut stream, &mut received).await.expect("arguments");
+    let Json(header) = decode(&header).expect("MessagePack");
     let reply = |error: &str| {
         let header = StructWriter::default().field("Error", error).field("Seq", &1).finish();
         [header, vec![0xa2, b'o', b'k']].concat()

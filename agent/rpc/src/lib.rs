@@ -30,7 +30,7 @@ use futures_util::future::BoxFuture;
 use shared_time::Moment;
 
 pub use self::connection::{Connection, flush};
-pub use self::consul_calls::{ConsulAnswer, read_document};
+pub use self::consul_calls::{ConsulAnswer, read_message};
 #[cfg(feature = "simulation")]
 pub use self::pool::SimulatedNetwork;
 pub use self::pool::{LONG_CALLS_MAX, Pool};

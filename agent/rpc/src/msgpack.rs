@@ -1,6 +1,6 @@
-//! PURE: the documents of Consul's RPC, MessagePack in which strings and bytes are one type.
+//! PURE: the messages of Consul's RPC, MessagePack in which strings and bytes are one type.
 //!
-//! Requests and answers follow each other without lengths, so [`Scan`] finds the end of a document while its bytes
+//! Requests and answers follow each other without lengths, so [`Scan`] finds the end of a message while its bytes
 //! arrive. Missing fields have Go's zero value, unknown ones are ignored.
 
 use std::fmt;
@@ -10,13 +10,13 @@ use serde::de::{DeserializeOwned, DeserializeSeed, Error, MapAccess, SeqAccess, 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
-/// Lists and maps within each other. Consul's documents have fewer than ten levels.
+/// Lists and maps within each other. Consul's messages have fewer than ten levels.
 const DEPTH_MAX: usize = 64;
 
 /// The empty map, which answers a request that asks for nothing, and follows an error.
 pub const EMPTY: [u8; 1] = [0x80];
 
-/// Why the end of a document cannot be found.
+/// Why the end of a message cannot be found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     #[error("unknown type {0:#04x}")]
@@ -25,7 +25,7 @@ pub enum Malformed {
     Depth,
 }
 
-/// Finds the end of a document that arrives in pieces.
+/// Finds the end of a message that arrives in pieces.
 #[derive(Debug)]
 pub struct Scan {
     /// The position of the next value.
@@ -47,7 +47,7 @@ impl Scan {
         self.values
     }
 
-    /// The length of the document at the beginning of `bytes`, to which each call adds. None: more bytes are needed.
+    /// The length of the message at the beginning of `bytes`, to which each call adds. None: more bytes are needed.
     pub fn end(&mut self, bytes: &[u8]) -> Result<Option<usize>, Malformed> {
         while let Some(missing) = self.missing.last_mut() {
             if *missing == 0 {
@@ -102,17 +102,17 @@ fn measure(bytes: &[u8]) -> Result<Option<(u64, u64)>, Malformed> {
     }))
 }
 
-/// A document that does not have the expected shape.
+/// A message that does not have the expected shape.
 #[derive(Debug, thiserror::Error)]
 #[error("msgpack decode error: {0}")]
 pub struct DecodeError(rmp_serde::decode::Error);
 
-pub fn decode<T: DeserializeOwned>(document: &[u8]) -> Result<T, DecodeError> {
-    decode_with(PhantomData, document)
+pub fn decode<T: DeserializeOwned>(message: &[u8]) -> Result<T, DecodeError> {
+    decode_with(PhantomData, message)
 }
 
-pub fn decode_with<'de, S: DeserializeSeed<'de>>(seed: S, document: &'de [u8]) -> Result<S::Value, DecodeError> {
-    seed.deserialize(&mut rmp_serde::Deserializer::from_read_ref(document)).map_err(DecodeError)
+pub fn decode_with<'de, S: DeserializeSeed<'de>>(seed: S, message: &'de [u8]) -> Result<S::Value, DecodeError> {
+    seed.deserialize(&mut rmp_serde::Deserializer::from_read_ref(message)).map_err(DecodeError)
 }
 
 pub fn encode(value: &(impl Serialize + ?Sized)) -> Vec<u8> {
@@ -228,16 +228,16 @@ mod tests {
     }
 
     #[test]
-    fn a_document_ends_at_the_same_place_in_whatever_pieces_it_arrives() {
-        let document = encode(&value());
-        let followed = [&document[..], &EMPTY].concat();
-        assert_eq!(Scan::default().end(&followed), Ok(Some(document.len())));
+    fn a_message_ends_at_the_same_place_in_whatever_pieces_it_arrives() {
+        let message = encode(&value());
+        let followed = [&message[..], &EMPTY].concat();
+        assert_eq!(Scan::default().end(&followed), Ok(Some(message.len())));
         let mut scan = Scan::default();
-        for end in 0..document.len() {
-            assert_eq!(scan.end(&document[..end]), Ok(None), "{end}");
+        for end in 0..message.len() {
+            assert_eq!(scan.end(&message[..end]), Ok(None), "{end}");
         }
-        assert_eq!(scan.end(&document), Ok(Some(document.len())));
-        assert_eq!(decode(&document).ok(), Some(Json(value())));
+        assert_eq!(scan.end(&message), Ok(Some(message.len())));
+        assert_eq!(decode(&message).ok(), Some(Json(value())));
     }
 
     #[test]
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn numbers_and_bytes_are_shown_as_by_go() {
-        let document = [&[0x93, 0xcb][..], &5.0_f64.to_be_bytes(), &[0xcb], &0.5_f64.to_be_bytes(), b"\xa2\xffx"];
-        assert_eq!(decode(&document.concat()).ok(), Some(Json(json!([5, 0.5, "\u{fffd}x"]))));
+        let message = [&[0x93, 0xcb][..], &5.0_f64.to_be_bytes(), &[0xcb], &0.5_f64.to_be_bytes(), b"\xa2\xffx"];
+        assert_eq!(decode(&message.concat()).ok(), Some(Json(json!([5, 0.5, "\u{fffd}x"]))));
     }
 }

@@ -6,7 +6,7 @@ use std::io::Seek;
 use std::time::Duration;
 
 use agent_rpc::msgpack::decode;
-use agent_rpc::{ByteStream, read_document};
+use agent_rpc::{ByteStream, read_message};
 use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -95,10 +95,10 @@ impl Server<'_> {
     }
 
     async fn answer(&self, stream: &mut Box<dyn ByteStream>, received: &mut BytesMut) -> Result<Answer, AttemptError> {
-        let document = timeout(ANSWER_TIME_MAX, read_document(stream, received)).await;
-        let document = document.map_err(|_| AttemptError::MaybeApplied(failed("timed out")))?;
-        let document = document.ok_or_else(|| AttemptError::MaybeApplied(failed("the connection ended")))?;
-        let answer: Answer = decode(&document).map_err(|reason| self.garbage(&reason.into()))?;
+        let message = timeout(ANSWER_TIME_MAX, read_message(stream, received)).await;
+        let message = message.map_err(|_| AttemptError::MaybeApplied(failed("timed out")))?;
+        let message = message.ok_or_else(|| AttemptError::MaybeApplied(failed("the connection ended")))?;
+        let answer: Answer = decode(&message).map_err(|reason| self.garbage(&reason.into()))?;
         if answer.error.is_empty() { Ok(answer) } else { Err(classify_consul_error(&answer.error)) }
     }
 }

@@ -21,8 +21,8 @@ pub(super) struct Identity {
 
 impl Identity {
     /// None: no token has the secret.
-    pub(super) fn new(document: &[u8]) -> Result<Option<Self>, ReplyError> {
-        let Some(token) = reply::field::<Option<Token>>(document, "Token")?.answer else { return Ok(None) };
+    pub(super) fn new(message: &[u8]) -> Result<Option<Self>, ReplyError> {
+        let Some(token) = reply::field::<Option<Token>>(message, "Token")?.answer else { return Ok(None) };
         let row = AclTokenRow::try_from(token)?;
         let fields = &row.token.fields;
         Ok(Some(Self {
@@ -45,8 +45,8 @@ impl Identity {
         (!self.roles.is_empty()).then(|| MethodCall::new("ACL.RoleResolve", arguments))
     }
 
-    pub(super) fn add_roles(&mut self, document: &[u8]) -> Result<(), ReplyError> {
-        for role in reply::field::<Vec<Role>>(document, "Roles")?.answer {
+    pub(super) fn add_roles(&mut self, message: &[u8]) -> Result<(), ReplyError> {
+        for role in reply::field::<Vec<Role>>(message, "Roles")?.answer {
             self.policies.extend(role.policies.into_iter().map(|link| link.id));
             self.services.extend(role.service_identities);
             self.nodes.extend(role.node_identities);
@@ -60,8 +60,8 @@ impl Identity {
         (!self.policies.is_empty()).then(|| MethodCall::new("ACL.PolicyResolve", arguments))
     }
 
-    pub(super) fn add_policies(&mut self, document: &[u8]) -> Result<(), ReplyError> {
-        self.rules = reply::field(document, "Policies")?.answer;
+    pub(super) fn add_policies(&mut self, message: &[u8]) -> Result<(), ReplyError> {
+        self.rules = reply::field(message, "Policies")?.answer;
         Ok(())
     }
 

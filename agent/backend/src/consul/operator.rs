@@ -33,7 +33,7 @@ pub(super) fn call(caller: Caller<'_>, request: &Request) -> Result<MethodCall, 
 }
 
 /// The response to a request. An error: the answer is not understood.
-pub(super) fn response(request: &Request, document: &[u8]) -> Result<Response, ReplyError> {
+pub(super) fn response(request: &Request, message: &[u8]) -> Result<Response, ReplyError> {
     match request {
         Request::RaftPeers { .. } => {
             let peer = |server: RaftServer| Peer {
@@ -43,14 +43,14 @@ pub(super) fn response(request: &Request, document: &[u8]) -> Result<Response, R
                 is_voter: server.voter,
                 is_leader: server.leader,
             };
-            let peers: Vec<_> = decode::<RaftConfiguration>(document)?.servers.into_iter().map(peer).collect();
+            let peers: Vec<_> = decode::<RaftConfiguration>(message)?.servers.into_iter().map(peer).collect();
             let leader = peers.iter().find(|peer| peer.is_leader);
             Ok(Response::RaftPeers(RaftPeers {
                 leader: leader.map(|peer| peer.address.clone()).unwrap_or_default(),
                 peers,
             }))
         }
-        Request::Health => Ok(Response::Health(decode::<RpcHealth>(document)?.into())),
+        Request::Health => Ok(Response::Health(decode::<RpcHealth>(message)?.into())),
         _ => Ok(Response::Operated(String::new())),
     }
 }

@@ -69,7 +69,7 @@ fn check_fields(own: &Value, genuine: &Value, path: &str) {
 fn check_call(call: Result<MethodCall, Error>, method: &str) {
     let call = call.unwrap_or_else(|error| panic!("{method}: {error}"));
     assert_eq!(call.method, method);
-    let arguments = |document: &[u8]| decode::<Json>(document).expect("a document").0;
+    let arguments = |message: &[u8]| decode::<Json>(message).expect("MessagePack").0;
     let own = arguments(&call.arguments);
     assert_eq!((&own["Datacenter"], &own["Token"]), (&"dc1".into(), &"secret".into()), "{method}");
     check_fields(&own, &arguments(&recorded(REQUESTS, method)), method);
@@ -281,7 +281,7 @@ fn a_read_names_its_consistency() {
     for (consistency, name) in [(Consistency::Consistent, "RequireConsistent"), (Consistency::Stale, "AllowStale")] {
         let options = ReadOptions { consistency, ..ReadOptions::default() };
         let arguments = CALLER.read_arguments(options).finish();
-        assert_eq!(decode::<Json>(&arguments).expect("a document").0[name], true);
+        assert_eq!(decode::<Json>(&arguments).expect("MessagePack").0[name], true);
     }
 }
 
@@ -289,5 +289,5 @@ fn a_read_names_its_consistency() {
 fn a_change_of_a_token_leaves_its_expiration_time_to_the_server() {
     let draft = AclTokenDraft { expires_at: Some(1), ..AclTokenDraft::default() };
     let call = AclCommand::UpdateToken(draft).consul_call(CALLER).expect("a call");
-    assert_eq!(decode::<Json>(&call.arguments).expect("a document").0["ACLToken"]["ExpirationTime"], Value::Null);
+    assert_eq!(decode::<Json>(&call.arguments).expect("MessagePack").0["ACLToken"]["ExpirationTime"], Value::Null);
 }

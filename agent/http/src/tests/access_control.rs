@@ -297,7 +297,7 @@ fn every_endpoint_has_a_case() {
 }
 
 #[tokio::test]
-async fn each_endpoint_asks_for_its_rights() {
+async fn each_endpoint_asks_for_its_permissions() {
     let server = server().await;
     let powerless = server.create_token(1000, "").await;
     for (number, (line, body, rules, without)) in (2000..).zip(CASES) {
@@ -400,7 +400,7 @@ async fn a_blocking_query_ends_with_an_error_once_its_token_is_gone() {
 }
 
 #[tokio::test]
-async fn the_rights_for_a_change_of_a_query_are_checked_before_its_contents() {
+async fn the_permissions_for_a_change_of_a_query_are_checked_before_its_contents() {
     let server = server().await;
     let may_write_new = server.create_token(3010, r#"query "new" { policy = "write" }"#).await;
     let both = r#"query "new" { policy = "write" } query "my-web" { policy = "write" }"#;
@@ -422,7 +422,7 @@ async fn the_rights_for_a_change_of_a_query_are_checked_before_its_contents() {
 }
 
 #[tokio::test]
-async fn a_proxy_needs_the_rights_for_its_destination() {
+async fn a_proxy_needs_the_permissions_for_its_destination() {
     let server = server().await;
     let db = server.create_token(3060, WRITE_DB).await;
     let both = server.create_token(3062, r#"service_prefix "" { policy = "write" }"#).await;
@@ -440,7 +440,7 @@ async fn a_proxy_needs_the_rights_for_its_destination() {
 }
 
 #[tokio::test]
-async fn a_template_for_all_names_needs_the_rights_for_the_empty_name() {
+async fn a_template_for_all_names_needs_the_permissions_for_the_empty_name() {
     let server = server().await;
     let writer = server.create_token(3040, r#"query_prefix "" { policy = "write" }"#).await;
     let template = r#"{"Template":{"Type":"name_prefix_match"},"Service":{"Service":"web"}}"#;
@@ -456,7 +456,7 @@ async fn a_template_for_all_names_needs_the_rights_for_the_empty_name() {
 }
 
 #[tokio::test]
-async fn the_rights_for_a_service_count_in_every_spelling_of_its_id() {
+async fn the_permissions_for_a_service_count_in_every_spelling_of_its_id() {
     let server = server().await;
     let (node, db) = (server.create_token(3050, WRITE_NODE).await, server.create_token(3052, WRITE_DB).await);
     let check = |id: &str| {

@@ -44,7 +44,7 @@ pub struct ServiceFields {
 }
 
 impl ServiceFields {
-    /// The service whose requests a proxy receives. Consul: registering the proxy needs the right to write that one too.
+    /// The service whose requests a proxy receives. Consul: registering the proxy needs permission to write that one too.
     pub fn destination(&self) -> Option<String> {
         (self.kind == "connect-proxy").then(|| {
             let proxy: serde_json::Value = serde_json::from_str(&self.proxy).unwrap_or_default();
