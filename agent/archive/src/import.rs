@@ -6,8 +6,8 @@
 use std::collections::HashSet;
 use std::io::Read;
 
+use agent_store::PieceWriter;
 use agent_store::query::{AclPolicy, KvEntry, PreparedQuery, Service, Session};
-use agent_store::restore::PieceWriter;
 use bytes::Bytes;
 use shared_api::catalog::Registration;
 use shared_api::encoding::ByteString;

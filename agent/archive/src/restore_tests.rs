@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use agent_store::command::{self, AclCommand, Command, KvCommand, Outcome, RestoreCommand};
-use agent_store::restore::PieceWriter;
-use agent_store::{Store, Topic};
+use agent_store::{PieceWriter, Store, Topic};
 use shared_api::acl::Token;
 use shared_api::catalog::Registration;
 use shared_api::encoding::Time;

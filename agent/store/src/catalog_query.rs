@@ -8,9 +8,7 @@ use shared_api::registration::UNREGISTERED_META;
 
 use super::Store;
 use super::catalog::{Catalog, NodeRow, ServiceRow};
-use super::changes::Topic;
 use super::command::CheckStatus;
-use super::modify_index::TableIndexes;
 use super::name::{fold, is_same};
 use super::query::{Check, InstanceHealth, Node, NodeHealth, NodeMeta, NodeServices, Service};
 
@@ -79,37 +77,6 @@ impl Store {
 }
 
 impl Catalog {
-    /// The modify index of a topic of the catalog. 0 when the topic was never touched.
-    pub(super) fn index_of(&self, topic: &Topic) -> u64 {
-        let node =
-            |name: &str, of: fn(&NodeRow) -> u64, without: u64| self.nodes.get(name).map_or(without, |row| of(row));
-        let service = |name: &str, of: fn(&ServiceRow) -> u64, without: u64| {
-            self.services.get(name).map_or(without, |row| of(row))
-        };
-        let TableIndexes { node_removed, service_removed, checks, catalog, .. } = self.indexes;
-        // Consul: until a service is removed, unknown services have the index of the catalog.
-        let no_service = if service_removed > 0 { service_removed } else { catalog };
-        match topic {
-            Topic::Nodes => self.indexes.nodes,
-            Topic::Services => self.indexes.services,
-            Topic::Catalog => self.indexes.catalog,
-            Topic::Checks(state) => self.indexes.of_state(*state),
-            Topic::Node(name) => node(name, |row| row.indexes.node, node_removed),
-            Topic::NodeChecks(name) => node(name, |row| row.indexes.checks, checks),
-            Topic::NodeHealth(name) => node(name, |row| row.indexes.health, node_removed),
-            Topic::ServiceNodes(name) => service(name, |row| row.indexes.nodes, no_service),
-            Topic::ServiceChecks(name) => service(name, |row| row.indexes.checks, checks),
-            Topic::ServiceHealth(name) => service(name, |row| row.indexes.health, no_service),
-            Topic::KvKey(_)
-            | Topic::KvPrefix(_)
-            | Topic::Autopilot
-            | Topic::Sessions
-            | Topic::Session(_)
-            | Topic::PreparedQueries
-            | Topic::Acl => 0,
-        }
-    }
-
     fn node(&self, name: &str) -> Option<&Arc<NodeRow>> {
         self.nodes.get(&*fold(name))
     }

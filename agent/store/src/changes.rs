@@ -1,4 +1,4 @@
-//! The topics that a command changed, by which watches are notified.
+//! Topics: the index of each, and those that a command changed, by which watches are notified.
 //!
 //! Each read has one [`Topic`]. A command touches every topic whose reads it may have changed.
 
@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
+use super::Store;
 use super::command::CheckStatus;
 use super::notice::SessionNotice;
 
@@ -35,6 +36,37 @@ pub enum Topic {
     PreparedQueries,
     /// Any change of tokens, policies or roles.
     Acl,
+}
+
+impl Store {
+    /// At least 1. Grows whenever a read of this topic may return something else.
+    pub fn index_of(&self, topic: &Topic) -> u64 {
+        let tables = &self.catalog.indexes;
+        let node = |name: &str| self.catalog.nodes.get(name).map(|row| &row.indexes);
+        let service = |name: &str| self.catalog.services.get(name).map(|row| &row.indexes);
+        // Consul: until a service is removed, unknown services have the index of the catalog.
+        let no_service = if tables.service_removed > 0 { tables.service_removed } else { tables.catalog };
+        let index = match topic {
+            Topic::Nodes => tables.nodes,
+            Topic::Services => tables.services,
+            Topic::Catalog => tables.catalog,
+            Topic::Checks(state) => tables.of_state(*state),
+            Topic::Node(name) => node(name).map_or(tables.node_removed, |of| of.node),
+            Topic::NodeChecks(name) => node(name).map_or(tables.checks, |of| of.checks),
+            Topic::NodeHealth(name) => node(name).map_or(tables.node_removed, |of| of.health),
+            Topic::ServiceNodes(name) => service(name).map_or(no_service, |of| of.nodes),
+            Topic::ServiceChecks(name) => service(name).map_or(tables.checks, |of| of.checks),
+            Topic::ServiceHealth(name) => service(name).map_or(no_service, |of| of.health),
+            Topic::KvKey(key) => self.kv.index_of_key(key),
+            Topic::KvPrefix(prefix) => self.kv.index_of_prefix(prefix),
+            Topic::Autopilot => self.autopilot.get().0,
+            Topic::Sessions => self.sessions.index(),
+            Topic::Session(id) => self.sessions.index_of(id),
+            Topic::PreparedQueries => self.prepared_queries.index(),
+            Topic::Acl => self.acl.index(),
+        };
+        index.max(self.index_min())
+    }
 }
 
 /// The topics touched by one command or a batch of them.

@@ -12,7 +12,6 @@ mod catalog_query;
 mod changes;
 pub mod command;
 mod expansion;
-mod format;
 mod kv;
 pub mod list;
 mod list_query;
@@ -43,13 +42,14 @@ use shared_time::WallTime;
 
 pub use self::catalog::SERF_HEALTH;
 pub use self::changes::{Changes, Topic};
+pub use self::command::FORMAT;
 use self::command::{Command, Outcome};
 pub use self::expansion::TooLarge;
-pub use self::format::FORMAT;
 use self::log_position::LogPosition;
 pub use self::name::{fold as fold_name, is_same as is_same_name};
 use self::query::NodeHealth;
 pub use self::record::InvalidRecord;
+pub use self::snapshot::PieceWriter;
 
 /// The state after an entry of the log. A clone is a view that never changes.
 #[derive(Clone, Debug, Default, PartialEq)]

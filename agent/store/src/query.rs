@@ -1,6 +1,6 @@
 //! Reads of the state. Those of the catalog are in `catalog_query`, those of access control in `acl/query`.
 //!
-//! Replies share the store's records. [`Store::index_of`] has the index of a read, by the [`Topic`] that it belongs to.
+//! Replies share the store's records. [`Store::index_of`] has the index of a read, by the topic that it belongs to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub use super::record::{
     AclGrants, AclIdentity, AclLink, AclPolicy, AclRole, AclRoleFields, AclRoleRow, AclToken, AclTokenFields,
     AclTokenRow, AutopilotEntry, Check, InstanceHealth, KvEntry, Node, NodeHealth, PreparedQuery, Service, Session,
 };
-use super::{Store, Topic, list_query};
+use super::{Store, list_query};
 
 /// Restricts a read to the nodes that have all of this metadata.
 pub type NodeMeta = BTreeMap<String, String>;
@@ -25,21 +25,6 @@ pub struct NodeServices {
 }
 
 impl Store {
-    /// At least 1. Grows whenever a read of this topic may return something else.
-    pub fn index_of(&self, topic: &Topic) -> u64 {
-        let index = match topic {
-            Topic::KvKey(key) => self.kv.index_of_key(key),
-            Topic::KvPrefix(prefix) => self.kv.index_of_prefix(prefix),
-            Topic::Autopilot => self.autopilot.get().0,
-            Topic::Sessions => self.sessions.index(),
-            Topic::Session(id) => self.sessions.index_of(id),
-            Topic::PreparedQueries => self.prepared_queries.index(),
-            Topic::Acl => self.acl.index(),
-            of_catalog => self.catalog.index_of(of_catalog),
-        };
-        index.max(self.index_min())
-    }
-
     /// The index of the last change of any key.
     pub fn kv_index(&self) -> u64 {
         self.kv.index().max(self.index_min())

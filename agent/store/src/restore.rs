@@ -4,8 +4,6 @@
 //! place of the current one, so a restore takes effect on all servers at one point of the log or not at all. A restore
 //! that is not finished ends with the next one, or some time after its last piece.
 
-use std::borrow::Cow::Borrowed;
-
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -13,11 +11,7 @@ use super::Store;
 use super::changes::Changes;
 use super::command::{Outcome, RestoreCommand};
 use super::log_position::LogPosition;
-use super::modify_index::NodeIndexes;
-use super::record::{
-    AclPolicy, AclRole, AclToken, AutopilotEntry, Check, KvEntry, Node, PreparedQuery, Service, Session,
-};
-use super::snapshot::{Record, Records, read_record, upgrade};
+use super::snapshot::{PieceWriter, read_record, upgrade};
 use super::staged::{Progress, Restored, Staged};
 
 /// Microseconds after the last piece until an unfinished restore is dropped.
@@ -164,74 +158,4 @@ impl Store {
 
 fn replaced() -> String {
     "the restore took too long, or another one began: restore the snapshot again".to_owned()
-}
-
-/// Collects records of a state for the pieces of a restore. A node precedes its services, and these their checks.
-#[derive(Default)]
-pub struct PieceWriter(Records<Vec<u8>>);
-
-impl PieceWriter {
-    /// The size of the piece so far.
-    pub fn length(&self) -> usize {
-        self.0.out.len()
-    }
-
-    /// Returns the piece and begins the next one.
-    pub fn take(&mut self) -> Bytes {
-        std::mem::take(&mut self.0.out).into()
-    }
-
-    pub fn node(&mut self, node: &Node) {
-        self.write(&Record::Node(Borrowed(node), NodeIndexes::default()));
-    }
-
-    pub fn service(&mut self, service: &Service) {
-        self.write(&Record::Service(Borrowed(service)));
-    }
-
-    pub fn check(&mut self, check: &Check) {
-        self.write(&Record::Check(Borrowed(check)));
-    }
-
-    pub fn key(&mut self, entry: &KvEntry) {
-        self.write(&Record::Kv(Borrowed(entry)));
-    }
-
-    pub fn session(&mut self, session: &Session) {
-        self.write(&Record::Session(Borrowed(session)));
-    }
-
-    pub fn prepared_query(&mut self, query: &PreparedQuery) {
-        self.write(&Record::PreparedQuery(Borrowed(query)));
-    }
-
-    pub fn autopilot(&mut self, entry: &AutopilotEntry) {
-        self.write(&Record::Autopilot(Borrowed(entry)));
-    }
-
-    /// The last command that created a first token.
-    pub fn acl_indexes(&mut self, bootstrap_index: u64) {
-        self.write(&Record::AclIndexes { index: bootstrap_index, bootstrap_index });
-    }
-
-    pub fn acl_policy(&mut self, policy: &AclPolicy) {
-        self.write(&Record::AclPolicy(Borrowed(policy)));
-    }
-
-    pub fn acl_role(&mut self, role: &AclRole) {
-        self.write(&Record::AclRole(Borrowed(role)));
-    }
-
-    pub fn acl_token(&mut self, token: &AclToken) {
-        self.write(&Record::AclToken(Borrowed(token)));
-    }
-
-    /// Adds a record of Consul that this version does not use.
-    pub fn unused(&mut self, kind: u8, value: &Bytes) {
-        self.write(&Record::Unused(kind, value.clone()));
-    }
-
-    fn write(&mut self, record: &Record<'_>) {
-        self.0.write(record).expect("memory accepts every byte, and no record has 4 GiB");
-    }
 }

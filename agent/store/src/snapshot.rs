@@ -83,14 +83,14 @@ pub(super) enum Record<'a> {
 }
 
 #[derive(Default)]
-pub(super) struct Records<W> {
-    pub(super) out: W,
+struct Records<W> {
+    out: W,
     count: u64,
     buffer: Vec<u8>,
 }
 
 impl<W: Write> Records<W> {
-    pub(super) fn write(&mut self, record: &Record<'_>) -> io::Result<()> {
+    fn write(&mut self, record: &Record<'_>) -> io::Result<()> {
         self.buffer.clear();
         agent_codec::append(record, &mut self.buffer);
         let len = u32::try_from(self.buffer.len()).map_err(io::Error::other)?;
@@ -335,5 +335,75 @@ impl Catalog {
         let row = self.nodes.get_mut(&*node).ok_or_else(|| format!("a check on an unknown node: {node}"))?;
         Arc::make_mut(row).checks.insert(id, Arc::new(check));
         Ok(())
+    }
+}
+
+/// Collects records of a state for the pieces of a restore. A node precedes its services, and these their checks.
+#[derive(Default)]
+pub struct PieceWriter(Records<Vec<u8>>);
+
+impl PieceWriter {
+    /// The size of the piece so far.
+    pub fn length(&self) -> usize {
+        self.0.out.len()
+    }
+
+    /// Returns the piece and begins the next one.
+    pub fn take(&mut self) -> Bytes {
+        std::mem::take(&mut self.0.out).into()
+    }
+
+    pub fn node(&mut self, node: &Node) {
+        self.write(&Record::Node(Borrowed(node), NodeIndexes::default()));
+    }
+
+    pub fn service(&mut self, service: &Service) {
+        self.write(&Record::Service(Borrowed(service)));
+    }
+
+    pub fn check(&mut self, check: &Check) {
+        self.write(&Record::Check(Borrowed(check)));
+    }
+
+    pub fn key(&mut self, entry: &KvEntry) {
+        self.write(&Record::Kv(Borrowed(entry)));
+    }
+
+    pub fn session(&mut self, session: &Session) {
+        self.write(&Record::Session(Borrowed(session)));
+    }
+
+    pub fn prepared_query(&mut self, query: &PreparedQuery) {
+        self.write(&Record::PreparedQuery(Borrowed(query)));
+    }
+
+    pub fn autopilot(&mut self, entry: &AutopilotEntry) {
+        self.write(&Record::Autopilot(Borrowed(entry)));
+    }
+
+    /// The last command that created a first token.
+    pub fn acl_indexes(&mut self, bootstrap_index: u64) {
+        self.write(&Record::AclIndexes { index: bootstrap_index, bootstrap_index });
+    }
+
+    pub fn acl_policy(&mut self, policy: &AclPolicy) {
+        self.write(&Record::AclPolicy(Borrowed(policy)));
+    }
+
+    pub fn acl_role(&mut self, role: &AclRole) {
+        self.write(&Record::AclRole(Borrowed(role)));
+    }
+
+    pub fn acl_token(&mut self, token: &AclToken) {
+        self.write(&Record::AclToken(Borrowed(token)));
+    }
+
+    /// Adds a record of Consul that this version does not use.
+    pub fn unused(&mut self, kind: u8, value: &Bytes) {
+        self.write(&Record::Unused(kind, value.clone()));
+    }
+
+    fn write(&mut self, record: &Record<'_>) {
+        self.0.write(record).expect("memory accepts every byte, and no record has 4 GiB");
     }
 }

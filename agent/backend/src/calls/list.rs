@@ -7,8 +7,7 @@ use agent_acl::{Authorizer, Resource};
 use agent_store::command::{Command, Deregistration, KvCommand, SessionCommand};
 use agent_store::list::{ListOf, ListPage, ListQuery};
 use agent_store::query::{KvEntry, NodeHealth, Session};
-use agent_store::restore::PieceWriter;
-use agent_store::{Store, Topic, fold_name};
+use agent_store::{PieceWriter, Store, Topic, fold_name};
 use shared_time::WallTime;
 
 use super::catalog::{NodeDump, NodeInfo};
