@@ -13,6 +13,7 @@ use super::command::{CheckFields, CheckStatus, Deregistration, NodeFields, Regis
 use super::modify_index::{NodeIndexes, ServiceIndexes, TableIndexes};
 use super::name::{Name, fold, is_same};
 use super::record::{Check, Node, Service};
+use super::refusal::{Refusal, ReservedName};
 use super::status_changes::StatusChanges;
 
 /// The ID of the check that reflects a node's status in gossip.
@@ -54,13 +55,12 @@ pub(super) enum Lost {
 }
 
 impl Catalog {
-    /// An error has Consul's text, and nothing changed.
     pub(super) fn register(
         &mut self,
         index: u64,
         registration: Registration,
         changes: &mut Changes,
-    ) -> Result<Vec<Lost>, String> {
+    ) -> Result<Vec<Lost>, Refusal> {
         self.validate(&registration)?;
         let Registration { node, skip_node_update, service, checks } = registration;
         let name: Name = fold(&node.name).into();
@@ -93,12 +93,12 @@ impl Catalog {
         WriteTxn { catalog: self, changes, index, lost: Vec::new() }
     }
 
-    fn validate(&self, registration: &Registration) -> Result<(), String> {
+    fn validate(&self, registration: &Registration) -> Result<(), Refusal> {
         let node = &registration.node;
         let name = fold(&node.name);
         let row = self.nodes.get(&*name);
         if !(registration.skip_node_update && row.is_some()) {
-            self.validate_node_name(node, &name).map_err(|reason| format!("failed inserting node: {reason}"))?;
+            self.validate_node_name(node, &name).map_err(Refusal::InsertNode)?;
         }
         let has_service = |id: &str| {
             let id = fold(id);
@@ -107,15 +107,12 @@ impl Catalog {
         };
         match registration.checks.iter().find(|c| !c.service_id.is_empty() && !has_service(&c.service_id)) {
             None => Ok(()),
-            Some(_) => Err(format!(
-                "failed inserting check: Missing service registration on node {:?}",
-                registration.node.name
-            )),
+            Some(_) => Err(Refusal::CheckWithoutService { node: node.name.clone() }),
         }
     }
 
     /// Refuses a node whose name belongs to a node with another ID, unless that one's gossip check is critical.
-    pub(super) fn validate_node_name(&self, node: &NodeFields, name: &str) -> Result<(), String> {
+    pub(super) fn validate_node_name(&self, node: &NodeFields, name: &str) -> Result<(), Box<ReservedName>> {
         let Some(row) = self.nodes.get(name) else { return Ok(()) };
         let holder = &row.node.fields;
         if node.id.is_empty() || holder.id.eq_ignore_ascii_case(&node.id) {
@@ -128,12 +125,8 @@ impl Catalog {
         if !is_alive || (holder.id.is_empty() && !is_rename) {
             return Ok(());
         }
-        // Consul names the address only in case of a rename.
-        let from = if is_rename { format!(" ({})", node.address) } else { String::new() };
-        Err(format!(
-            "Error while renaming Node ID: {:?}{from}: Node name {} is reserved by node {} with name {} ({})",
-            node.id, node.name, holder.id, holder.name, holder.address
-        ))
+        let address = is_rename.then(|| node.address.clone());
+        Err(Box::new(ReservedName { id: node.id.clone(), name: node.name.clone(), address, holder: holder.clone() }))
     }
 }
 

@@ -24,6 +24,7 @@ pub mod notice;
 mod prepared_queries;
 pub mod query;
 mod record;
+mod refusal;
 mod registration;
 pub mod restore;
 mod sessions;
@@ -49,7 +50,7 @@ use self::log_position::LogPosition;
 pub use self::name::{fold as fold_name, is_same as is_same_name};
 use self::query::NodeHealth;
 pub use self::record::InvalidRecord;
-pub use self::snapshot::PieceWriter;
+pub use self::snapshot::{Damage, PieceWriter, RecordError};
 
 /// The state after an entry of the log. A clone is a view that never changes.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -92,7 +93,13 @@ pub enum LoadError {
     #[error("the state has format {0}, which earlier versions do not read")]
     TooNew(u16),
     #[error("the state snapshot is damaged: {0}")]
-    Damaged(String),
+    Damaged(Damage),
+    /// `position` counts the records of a file from 0. Those of a restore have none.
+    #[error(
+        "the state snapshot is damaged: {}{fault}",
+        .position.map(|position| format!("record {position} ")).unwrap_or_default()
+    )]
+    Record { position: Option<u64>, fault: RecordError },
     #[error("translate the state snapshot: {0}")]
     Legacy(#[from] agent_legacy::Error),
 }
@@ -117,7 +124,7 @@ impl Store {
                     self.end_sessions_of(at, lost, &mut changes);
                     Outcome::Done
                 }
-                Err(reason) => Outcome::Refused(reason),
+                Err(reason) => Outcome::refused(&reason),
             },
             Command::Deregister(what) => {
                 let lost = self.catalog.deregister(index, &what, &mut changes);

@@ -11,6 +11,7 @@ use super::kv::Kv;
 use super::log_position::LogPosition;
 use super::notice::SessionNotice;
 use super::record::KvEntry;
+use super::refusal::Refusal;
 use super::sessions::Sessions;
 
 impl Kv {
@@ -31,7 +32,7 @@ impl Kv {
             return Outcome::LockDelayed { until };
         }
         let LockFields { key, value, flags, session: id } = fields;
-        let Some(session) = sessions.get(&id) else { return Outcome::Refused(format!("invalid session \"{id}\"")) };
+        let Some(session) = sessions.get(&id) else { return Outcome::refused(&Refusal::InvalidSession(id)) };
         let old = self.entry(&key);
         let (holder, lock_index) = old.map_or((None, 0), |old| (old.session, old.lock_index));
         if holder.is_some_and(|holder| holder != id) {

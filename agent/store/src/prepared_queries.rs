@@ -9,6 +9,7 @@ use super::changes::{Changes, Topic};
 use super::command::{Outcome, PreparedQueryCommand};
 use super::name::{Name, fold};
 use super::record::{PreparedQuery, PreparedQueryFields};
+use super::refusal::Refusal;
 use super::sessions::Sessions;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -45,7 +46,7 @@ impl PreparedQueries {
             }
         };
         if let Err(reason) = self.validate(&fields, sessions) {
-            return Outcome::Refused(reason);
+            return Outcome::refused(&reason);
         }
         let old = self.queries.get(&fields.id);
         if old.is_some_and(|old| old.fields == *fields) {
@@ -58,13 +59,13 @@ impl PreparedQueries {
         Outcome::Done
     }
 
-    fn validate(&self, fields: &PreparedQueryFields, sessions: &Sessions) -> Result<(), String> {
+    fn validate(&self, fields: &PreparedQueryFields, sessions: &Sessions) -> Result<(), Refusal> {
         let holder = name_key(fields).and_then(|name| self.names.get(&name));
         if holder.is_some_and(|holder| *holder != fields.id) {
-            return Err(format!("name '{}' aliases an existing query name", fields.name));
+            return Err(Refusal::UsedQueryName(fields.name.clone()));
         }
         match fields.session.filter(|id| sessions.get(id).is_none()) {
-            Some(id) => Err(format!("invalid session \"{id}\"")),
+            Some(id) => Err(Refusal::InvalidSession(id)),
             None => Ok(()),
         }
     }

@@ -7,15 +7,30 @@
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::Store;
 use super::changes::Changes;
 use super::command::{Outcome, RestoreCommand};
 use super::log_position::LogPosition;
 use super::snapshot::{PieceWriter, read_record, upgrade};
 use super::staged::{Progress, Restored, Staged};
+use super::{Damage, LoadError, Store};
 
 /// Microseconds after the last piece until an unfinished restore is dropped.
 const IDLE_TIME_MAX: i64 = 10 * 60 * 1_000_000;
+
+/// Why a step of a restore is refused. The current state is unchanged, and the restore has ended.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error("the restore took too long, or another one began: restore the snapshot again")]
+    Replaced,
+    #[error("piece {0} of the snapshot is missing")]
+    MissingPiece(u32),
+    #[error("the snapshot arrived damaged: restore it again")]
+    Checksum,
+    #[error(transparent)]
+    Unreadable(#[from] LoadError),
+    #[error(transparent)]
+    Inconsistent(#[from] Damage),
+}
 
 /// Translates a piece for servers of earlier versions. Its sender must do that: all servers get the
 /// same bytes, because the checksum of a restore is part of the state.
@@ -26,15 +41,15 @@ pub fn downgrade_piece(records: &[u8]) -> Result<Bytes, agent_legacy::Error> {
 }
 
 impl Staged {
-    fn add(&mut self, records: &[u8], time: i64) -> Result<(), String> {
+    fn add(&mut self, records: &[u8], time: i64) -> Result<(), RestoreError> {
         if agent_legacy::state::is_positional(records) {
-            for record in upgrade(records).map_err(|error| error.to_string())? {
-                self.store.put(record.map_err(|error| error.to_string())?)?;
+            for record in upgrade(records)? {
+                self.store.put(record?)?;
             }
         } else {
             let (mut rest, mut buffer) = (records, Vec::new());
             while !rest.is_empty() {
-                self.store.put(read_record(&mut rest, &mut buffer).map_err(|error| error.to_string())?)?;
+                self.store.put(read_record(&mut rest, &mut buffer)?)?;
             }
         }
         let mut checksum = crc32fast::Hasher::new_with_initial(self.progress.checksum);
@@ -73,11 +88,11 @@ impl Store {
                 Ok(())
             }
         };
-        result.map_or_else(Outcome::Refused, |()| Outcome::Done)
+        result.map_or_else(|error| Outcome::refused(&error), |()| Outcome::Done)
     }
 
     /// The state that has these records, to query what another server answered.
-    pub fn of(mut records: PieceWriter) -> Result<Self, String> {
+    pub fn of(mut records: PieceWriter) -> Result<Self, RestoreError> {
         let mut staged = Staged { progress: Progress::default(), store: Self::default() };
         staged.add(&records.take(), 0)?;
         staged.store.await_no_agents();
@@ -93,15 +108,15 @@ impl Store {
         self.staged.as_ref().is_some_and(|staged| staged.progress.id == id)
     }
 
-    fn add_piece(&mut self, at: LogPosition, id: Uuid, number: u32, records: &[u8]) -> Result<(), String> {
-        let staged = self.staged.as_mut().filter(|staged| staged.progress.id == id).ok_or_else(replaced)?;
+    fn add_piece(&mut self, at: LogPosition, id: Uuid, number: u32, records: &[u8]) -> Result<(), RestoreError> {
+        let staged = self.staged.as_mut().filter(|staged| staged.progress.id == id).ok_or(RestoreError::Replaced)?;
         let expected = staged.progress.pieces;
         if number < expected {
             return Ok(());
         }
         let result = match number == expected {
             true => staged.add(records, at.time),
-            false => Err(format!("piece {expected} of the snapshot is missing")),
+            false => Err(RestoreError::MissingPiece(expected)),
         };
         if result.is_err() {
             self.staged = None;
@@ -116,14 +131,14 @@ impl Store {
         contents: (u32, u32),
         last_index: u64,
         changes: &mut Changes,
-    ) -> Result<(), String> {
+    ) -> Result<(), RestoreError> {
         if !self.is_staged(id) {
-            return Err(replaced());
+            return Err(RestoreError::Replaced);
         }
-        let Some(staged) = self.staged.take() else { return Err(replaced()) };
+        let Some(staged) = self.staged.take() else { return Err(RestoreError::Replaced) };
         let Staged { progress, mut store } = *staged;
         if (progress.pieces, progress.checksum) != contents {
-            return Err("the snapshot arrived damaged: restore it again".to_owned());
+            return Err(RestoreError::Checksum);
         }
         store.keep_registrations(self);
         let in_log = at.index - self.restored.offset;
@@ -154,8 +169,4 @@ impl Store {
             changes.restores_dropped += 1;
         }
     }
-}
-
-fn replaced() -> String {
-    "the restore took too long, or another one began: restore the snapshot again".to_owned()
 }

@@ -16,6 +16,7 @@ use super::log_position::LogPosition;
 use super::name::{Name, fold};
 use super::notice::{EndCause, SessionNotice};
 use super::record::{CheckStatus, LOCK_DELAY_MAX, Session, SessionBehavior, SessionFields};
+use super::refusal::Refusal;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Sessions {
@@ -89,7 +90,7 @@ impl Store {
         match command {
             SessionCommand::Create(fields) => match self.create_session(at, *fields, changes) {
                 Ok(()) => Outcome::Done,
-                Err(reason) => Outcome::Refused(reason),
+                Err(reason) => Outcome::refused(&reason),
             },
             SessionCommand::Destroy { id } => {
                 self.end_session(at, &id, EndCause::Destroyed, changes);
@@ -104,21 +105,21 @@ impl Store {
         }
     }
 
-    fn create_session(&mut self, at: LogPosition, fields: SessionFields, changes: &mut Changes) -> Result<(), String> {
+    fn create_session(&mut self, at: LogPosition, fields: SessionFields, changes: &mut Changes) -> Result<(), Refusal> {
         let Some(node) = self.catalog.nodes.get(&*fold(&fields.node)) else {
-            return Err("Missing node registration".to_owned());
+            return Err(Refusal::MissingNode);
         };
         for id in fields.check_ids() {
             match node.checks.get(&*fold(id)) {
-                None => return Err(format!("Missing check '{id}' registration")),
+                None => return Err(Refusal::MissingCheck(id.to_owned())),
                 Some(check) if check.fields.status == CheckStatus::Critical => {
-                    return Err(format!("Check '{id}' is in critical state"));
+                    return Err(Refusal::CriticalCheck(id.to_owned()));
                 }
                 Some(_) => {}
             }
         }
         if self.sessions.get(&fields.id).is_some() {
-            return Err(format!("session {} exists already", fields.id));
+            return Err(Refusal::SessionExists(fields.id));
         }
         let session = Arc::new(Session { fields, create_index: at.index, modify_index: at.index });
         self.sessions.insert(Arc::clone(&session));

@@ -26,6 +26,38 @@ const MAGIC: [u8; 8] = *b"QRTSTORE";
 /// Maximum length of a record. Far above the limit of a value, because earlier versions allowed longer ones.
 const RECORD_LEN_MAX: usize = 1 << 30;
 
+/// How the records of a state contradict each other or their file.
+#[derive(Debug, thiserror::Error)]
+pub enum Damage {
+    #[error("unknown file header")]
+    Header,
+    #[error("{present} of {written} records are present")]
+    Count { present: u64, written: u64 },
+    #[error("a record at the wrong place")]
+    Misplaced,
+    #[error("indexes of an unknown service: {0}")]
+    IndexesWithoutService(String),
+    #[error("a service on an unknown node: {0}")]
+    ServiceWithoutNode(String),
+    #[error("a check on an unknown node: {0}")]
+    CheckWithoutNode(String),
+}
+
+/// Why one record cannot be read. Continues "the record …".
+#[derive(Debug, thiserror::Error)]
+pub enum RecordError {
+    #[error("has a length of {0} bytes")]
+    Length(usize),
+    #[error("does not decode: {0}")]
+    Decode(agent_codec::DecodeError),
+}
+
+impl From<RecordError> for LoadError {
+    fn from(fault: RecordError) -> Self {
+        Self::Record { position: None, fault }
+    }
+}
+
 /// Borrows from the tables when it is written.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Record<'a> {
@@ -174,7 +206,7 @@ fn read_header(mut input: impl Read) -> Result<(bool, u16), LoadError> {
     let mut magic = [0; MAGIC.len()];
     input.read_exact(&mut magic)?;
     if magic != MAGIC && magic != agent_legacy::state::MAGIC {
-        return Err(LoadError::Damaged("unknown file header".to_owned()));
+        return Err(LoadError::Damaged(Damage::Header));
     }
     let mut format = [0; 2];
     input.read_exact(&mut format)?;
@@ -217,7 +249,7 @@ fn load_records(format: u16, mut next: impl FnMut() -> Result<Record<'static>, L
     let mut count = 0;
     loop {
         let record = next().map_err(|error| match error {
-            LoadError::Damaged(problem) => LoadError::Damaged(format!("record {count} {problem}")),
+            LoadError::Record { fault, .. } => LoadError::Record { position: Some(count), fault },
             error => error,
         })?;
         match record {
@@ -226,7 +258,7 @@ fn load_records(format: u16, mut next: impl FnMut() -> Result<Record<'static>, L
                 return Ok(store);
             }
             Record::End { records } => {
-                return Err(LoadError::Damaged(format!("{count} of {records} records are present")));
+                return Err(LoadError::Damaged(Damage::Count { present: count, written: records }));
             }
             Record::Staged(progress) => staged = Some(Staged { progress, store: Store { format, ..Store::default() } }),
             record => {
@@ -247,7 +279,7 @@ pub(super) fn read_record(mut input: impl Read, buffer: &mut Vec<u8>) -> Result<
     input.read_exact(&mut len)?;
     let len = u32::from_le_bytes(len) as usize;
     if len > RECORD_LEN_MAX {
-        return Err(LoadError::Damaged(format!("has a length of {len} bytes")));
+        return Err(RecordError::Length(len).into());
     }
     // The buffer grows as bytes arrive, so that a damaged length allocates nothing.
     buffer.clear();
@@ -263,11 +295,11 @@ pub(super) fn upgrade(records: &[u8]) -> Result<impl Iterator<Item = Result<Reco
 }
 
 fn decode(bytes: &[u8]) -> Result<Record<'static>, LoadError> {
-    agent_codec::decode(bytes).map_err(|problem| LoadError::Damaged(format!("does not decode: {problem}")))
+    agent_codec::decode(bytes).map_err(|error| RecordError::Decode(error).into())
 }
 
 impl Store {
-    pub(super) fn put(&mut self, record: Record<'_>) -> Result<(), String> {
+    pub(super) fn put(&mut self, record: Record<'_>) -> Result<(), Damage> {
         match record {
             Record::Time(time) => self.time = time,
             Record::Tables(indexes) => self.catalog.indexes = indexes.into_owned(),
@@ -275,7 +307,7 @@ impl Store {
             Record::Service(service) => self.catalog.load_service(service.into_owned())?,
             Record::ServiceIndexes(name, indexes) => match self.catalog.services.get_mut(&*name) {
                 Some(row) => Arc::make_mut(row).indexes = indexes,
-                None => return Err(format!("indexes of an unknown service: {name}")),
+                None => return Err(Damage::IndexesWithoutService(name.into_owned())),
             },
             Record::Check(check) => self.catalog.load_check(check.into_owned())?,
             Record::KvIndexes { index, dropped_index } => self.kv.load_indexes(index, dropped_index),
@@ -295,7 +327,7 @@ impl Store {
             Record::AclPolicy(policy) => self.acl.insert_policy(Arc::new(policy.into_owned())),
             Record::AclRole(role) => self.acl.insert_role(Arc::new(role.into_owned())),
             Record::AclToken(token) => self.acl.insert_token(Arc::new(token.into_owned())),
-            Record::End { .. } | Record::Staged(_) => return Err("a record at the wrong place".to_owned()),
+            Record::End { .. } | Record::Staged(_) => return Err(Damage::Misplaced),
         }
         Ok(())
     }
@@ -312,11 +344,11 @@ impl Catalog {
         self.nodes.insert(name, Arc::new(row));
     }
 
-    fn load_service(&mut self, service: Service) -> Result<(), String> {
+    fn load_service(&mut self, service: Service) -> Result<(), Damage> {
         let node: Name = fold(&service.node).into();
         let id: Name = fold(&service.fields.id).into();
         let name: Name = fold(&service.fields.name).into();
-        let row = self.nodes.get_mut(&*node).ok_or_else(|| format!("a service on an unknown node: {node}"))?;
+        let row = self.nodes.get_mut(&*node).ok_or_else(|| Damage::ServiceWithoutNode(node.to_string()))?;
         self.addresses.move_service(&node, &id, None, service.ip());
         let service = Arc::new(service);
         Arc::make_mut(row).services.insert(Arc::clone(&id), Arc::clone(&service));
@@ -329,10 +361,10 @@ impl Catalog {
         Ok(())
     }
 
-    fn load_check(&mut self, check: Check) -> Result<(), String> {
+    fn load_check(&mut self, check: Check) -> Result<(), Damage> {
         let node = fold(&check.node);
         let id: Name = fold(&check.fields.id).into();
-        let row = self.nodes.get_mut(&*node).ok_or_else(|| format!("a check on an unknown node: {node}"))?;
+        let row = self.nodes.get_mut(&*node).ok_or_else(|| Damage::CheckWithoutNode(node.to_string()))?;
         Arc::make_mut(row).checks.insert(id, Arc::new(check));
         Ok(())
     }

@@ -2,6 +2,7 @@
 //!
 //! Consul: each operation is tried, even after one has failed, and all errors are returned.
 
+use std::fmt;
 use std::sync::Arc;
 
 use super::Store;
@@ -10,9 +11,66 @@ use super::command::{Deregistration, KvCommand, Outcome, TxnError, TxnOp, TxnOut
 use super::log_position::LogPosition;
 use super::name::{Name, fold};
 use super::record::{CheckFields, KvEntry, NodeFields, ServiceFields};
+use super::refusal::{Refusal, ReservedName};
 
-/// The results of one operation, or Consul's text for its failure.
-pub(super) type Results = Result<Vec<TxnResult>, String>;
+/// The results of one operation.
+pub(super) type Results = Result<Vec<TxnResult>, OpError>;
+
+/// Why an operation failed, in Consul's words. A [`TxnError`] carries the text.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OpError {
+    /// A text that came with the operation, or in the [`Outcome`] of a key's command.
+    #[error("{0}")]
+    Verbatim(String),
+    #[error("{0} doesn't exist")]
+    Missing(Subject),
+    #[error("key {0:?} exists")]
+    KeyExists(String),
+    #[error("failed to set {0}, index is stale")]
+    StaleSet(Subject),
+    #[error("failed to delete {0}, index is stale")]
+    StaleDelete(Subject),
+    #[error("failed to lock key {0:?} due to lock delay")]
+    LockDelayed(String),
+    #[error("failed to lock key {0:?}, lock is already held")]
+    LockHeld(String),
+    #[error("failed to unlock key {0:?}, lock isn't held, or is held by another session")]
+    LockNotHeld(String),
+    #[error("failed to check index, key {0:?} doesn't exist")]
+    IndexOfMissingKey(String),
+    #[error("failed index check for key {key:?}, current modify index {current} != {expected}")]
+    OtherIndex { key: String, current: u64, expected: u64 },
+    #[error("failed to check session, key {0:?} doesn't exist")]
+    SessionOfMissingKey(String),
+    #[error("failed session check for key {key:?}, current session {current:?} != {expected:?}")]
+    OtherSession { key: String, current: String, expected: String },
+    #[error("Missing service registration")]
+    MissingService,
+    #[error(transparent)]
+    ReservedName(#[from] Box<ReservedName>),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+}
+
+/// The entry that an operation names.
+#[derive(Debug)]
+pub(super) enum Subject {
+    Key(String),
+    Node(String),
+    Service { node: String, id: String },
+    Check { node: String, id: String },
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Key(key) => write!(f, "key {key:?}"),
+            Self::Node(node) => write!(f, "node {node:?}"),
+            Self::Service { node, id } => write!(f, "service {id:?} on node {node:?}"),
+            Self::Check { node, id } => write!(f, "check {id:?} on node {node:?}"),
+        }
+    }
+}
 
 impl Store {
     /// Applies all operations or, if one fails, none.
@@ -40,7 +98,7 @@ impl Store {
     fn check_delay(&self, at: LogPosition, op: &TxnOp) -> Results {
         match op {
             TxnOp::Kv(KvCommand::Lock(fields)) if self.kv.delays.of(&fields.key, at.time).is_some() => {
-                Err(format!("failed to lock key {:?} due to lock delay", fields.key))
+                Err(OpError::LockDelayed(fields.key.clone()))
             }
             _ => Ok(Vec::new()),
         }
@@ -58,27 +116,20 @@ impl Store {
     }
 
     fn apply_kv_op(&mut self, at: LogPosition, command: KvCommand, changes: &mut Changes) -> Results {
-        let (key, failure) = match &command {
-            KvCommand::Set { key, .. } => (Some(key.clone()), String::new()),
-            KvCommand::Cas { key, .. } => (Some(key.clone()), format!("failed to set key {key:?}, index is stale")),
-            KvCommand::DeleteCas { key, .. } => (None, format!("failed to delete key {key:?}, index is stale")),
-            KvCommand::Delete { .. } | KvCommand::DeleteTree { .. } => (None, String::new()),
-            KvCommand::Lock(fields) => {
-                let key = &fields.key;
-                (Some(key.clone()), format!("failed to lock key {key:?}, lock is already held"))
-            }
-            KvCommand::Unlock(fields) => {
-                let key = &fields.key;
-                let failure = format!("failed to unlock key {key:?}, lock isn't held, or is held by another session");
-                (Some(key.clone()), failure)
-            }
+        // The key whose entry is the result, and the error for a condition that is not met.
+        let (key, unmet) = match &command {
+            KvCommand::Set { key, .. } => (Some(key), None),
+            KvCommand::Cas { key, .. } => (Some(key), Some(OpError::StaleSet(Subject::Key(key.clone())))),
+            KvCommand::DeleteCas { key, .. } => (None, Some(OpError::StaleDelete(Subject::Key(key.clone())))),
+            KvCommand::Delete { .. } | KvCommand::DeleteTree { .. } => (None, None),
+            KvCommand::Lock(fields) => (Some(&fields.key), Some(OpError::LockHeld(fields.key.clone()))),
+            KvCommand::Unlock(fields) => (Some(&fields.key), Some(OpError::LockNotHeld(fields.key.clone()))),
         };
-        match self.kv.apply(at, command, &self.sessions, changes) {
-            Outcome::Refused(reason) => Err(reason),
-            Outcome::Cas(false) | Outcome::LockDelayed { .. } => Err(failure),
-            Outcome::Done | Outcome::Cas(true) | Outcome::Txn(_) | Outcome::Acl(_) | Outcome::Created(_) => {
-                Ok(key.and_then(|key| self.without_value(&key)).into_iter().collect())
-            }
+        let key = key.cloned();
+        match (self.kv.apply(at, command, &self.sessions, changes), unmet) {
+            (Outcome::Refused(reason), _) => Err(OpError::Verbatim(reason)),
+            (Outcome::Cas(false) | Outcome::LockDelayed { .. }, Some(unmet)) => Err(unmet),
+            _ => Ok(key.and_then(|key| self.without_value(&key)).into_iter().collect()),
         }
     }
 
@@ -91,35 +142,31 @@ impl Store {
     fn read_op(&self, read: &TxnRead) -> Results {
         let entry = |key: &str| self.kv.entry(key);
         let result = match read {
-            TxnRead::Invalid(reason) => return Err(reason.clone()),
+            TxnRead::Invalid(reason) => return Err(OpError::Verbatim(reason.clone())),
             TxnRead::Get { key } => {
-                entry(key).cloned().map(TxnResult::Kv).ok_or_else(|| format!("key {key:?} doesn't exist"))?
+                entry(key).cloned().map(TxnResult::Kv).ok_or_else(|| OpError::Missing(Subject::Key(key.clone())))?
             }
             TxnRead::GetTree { prefix } => {
                 return Ok(self.kv.with_prefix(prefix).cloned().map(TxnResult::Kv).collect());
             }
             TxnRead::CheckIndex { key, index } => match entry(key) {
-                None => return Err(format!("failed to check index, key {key:?} doesn't exist")),
+                None => return Err(OpError::IndexOfMissingKey(key.clone())),
                 Some(entry) if entry.modify_index != *index => {
                     let current = entry.modify_index;
-                    return Err(format!(
-                        "failed index check for key {key:?}, current modify index {current} != {index}"
-                    ));
+                    return Err(OpError::OtherIndex { key: key.clone(), current, expected: *index });
                 }
                 Some(_) => return Ok(self.without_value(key).into_iter().collect()),
             },
             TxnRead::CheckSession { key, session } => {
-                let entry = entry(key).ok_or_else(|| format!("failed to check session, key {key:?} doesn't exist"))?;
+                let entry = entry(key).ok_or_else(|| OpError::SessionOfMissingKey(key.clone()))?;
                 let current = entry.session.map(|id| id.to_string()).unwrap_or_default();
                 if !current.eq_ignore_ascii_case(session) {
-                    return Err(format!(
-                        "failed session check for key {key:?}, current session {current:?} != {session:?}"
-                    ));
+                    return Err(OpError::OtherSession { key: key.clone(), current, expected: session.clone() });
                 }
                 return Ok(self.without_value(key).into_iter().collect());
             }
             TxnRead::CheckNotExists { key } => match entry(key) {
-                Some(_) => return Err(format!("key {key:?} exists")),
+                Some(_) => return Err(OpError::KeyExists(key.clone())),
                 None => return Ok(Vec::new()),
             },
             TxnRead::Node { id, name } => {
@@ -127,17 +174,19 @@ impl Store {
                     "" => self.catalog.nodes.get(&*fold(name)),
                     id => self.catalog.node_ids.get(&*fold(id)).and_then(|name| self.catalog.nodes.get(&**name)),
                 };
-                let found = found.ok_or_else(|| format!("node {name:?} doesn't exist"))?;
+                let found = found.ok_or_else(|| OpError::Missing(Subject::Node(name.clone())))?;
                 TxnResult::Node(Arc::clone(&found.node))
             }
             TxnRead::Service { node, id } => {
                 let found = self.catalog.nodes.get(&*fold(node)).and_then(|row| row.services.get(&*fold(id)));
-                let found = found.ok_or_else(|| format!("service {id:?} on node {node:?} doesn't exist"))?;
+                let found =
+                    found.ok_or_else(|| OpError::Missing(Subject::Service { node: node.clone(), id: id.clone() }))?;
                 TxnResult::Service(Arc::clone(found))
             }
             TxnRead::Check { node, id } => {
                 let found = self.catalog.nodes.get(&*fold(node)).and_then(|row| row.checks.get(&*fold(id)));
-                let found = found.ok_or_else(|| format!("check {id:?} on node {node:?} doesn't exist"))?;
+                let found =
+                    found.ok_or_else(|| OpError::Missing(Subject::Check { node: node.clone(), id: id.clone() }))?;
                 TxnResult::Check(Arc::clone(found))
             }
         };
@@ -148,7 +197,7 @@ impl Store {
         let name: Name = fold(&node.name).into();
         let current = self.catalog.nodes.get(&*name).map_or(0, |row| row.node.modify_index);
         if index.is_some_and(|index| index != current) {
-            return Err(format!("failed to set node {:?}, index is stale", node.name));
+            return Err(OpError::StaleSet(Subject::Node(node.name)));
         }
         self.catalog.validate_node_name(&node, &name)?;
         let read = TxnRead::Node { id: node.id.clone(), name: node.name.clone() };
@@ -168,10 +217,10 @@ impl Store {
         changes: &mut Changes,
     ) -> Results {
         let name: Name = fold(node).into();
-        let row = self.catalog.nodes.get(&*name).ok_or("Missing node registration")?;
+        let row = self.catalog.nodes.get(&*name).ok_or(Refusal::MissingNode)?;
         let current = row.services.get(&*fold(&service.id)).map_or(0, |service| service.modify_index);
         if index.is_some_and(|index| index != current) {
-            return Err(format!("failed to set service {:?} on node {node:?}, index is stale", service.id));
+            return Err(OpError::StaleSet(Subject::Service { node: node.to_owned(), id: service.id }));
         }
         let read = TxnRead::Service { node: node.to_owned(), id: service.id.clone() };
         self.catalog.write(at.index, changes).put_service(&name, service);
@@ -187,13 +236,13 @@ impl Store {
         changes: &mut Changes,
     ) -> Results {
         let name: Name = fold(node).into();
-        let row = self.catalog.nodes.get(&*name).ok_or("Missing node registration")?;
+        let row = self.catalog.nodes.get(&*name).ok_or(Refusal::MissingNode)?;
         let current = row.checks.get(&*fold(&check.id)).map_or(0, |check| check.modify_index);
         if index.is_some_and(|index| index != current) {
-            return Err(format!("failed to set check {:?} on node {node:?}, index is stale", check.id));
+            return Err(OpError::StaleSet(Subject::Check { node: node.to_owned(), id: check.id }));
         }
         if !check.service_id.is_empty() && !row.services.contains_key(&*fold(&check.service_id)) {
-            return Err("Missing service registration".to_owned());
+            return Err(OpError::MissingService);
         }
         let read = TxnRead::Check { node: node.to_owned(), id: check.id.clone() };
         let mut txn = self.catalog.write(at.index, changes);
@@ -212,20 +261,25 @@ impl Store {
     ) -> Results {
         if let Some(index) = index {
             let row = |node: &str| self.catalog.nodes.get(&*fold(node));
-            let (current, name) = match what {
-                Deregistration::Node { node } => (row(node).map(|row| row.node.modify_index), format!("node {node:?}")),
+            let (current, subject) = match what {
+                Deregistration::Node { node } => {
+                    (row(node).map(|row| row.node.modify_index), Subject::Node(node.clone()))
+                }
                 Deregistration::Service { node, service_id: id } => {
                     let service = row(node).and_then(|row| row.services.get(&*fold(id)));
-                    (service.map(|service| service.modify_index), format!("service {id:?} on node {node:?}"))
+                    (
+                        service.map(|service| service.modify_index),
+                        Subject::Service { node: node.clone(), id: id.clone() },
+                    )
                 }
                 Deregistration::Check { node, check_id: id } => {
                     let check = row(node).and_then(|row| row.checks.get(&*fold(id)));
-                    (check.map(|check| check.modify_index), format!("check {id:?} on node {node:?}"))
+                    (check.map(|check| check.modify_index), Subject::Check { node: node.clone(), id: id.clone() })
                 }
             };
             // Consul: unlike a key, an absent node, service or check is a failure.
             if current != Some(index) {
-                return Err(format!("failed to delete {name}, index is stale"));
+                return Err(OpError::StaleDelete(subject));
             }
         }
         let lost = self.catalog.deregister(at.index, what, changes);
@@ -236,7 +290,7 @@ impl Store {
 
 fn errors(results: impl Iterator<Item = Results>) -> Vec<TxnError> {
     let error = |(op, result): (usize, Results)| {
-        result.err().map(|what| TxnError { op: u32::try_from(op).unwrap_or(u32::MAX), what })
+        result.err().map(|error| TxnError { op: u32::try_from(op).unwrap_or(u32::MAX), what: error.to_string() })
     };
     results.enumerate().filter_map(error).collect()
 }

@@ -3,6 +3,7 @@
 //! Tokens and roles refer to policies and roles by ID. A deleted one stays among the references and is left out when
 //! they are read, as in Consul, so that its deletion is one change however many tokens have it.
 
+mod error;
 mod identity;
 mod policies;
 mod query;
@@ -17,6 +18,7 @@ use imbl::{OrdMap, OrdSet};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
+use self::error::{AclError, Kind};
 use super::Store;
 use super::changes::{Changes, Topic};
 use super::command::{AclCommand, AclOutcome, AclReference, Outcome};
@@ -72,7 +74,7 @@ impl Acl {
         let outcome = match result {
             Ok(Change::None) => return Outcome::Done,
             Ok(Change::Unchanged(outcome)) => return Outcome::Acl(Box::new(outcome)),
-            Err(reason) => return Outcome::Refused(reason),
+            Err(reason) => return Outcome::refused(&reason),
             Ok(Change::Removed) => Outcome::Done,
             Ok(Change::Stored(outcome)) => Outcome::Acl(Box::new(outcome)),
         };
@@ -108,8 +110,8 @@ impl Acl {
         found.map(|role| AclLink { id: role.fields.id, name: role.fields.name.clone() }).collect()
     }
 
-    fn resolve_policies(&self, references: &[AclReference]) -> Result<Vec<Uuid>, String> {
-        resolve(references, "policy", |id| self.policies.contains_key(id), &self.policy_names)
+    fn resolve_policies(&self, references: &[AclReference]) -> Result<Vec<Uuid>, AclError> {
+        resolve(references, Kind::Policy, |id| self.policies.contains_key(id), &self.policy_names)
     }
 
     /// Whether a token has this accessor or secret. Consul: both count, since either may stand where the other belongs.
@@ -118,8 +120,8 @@ impl Acl {
         as_accessor || self.by_secret.contains_key(&hash(&id.into()))
     }
 
-    fn resolve_roles(&self, references: &[AclReference]) -> Result<Vec<Uuid>, String> {
-        resolve(references, "role", |id| self.roles.contains_key(id), &self.role_names)
+    fn resolve_roles(&self, references: &[AclReference]) -> Result<Vec<Uuid>, AclError> {
+        resolve(references, Kind::Role, |id| self.roles.contains_key(id), &self.role_names)
     }
 }
 
@@ -163,19 +165,17 @@ enum Change {
 /// Returns the IDs of the references, each once.
 fn resolve(
     references: &[AclReference],
-    kind: &str,
+    kind: Kind,
     exists: impl Fn(&Uuid) -> bool,
     names: &OrdMap<Name, Uuid>,
-) -> Result<Vec<Uuid>, String> {
+) -> Result<Vec<Uuid>, AclError> {
     let mut ids = Vec::with_capacity(references.len());
     for reference in references {
         let id = match reference {
-            AclReference::Id(id) => {
-                let found = exists(id).then_some(*id);
-                found.ok_or_else(|| format!("No such ACL {kind} with ID \"{id}\""))?
-            }
+            AclReference::Id(id) if exists(id) => *id,
+            AclReference::Id(id) => return Err(AclError::LinkToUnknownId { kind, id: *id }),
             AclReference::Name(name) => {
-                *names.get(&*fold(name)).ok_or_else(|| format!("No such ACL {kind} with name {name:?}"))?
+                *names.get(&*fold(name)).ok_or_else(|| AclError::LinkToUnknownName { kind, name: name.clone() })?
             }
         };
         if !ids.contains(&id) {

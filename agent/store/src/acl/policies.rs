@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::error::{AclError, Kind};
 use super::{Acl, Change, validate};
 use crate::command::{AclOutcome, MANAGEMENT_POLICY};
 use crate::log_position::LogPosition;
@@ -11,41 +12,39 @@ use crate::name::fold;
 use crate::record::{AclPolicy, AclPolicyFields};
 
 impl Acl {
-    pub(super) fn create_policy(&mut self, at: LogPosition, fields: AclPolicyFields) -> Result<Change, String> {
-        validate::name("Policy", &fields.name)?;
+    pub(super) fn create_policy(&mut self, at: LogPosition, fields: AclPolicyFields) -> Result<Change, AclError> {
+        validate::name(Kind::Policy, &fields.name)?;
         if self.policy_names.contains_key(&*fold(&fields.name)) {
-            return Err(format!("Invalid Policy: A Policy with Name {:?} already exists", fields.name));
+            return Err(AclError::CreateWithUsedName { kind: Kind::Policy, name: fields.name });
         }
         if self.policies.contains_key(&fields.id) {
-            return Err(format!("a policy with the ID {} exists already", fields.id));
+            return Err(AclError::Exists { kind: Kind::Policy, id: fields.id });
         }
         Ok(self.store_policy(at, fields, at.index))
     }
 
-    pub(super) fn update_policy(&mut self, at: LogPosition, fields: AclPolicyFields) -> Result<Change, String> {
-        validate::name("Policy", &fields.name)?;
+    pub(super) fn update_policy(&mut self, at: LogPosition, fields: AclPolicyFields) -> Result<Change, AclError> {
+        validate::name(Kind::Policy, &fields.name)?;
         let Some(old) = self.policies.get(&fields.id).cloned() else {
-            return Err(format!("cannot find policy {}", fields.id));
+            return Err(AclError::NotFound { kind: Kind::Policy, id: fields.id });
         };
         if self.policy_names.get(&*fold(&fields.name)).is_some_and(|holder| *holder != fields.id) {
-            return Err(format!("Invalid Policy: A policy with name {:?} already exists", fields.name));
+            return Err(AclError::RenameToUsedName { kind: Kind::Policy, name: fields.name });
         }
         if fields.id == MANAGEMENT_POLICY {
-            let changed = match () {
-                () if !fields.datacenters.is_empty() => Some("Datacenters of"),
-                () if fields.rules != old.fields.rules => Some("Rules for"),
-                () => None,
-            };
-            if let Some(changed) = changed {
-                return Err(format!("Changing the {changed} the builtin global-management policy is not permitted"));
+            if !fields.datacenters.is_empty() {
+                return Err(AclError::ChangeManagementDatacenters);
+            }
+            if fields.rules != old.fields.rules {
+                return Err(AclError::ChangeManagementRules);
             }
         }
         Ok(self.store_policy(at, fields, old.create_index))
     }
 
-    pub(super) fn delete_policy(&mut self, id: Uuid) -> Result<Change, String> {
+    pub(super) fn delete_policy(&mut self, id: Uuid) -> Result<Change, AclError> {
         if id == MANAGEMENT_POLICY {
-            return Err("Delete operation not permitted on the builtin global-management policy".to_owned());
+            return Err(AclError::DeleteManagementPolicy);
         }
         Ok(self.remove_policy(&id).map_or(Change::None, |_| Change::Removed))
     }

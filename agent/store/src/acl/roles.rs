@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::error::{AclError, Kind};
 use super::{Acl, Change, validate};
 use crate::command::{AclDraft, AclOutcome, AclReference, AclRoleDraft};
 use crate::log_position::LogPosition;
@@ -11,39 +12,40 @@ use crate::name::fold;
 use crate::record::{AclGrants, AclRole, AclRoleFields, AclRoleRow};
 
 impl Acl {
-    pub(super) fn create_role(&mut self, at: LogPosition, draft: AclRoleDraft) -> Result<Change, String> {
-        validate::name("Role", &draft.name)?;
+    pub(super) fn create_role(&mut self, at: LogPosition, draft: AclRoleDraft) -> Result<Change, AclError> {
+        validate::name(Kind::Role, &draft.name)?;
         if self.role_names.contains_key(&*fold(&draft.name)) {
-            return Err(format!("Invalid Role: A Role with Name {:?} already exists", draft.name));
+            return Err(AclError::CreateWithUsedName { kind: Kind::Role, name: draft.name });
         }
         if self.roles.contains_key(&draft.id) {
-            return Err(format!("a role with the ID {} exists already", draft.id));
+            return Err(AclError::Exists { kind: Kind::Role, id: draft.id });
         }
         self.store_role(at, draft, at.index)
     }
 
-    pub(super) fn update_role(&mut self, at: LogPosition, draft: AclRoleDraft) -> Result<Change, String> {
-        validate::name("Role", &draft.name)?;
-        let Some(old) = self.roles.get(&draft.id) else { return Err(format!("cannot find role {}", draft.id)) };
+    pub(super) fn update_role(&mut self, at: LogPosition, draft: AclRoleDraft) -> Result<Change, AclError> {
+        validate::name(Kind::Role, &draft.name)?;
+        let Some(old) = self.roles.get(&draft.id) else {
+            return Err(AclError::NotFound { kind: Kind::Role, id: draft.id });
+        };
         if self.role_names.get(&*fold(&draft.name)).is_some_and(|holder| *holder != draft.id) {
-            return Err(format!("Invalid Role: A role with name {:?} already exists", draft.name));
+            return Err(AclError::RenameToUsedName { kind: Kind::Role, name: draft.name });
         }
         let create_index = old.create_index;
         self.store_role(at, draft, create_index)
     }
 
-    fn store_role(&mut self, at: LogPosition, draft: AclRoleDraft, create_index: u64) -> Result<Change, String> {
+    fn store_role(&mut self, at: LogPosition, draft: AclRoleDraft, create_index: u64) -> Result<Change, AclError> {
         let AclRoleDraft { id, name, grants } = draft;
         let description = grants.description.clone();
-        // Consul: the text differs from that of a token.
         let is_missing = |id: &Uuid| !self.policies.contains_key(id);
         if let Some(AclReference::Id(id)) =
             grants.policies.iter().find(|one| matches!(one, AclReference::Id(id) if is_missing(id)))
         {
-            return Err(format!("No such policy with ID: {id}"));
+            return Err(AclError::RoleLinksToUnknownPolicy(*id));
         }
         let policies = self.resolve_policies(&grants.policies)?;
-        let grants = grant(grants, policies, "role", false)?;
+        let grants = grant(grants, policies, Kind::Role, false)?;
         let fields = AclRoleFields { id, name, description, grants };
         if let Some(same) = self.roles.get(&fields.id).filter(|old| old.fields == fields) {
             return Ok(Change::Unchanged(AclOutcome::Role(self.role_row(same))));
@@ -78,7 +80,7 @@ impl Acl {
 }
 
 /// The grants of a token or role, with its policies found and its identities validated.
-pub(super) fn grant(draft: AclDraft, policies: Vec<Uuid>, of: &str, is_local: bool) -> Result<AclGrants, String> {
+pub(super) fn grant(draft: AclDraft, policies: Vec<Uuid>, of: Kind, is_local: bool) -> Result<AclGrants, AclError> {
     let AclDraft { service_identities, node_identities, .. } = draft;
     Ok(AclGrants {
         policies,

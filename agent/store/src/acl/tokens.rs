@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use shared_go::duration;
 use uuid::Uuid;
 
+use super::error::{AclError, Kind};
 use super::roles::grant;
 use super::{Acl, Change, hash};
 use crate::command::{ANONYMOUS_TOKEN, AclBuiltin, AclOutcome, AclTokenDraft, AdoptedAcl, MANAGEMENT_POLICY};
@@ -13,11 +13,12 @@ use crate::log_position::LogPosition;
 use crate::name::fold;
 use crate::record::{AclGrants, AclPolicyFields, AclToken, AclTokenFields, AclTokenRow, Secret};
 
-/// The least and the most microseconds until a new token expires.
-const LIFETIMES: std::ops::RangeInclusive<i64> = 60 * 1_000_000..=24 * 3_600 * 1_000_000;
+/// The least and the most time until a new token expires.
+pub(super) const LIFETIME_MIN: Duration = Duration::from_secs(60);
+pub(super) const LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// The IDs of built-in policies and tokens begin with this.
-const RESERVED: &str = "00000000-0000-0000-0000-0000000000";
+pub(super) const RESERVED: &str = "00000000-0000-0000-0000-0000000000";
 
 /// Consul's rules of the policy `global-management`.
 const MANAGEMENT_RULES: &str = r#"
@@ -48,16 +49,15 @@ session_prefix "" {
 }"#;
 
 impl Acl {
-    pub(super) fn create_token(&mut self, at: LogPosition, draft: AclTokenDraft) -> Result<Change, String> {
+    pub(super) fn create_token(&mut self, at: LogPosition, draft: AclTokenDraft) -> Result<Change, AclError> {
         let accessor = draft.accessor.to_string();
-        for (name, id) in [("AccessorID", &*accessor), ("SecretID", draft.secret.as_str())] {
-            let fault = match Uuid::try_parse(id) {
-                Ok(_) if self.is_used(id) => format!("{name} is already in use"),
-                Ok(_) if id.starts_with(RESERVED) => format!("UUIDs with the prefix {RESERVED:?} are reserved"),
-                Ok(_) if id.len() == accessor.len() => continue,
-                _ => format!("{name} is not a valid UUID"),
-            };
-            return Err(format!("Invalid Token: {fault}"));
+        for (field, id) in [("AccessorID", &*accessor), ("SecretID", draft.secret.as_str())] {
+            match Uuid::try_parse(id) {
+                Ok(_) if self.is_used(id) => return Err(AclError::UsedTokenId { field }),
+                Ok(_) if id.starts_with(RESERVED) => return Err(AclError::ReservedTokenId),
+                Ok(_) if id.len() == accessor.len() => {}
+                _ => return Err(AclError::InvalidTokenId { field }),
+            }
         }
         let now = draft.now.unwrap_or(at.time);
         let expires_at = expiration(now, &draft)?;
@@ -65,28 +65,28 @@ impl Acl {
         Ok(self.store_token(at, fields, at.index))
     }
 
-    pub(super) fn update_token(&mut self, at: LogPosition, mut draft: AclTokenDraft) -> Result<Change, String> {
+    pub(super) fn update_token(&mut self, at: LogPosition, mut draft: AclTokenDraft) -> Result<Change, AclError> {
         let accessor = draft.accessor;
         let old = self.tokens.get(&accessor).filter(|old| !is_expired(old, draft.now.unwrap_or(at.time))).cloned();
-        let Some(old) = old else { return Err(format!("Cannot find token \"{accessor}\"")) };
+        let Some(old) = old else { return Err(AclError::TokenNotFound(accessor)) };
         if draft.secret.as_str().is_empty() {
             draft.secret = old.fields.secret.clone();
         } else if draft.secret != old.fields.secret {
-            return Err("Changing a tokens SecretID is not permitted".to_owned());
+            return Err(AclError::ChangeSecret);
         }
         if draft.is_local != old.fields.is_local {
-            return Err(format!("cannot toggle local mode of {accessor}"));
+            return Err(AclError::ChangeLocality(accessor));
         }
         if draft.ttl != 0 || draft.expires_at.is_some() && draft.expires_at != old.fields.expires_at {
-            return Err(format!("Cannot change expiration time of {accessor}"));
+            return Err(AclError::ChangeExpiration(accessor));
         }
         let fields = self.token_fields(draft, old.fields.create_time, old.fields.expires_at)?;
         Ok(self.store_token(at, fields, old.create_index))
     }
 
-    pub(super) fn delete_token(&mut self, accessor: Uuid) -> Result<Change, String> {
+    pub(super) fn delete_token(&mut self, accessor: Uuid) -> Result<Change, AclError> {
         if accessor == ANONYMOUS_TOKEN {
-            return Err("Delete operation not permitted on the anonymous token".to_owned());
+            return Err(AclError::DeleteAnonymousToken);
         }
         Ok(self.remove_token(&accessor).map_or(Change::None, |_| Change::Removed))
     }
@@ -107,23 +107,22 @@ impl Acl {
         accessor: Uuid,
         secret: Secret,
         reset_index: u64,
-    ) -> Result<Change, String> {
-        // Consul: for a moment, until the new leader has created it.
+    ) -> Result<Change, AclError> {
         if !self.policies.contains_key(&MANAGEMENT_POLICY) {
-            return Err("The ACL system is currently in legacy mode.".to_owned());
+            return Err(AclError::BootstrapTooEarly);
         }
         if self.bootstrap_index != reset_index {
             return Ok(Change::Unchanged(AclOutcome::Bootstrapped { reset_index: self.bootstrap_index }));
         }
         if self.is_used(&accessor.to_string()) || self.is_used(secret.as_str()) {
-            return Err("the ID of the new token is in use: repeat the request".to_owned());
+            return Err(AclError::UsedBootstrapId);
         }
         self.bootstrap_index = at.index;
         let fields = management_token(accessor, secret, "Bootstrap Token (Global Management)", at.time);
         Ok(self.store_token(at, fields, at.index))
     }
 
-    pub(super) fn add_builtin(&mut self, at: LogPosition, builtin: AclBuiltin) -> Result<Change, String> {
+    pub(super) fn add_builtin(&mut self, at: LogPosition, builtin: AclBuiltin) -> Result<Change, AclError> {
         match builtin {
             AclBuiltin::ManagementPolicy if self.policies.contains_key(&MANAGEMENT_POLICY) => Ok(Change::None),
             AclBuiltin::ManagementPolicy => {
@@ -189,12 +188,12 @@ impl Acl {
         draft: AclTokenDraft,
         create_time: i64,
         expires_at: Option<i64>,
-    ) -> Result<AclTokenFields, String> {
+    ) -> Result<AclTokenFields, AclError> {
         let AclTokenDraft { accessor, spelling, secret, grants, roles, is_local, .. } = draft;
         let description = grants.description.clone();
         let policies = self.resolve_policies(&grants.policies)?;
         let roles = self.resolve_roles(&roles)?;
-        let grants = grant(grants, policies, "token", is_local)?;
+        let grants = grant(grants, policies, Kind::Token, is_local)?;
         Ok(AclTokenFields { accessor, spelling, secret, description, grants, roles, is_local, create_time, expires_at })
     }
 
@@ -258,29 +257,24 @@ fn management_token(accessor: Uuid, secret: Secret, description: &str, create_ti
 }
 
 /// The expiration time of a new token.
-fn expiration(now: i64, draft: &AclTokenDraft) -> Result<Option<i64>, String> {
+fn expiration(now: i64, draft: &AclTokenDraft) -> Result<Option<i64>, AclError> {
     if draft.ttl < 0 {
-        let ttl = duration::format(Duration::from_nanos(draft.ttl.unsigned_abs()));
-        return Err(format!("Token Expiration TTL '-{ttl}' should be > 0"));
+        return Err(AclError::NegativeTtl(Duration::from_nanos(draft.ttl.unsigned_abs())));
     }
     let at = match (draft.ttl, draft.expires_at) {
         (0, None) => return Ok(None),
         (0, Some(at)) => at,
-        (_, Some(_)) => return Err("Token Expiration TTL and Expiration Time cannot both be set".to_owned()),
+        (_, Some(_)) => return Err(AclError::TtlAndExpiration),
         (ttl, None) => now.saturating_add(ttl / 1_000),
     };
-    let lifetime = at.saturating_sub(now);
-    let text = |micros: i64| duration::format(Duration::from_micros(micros.unsigned_abs()));
-    match lifetime {
-        ..0 => Err("ExpirationTime cannot be before CreateTime".to_owned()),
-        _ if lifetime < *LIFETIMES.start() => {
-            let least = text(*LIFETIMES.start());
-            Err(format!("ExpirationTime cannot be less than {least} in the future (was {})", text(lifetime)))
-        }
-        _ if lifetime > *LIFETIMES.end() => {
-            let most = text(*LIFETIMES.end());
-            Err(format!("ExpirationTime cannot be more than {most} in the future (was {})", text(lifetime)))
-        }
-        _ => Ok(Some(at)),
+    let Ok(lifetime) = u64::try_from(at.saturating_sub(now)).map(Duration::from_micros) else {
+        return Err(AclError::ExpirationInThePast);
+    };
+    if lifetime < LIFETIME_MIN {
+        return Err(AclError::LifetimeTooShort(lifetime));
     }
+    if lifetime > LIFETIME_MAX {
+        return Err(AclError::LifetimeTooLong(lifetime));
+    }
+    Ok(Some(at))
 }

@@ -1,42 +1,42 @@
-//! Names and identities in requests. The texts are Consul's.
+//! Names and identities in requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use shared_api::acl::{NodeIdentity, ServiceIdentity};
 
+use super::error::{AclError, Kind};
+
 const NAME_LEN_MAX: usize = 128;
 const IDENTITY_LEN_MAX: usize = 256;
 
 /// Validates the name of a policy or role.
-pub(super) fn name(kind: &str, name: &str) -> Result<(), String> {
+pub(super) fn name(kind: Kind, name: &str) -> Result<(), AclError> {
     if name.is_empty() {
-        return Err(format!("Invalid {kind}: no Name is set"));
+        return Err(AclError::NoName(kind));
     }
     let is_valid = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     match is_valid && name.len() <= NAME_LEN_MAX {
         true => Ok(()),
-        false => Err(format!("Invalid {kind}: invalid Name. Only alphanumeric characters, '-' and '_' are allowed")),
+        false => Err(AclError::InvalidName(kind)),
     }
 }
 
 /// Validates service identities, merges those of one service and sorts them by name.
 pub(super) fn service_identities(
     identities: Vec<ServiceIdentity>,
-    of: &str,
+    of: Kind,
     is_local: bool,
-) -> Result<Vec<ServiceIdentity>, String> {
+) -> Result<Vec<ServiceIdentity>, AclError> {
     let mut merged: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for ServiceIdentity { service, datacenters } in identities {
         if service.is_empty() {
-            return Err(format!("Service identity is missing the service name field on this {of}"));
+            return Err(AclError::ServiceIdentityWithoutName(of));
         }
         if is_local && !datacenters.is_empty() {
-            return Err(format!("Service identity {service:?} cannot specify a list of datacenters on a local token"));
+            return Err(AclError::LocalServiceIdentityWithDatacenters(service));
         }
         if !is_identity_name(&service) {
-            return Err(format!(
-                "Service identity {service:?} has an invalid name. Only alphanumeric characters, '-' and '_' are allowed"
-            ));
+            return Err(AclError::InvalidServiceIdentity(service));
         }
         // An identity without datacenters is valid in all.
         match merged.get_mut(&service) {
@@ -53,18 +53,17 @@ pub(super) fn service_identities(
 }
 
 /// Validates node identities, drops repeated ones and sorts them.
-pub(super) fn node_identities(identities: Vec<NodeIdentity>, of: &str) -> Result<Vec<NodeIdentity>, String> {
+pub(super) fn node_identities(identities: Vec<NodeIdentity>, of: Kind) -> Result<Vec<NodeIdentity>, AclError> {
     let mut distinct = BTreeSet::new();
     for NodeIdentity { node, datacenter } in identities {
         if node.is_empty() {
-            return Err(format!("Node identity is missing the node name field on this {of}"));
+            return Err(AclError::NodeIdentityWithoutName(of));
         }
         if datacenter.is_empty() {
-            return Err(format!("Node identity is missing the datacenter field on this {of}"));
+            return Err(AclError::NodeIdentityWithoutDatacenter(of));
         }
         if !is_identity_name(&node) {
-            let reason = "Only alphanumeric characters, '-' and '_' are allowed";
-            return Err(format!("Node identity has an invalid name. {reason}"));
+            return Err(AclError::InvalidNodeIdentity);
         }
         distinct.insert((node, datacenter));
     }

@@ -1,0 +1,122 @@
+//! Why a change of a token, policy or role is refused. Nothing changed. The texts are Consul's where it has the case.
+
+use std::time::Duration;
+
+use shared_go::duration;
+use uuid::Uuid;
+
+use super::tokens::{LIFETIME_MAX, LIFETIME_MIN, RESERVED};
+
+const NAME_RULE: &str = "Only alphanumeric characters, '-' and '_' are allowed";
+
+/// A kind of entry.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Kind {
+    Policy,
+    Role,
+    Token,
+}
+
+impl Kind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Policy => "policy",
+            Self::Role => "role",
+            Self::Token => "token",
+        }
+    }
+
+    fn title(self) -> &'static str {
+        match self {
+            Self::Policy => "Policy",
+            Self::Role => "Role",
+            Self::Token => "Token",
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AclError {
+    #[error("Invalid {}: no Name is set", .0.title())]
+    NoName(Kind),
+    #[error("Invalid {}: invalid Name. {NAME_RULE}", .0.title())]
+    InvalidName(Kind),
+    #[error("Invalid {title}: A {title} with Name {name:?} already exists", title = .kind.title())]
+    CreateWithUsedName { kind: Kind, name: String },
+    #[error("Invalid {}: A {} with name {name:?} already exists", .kind.title(), .kind.name())]
+    RenameToUsedName { kind: Kind, name: String },
+    #[error("a {} with the ID {id} exists already", .kind.name())]
+    Exists { kind: Kind, id: Uuid },
+    #[error("cannot find {} {id}", .kind.name())]
+    NotFound { kind: Kind, id: Uuid },
+
+    #[error("No such ACL {} with ID \"{id}\"", .kind.name())]
+    LinkToUnknownId { kind: Kind, id: Uuid },
+    #[error("No such ACL {} with name {name:?}", .kind.name())]
+    LinkToUnknownName { kind: Kind, name: String },
+    /// Consul: the text differs from that of a token.
+    #[error("No such policy with ID: {0}")]
+    RoleLinksToUnknownPolicy(Uuid),
+
+    #[error("Service identity is missing the service name field on this {}", .0.name())]
+    ServiceIdentityWithoutName(Kind),
+    #[error("Service identity {0:?} cannot specify a list of datacenters on a local token")]
+    LocalServiceIdentityWithDatacenters(String),
+    #[error("Service identity {0:?} has an invalid name. {NAME_RULE}")]
+    InvalidServiceIdentity(String),
+    #[error("Node identity is missing the node name field on this {}", .0.name())]
+    NodeIdentityWithoutName(Kind),
+    #[error("Node identity is missing the datacenter field on this {}", .0.name())]
+    NodeIdentityWithoutDatacenter(Kind),
+    #[error("Node identity has an invalid name. {NAME_RULE}")]
+    InvalidNodeIdentity,
+
+    #[error("Changing the Datacenters of the builtin global-management policy is not permitted")]
+    ChangeManagementDatacenters,
+    #[error("Changing the Rules for the builtin global-management policy is not permitted")]
+    ChangeManagementRules,
+    #[error("Delete operation not permitted on the builtin global-management policy")]
+    DeleteManagementPolicy,
+    #[error("Delete operation not permitted on the anonymous token")]
+    DeleteAnonymousToken,
+
+    #[error("Invalid Token: {field} is already in use")]
+    UsedTokenId { field: &'static str },
+    #[error("Invalid Token: {field} is not a valid UUID")]
+    InvalidTokenId { field: &'static str },
+    #[error("Invalid Token: UUIDs with the prefix {RESERVED:?} are reserved")]
+    ReservedTokenId,
+    #[error("Cannot find token \"{0}\"")]
+    TokenNotFound(Uuid),
+    #[error("Changing a tokens SecretID is not permitted")]
+    ChangeSecret,
+    #[error("cannot toggle local mode of {0}")]
+    ChangeLocality(Uuid),
+    #[error("Cannot change expiration time of {0}")]
+    ChangeExpiration(Uuid),
+
+    #[error("Token Expiration TTL '-{}' should be > 0", duration::format(*.0))]
+    NegativeTtl(Duration),
+    #[error("Token Expiration TTL and Expiration Time cannot both be set")]
+    TtlAndExpiration,
+    #[error("ExpirationTime cannot be before CreateTime")]
+    ExpirationInThePast,
+    #[error(
+        "ExpirationTime cannot be less than {} in the future (was {})",
+        duration::format(LIFETIME_MIN),
+        duration::format(*.0)
+    )]
+    LifetimeTooShort(Duration),
+    #[error(
+        "ExpirationTime cannot be more than {} in the future (was {})",
+        duration::format(LIFETIME_MAX),
+        duration::format(*.0)
+    )]
+    LifetimeTooLong(Duration),
+
+    /// Consul: for a moment, until the new leader has created the management policy.
+    #[error("The ACL system is currently in legacy mode.")]
+    BootstrapTooEarly,
+    #[error("the ID of the new token is in use: repeat the request")]
+    UsedBootstrapId,
+}
