@@ -116,10 +116,8 @@ fn plan(call: &Call) -> Result<Plan, Output> {
     match call.flags.text("passingonly") {
         "" => {}
         text => {
-            let is_on = shared_go::flags::to_bool(text).ok_or_else(|| {
-                let reason = format!("strconv.ParseBool: parsing {text:?}: invalid syntax");
-                Output::failure(format!("Failed to parse passingonly flag: {reason}"))
-            })?;
+            let is_on = shared_go::strconv::parse_bool(text)
+                .map_err(|error| Output::failure(format!("Failed to parse passingonly flag: {error}")))?;
             parameters.insert("passingonly".to_owned(), is_on.into());
         }
     }

@@ -376,7 +376,9 @@ impl Provider {
 impl Kind {
     pub fn check(self, value: &str) -> Result<(), ArgumentError> {
         match self {
-            Self::Bool if parse_bool(value).is_none() => Err(ArgumentError::NotOneOf(&["true", "false"])),
+            Self::Bool if shared_go::strconv::to_bool(value).is_none() => {
+                Err(ArgumentError::NotOneOf(&["true", "false"]))
+            }
             Self::Duration => Ok(duration::parse(value).map(drop)?),
             Self::Pattern => Ok(regex_lite::Regex::new(value).map(drop)?),
             Self::Service if !(value.ends_with("._tcp") || value.ends_with("._udp")) => Err(ArgumentError::NotService),
@@ -384,15 +386,6 @@ impl Kind {
             Self::OneOf(values) if !values.contains(&value) => Err(ArgumentError::NotOneOf(values)),
             _ => Ok(()),
         }
-    }
-}
-
-/// Reads the spellings that Go accepts.
-pub fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
-        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
-        _ => None,
     }
 }
 

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use super::join_error::JoinTargetError;
-use super::join_provider::{self, Provider, is_secret, parse_bool};
+use super::join_provider::{self, Provider, is_secret};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JoinTarget {
@@ -34,7 +34,7 @@ impl ProviderEntry {
     /// Refuses combinations that no single argument rules out.
     fn check(&self) -> Result<(), JoinTargetError> {
         let (name, set) = (self.provider.name, |argument| self.value(argument).is_some());
-        let is_off = |argument| self.value(argument).and_then(parse_bool) == Some(false);
+        let is_off = |argument| self.value(argument).and_then(shared_go::strconv::to_bool) == Some(false);
         if name == "mdns" && is_off("v4") && is_off("v6") {
             return Err(JoinTargetError::MdnsNoFamily);
         }

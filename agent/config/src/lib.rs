@@ -51,7 +51,6 @@ pub use debug_config::debug_config;
 pub use errors::{Errors, Refusal};
 pub use files::{CERTIFICATES_DIR, FileStamps, file_stamps};
 pub use join_error::{ArgumentError, JoinTargetError};
-pub use join_provider::parse_bool;
 pub use join_target::{JoinTarget, ProviderEntry};
 pub use load::{Loaded, Notice, load, load_services, validate};
 pub use sections::*;

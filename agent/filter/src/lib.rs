@@ -6,7 +6,6 @@
 
 mod parser;
 pub mod regex;
-mod scalar;
 mod schema;
 #[cfg(test)]
 mod tests;
@@ -14,8 +13,8 @@ mod unquote;
 
 use regex_lite::Regex;
 use serde_json::Value;
+use shared_go::strconv;
 
-pub use self::scalar::ScalarError;
 pub use self::schema::{CHECK, INSTANCE, NODE, SERVICE, SERVICE_NODE, Schema};
 
 /// Maximum length of an expression in bytes, far above what people and programs write.
@@ -36,7 +35,7 @@ pub enum Error {
     #[error("Invalid match operator {operator:?} for selector {selector:?}")]
     Operator { operator: &'static str, selector: String },
     #[error("Failed to coerce value {value:?} for selector {selector:?}: {reason}")]
-    Value { value: String, selector: String, reason: ScalarError },
+    Value { value: String, selector: String, reason: strconv::Error },
     #[error("Failed to compile regular expression {pattern:?}: {reason}")]
     Pattern { pattern: String, reason: regex::Error },
 }
@@ -177,8 +176,8 @@ fn compile_comparison(comparison: Comparison, schema: &'static Schema, patterns:
     let operand = match (operator, field) {
         (Operator::IsEmpty | Operator::IsNotEmpty, _) => Operand::None,
         (Operator::Matches | Operator::NotMatches, _) => Operand::Pattern(Box::new(compile_regex(value, patterns)?)),
-        (_, Schema::Number) => Operand::Number(scalar::parse_int(&value).map_err(invalid)?),
-        (_, Schema::Bool) => Operand::Bool(scalar::parse_bool(&value).map_err(invalid)?),
+        (_, Schema::Number) => Operand::Number(strconv::parse_int(&value).map_err(invalid)?),
+        (_, Schema::Bool) => Operand::Bool(strconv::parse_bool(&value).map_err(invalid)?),
         _ => Operand::Text(value),
     };
     Ok(Predicate { selector, operator, operand })

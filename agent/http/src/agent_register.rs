@@ -9,7 +9,7 @@ use axum::response::Response;
 use shared_go::unmarshal::{Decoding, Struct, TEXT, field};
 
 use super::error::{Error, ErrorResponse};
-use super::request::{ApiRequest, parse_bool};
+use super::request::ApiRequest;
 use super::{agent_definition, response};
 
 /// Size limit of a request body. Definitions are far smaller; every server stores them.
@@ -55,7 +55,8 @@ fn parse_enable(request: &ApiRequest) -> Result<bool, Error> {
     let Some(text) = request.params.get("enable") else {
         return Err(Error::InvalidDefinition("Missing value for enable".to_owned()));
     };
-    parse_bool(text).ok_or_else(|| Error::InvalidDefinition(format!("Invalid value for enable: {text:?}")))
+    shared_go::strconv::to_bool(text)
+        .ok_or_else(|| Error::InvalidDefinition(format!("Invalid value for enable: {text:?}")))
 }
 
 pub(super) async fn service_maintenance(request: ApiRequest) -> Result<Response, ErrorResponse> {

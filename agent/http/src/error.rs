@@ -45,8 +45,8 @@ pub(super) enum Error {
     #[error("Conflicting flags: {0}")]
     ConflictingFlags(String),
     /// Go's error for an invalid number.
-    #[error("strconv.ParseUint: parsing {text:?}: {reason}")]
-    InvalidNumber { text: String, reason: &'static str },
+    #[error(transparent)]
+    InvalidNumber(shared_go::strconv::Error),
     #[error(
         "Request body({length} bytes) too large, max size: {limit} bytes. See https://www.consul.io/docs/agent/options.html#kv_max_value_size."
     )]
@@ -219,7 +219,7 @@ impl Error {
             Self::NoMemory | Self::Registration(agent_local::RegistrationError::QueueFull) => {
                 StatusCode::TOO_MANY_REQUESTS
             }
-            Self::InvalidNumber { .. }
+            Self::InvalidNumber(_)
             | Self::UnknownPeer(..)
             | Self::MissingId(_)
             | Self::Registration(_)
@@ -296,7 +296,7 @@ mod tests {
         check(Error::Missing("node name"), 400, "Missing node name");
         check(Error::InvalidMaxStale("\"\n".into()), 400, r#"Invalid max_stale value "\"\n""#);
         check(
-            Error::InvalidNumber { text: "x".into(), reason: "invalid syntax" },
+            Error::InvalidNumber(shared_go::strconv::parse_uint("x").expect_err("no number")),
             500,
             r#"strconv.ParseUint: parsing "x": invalid syntax"#,
         );

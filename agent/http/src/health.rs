@@ -15,7 +15,7 @@ use super::catalog::insert_cache_header;
 use super::catalog_read::{CatalogRead, RowRenderer};
 use super::convert;
 use super::error::{Error, ErrorResponse};
-use super::request::{ApiRequest, ReadParams, parse_bool};
+use super::request::{ApiRequest, ReadParams};
 
 async fn checks_of(
     request: &ApiRequest,
@@ -106,6 +106,6 @@ fn passing_only(request: &ApiRequest) -> Result<bool, Error> {
     match request.params.get("passing") {
         None => Ok(false),
         Some("") => Ok(true),
-        Some(text) => parse_bool(text).ok_or(Error::InvalidPassing),
+        Some(text) => shared_go::strconv::to_bool(text).ok_or(Error::InvalidPassing),
     }
 }

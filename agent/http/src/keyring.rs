@@ -8,16 +8,17 @@ use agent_swim::key_query::KeyAction;
 use axum::http::Method;
 use axum::response::Response;
 use shared_api::operator::KeyringResponse;
+use shared_go::strconv;
 use shared_go::unmarshal::{Decoding, GoType, Struct, TEXT, field};
 
 use super::error::{Error, ErrorResponse};
-use super::request::{ApiRequest, parse_bool};
+use super::request::ApiRequest;
 use super::response;
 
 /// Size limit of the request body. It has a single key, so real ones are far smaller.
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// Consul's maximum of `?relay-factor=`: the number of members that relay a response.
-const RELAYS_MAX: i64 = 5;
+const RELAYS_MAX: u8 = 5;
 
 static BODY: Struct = Struct {
     name: "keyringArgs",
@@ -30,6 +31,19 @@ static BODY: Struct = Struct {
         field("LocalOnly", GoType::Bool),
     ],
 };
+
+/// An invalid query parameter, in Consul's words.
+#[derive(Debug, thiserror::Error)]
+enum ParameterError {
+    #[error("Error parsing relay factor: {0}")]
+    RelayFactor(strconv::Error),
+    #[error("Invalid relay-factor: Relay factor must be in range: [0, {RELAYS_MAX}]")]
+    RelayFactorRange,
+    #[error("Error parsing local-only: {0}")]
+    LocalOnly(strconv::Error),
+    #[error("Invalid use of local-only: local-only can only be set for list requests")]
+    LocalChange,
+}
 
 pub(super) async fn keyring(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let action = match request.method {
@@ -46,8 +60,9 @@ pub(super) async fn keyring(mut request: ApiRequest) -> Result<Response, ErrorRe
         })?;
         key = body.text("Key");
     }
-    let relay_factor = relay_factor(&request).map_err(Error::BadRequest)?;
-    let local_only = local_only(&request, action == KeyAction::List).map_err(Error::BadRequest)?;
+    let bad_request = |error: ParameterError| Error::BadRequest(error.to_string());
+    let relay_factor = relay_factor(&request).map_err(bad_request)?;
+    let local_only = local_only(&request, action == KeyAction::List).map_err(bad_request)?;
     let responses = query_pools(&request, action, &key, relay_factor, local_only).await?;
     if let Some(text) = error_text(&responses) {
         return Err(Error::Keyring(text).into());
@@ -116,28 +131,17 @@ fn error_text(responses: &[KeyringResponse]) -> Option<String> {
     Some(format!("{head}\n{lines}\n"))
 }
 
-fn relay_factor(request: &ApiRequest) -> Result<u8, String> {
+fn relay_factor(request: &ApiRequest) -> Result<u8, ParameterError> {
     let Some(text) = request.params.non_empty("relay-factor") else { return Ok(0) };
-    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
-    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(format!("Error parsing relay factor: strconv.Atoi: parsing {text:?}: invalid syntax"));
-    }
-    let number: i64 = text
-        .parse()
-        .map_err(|_| format!("Error parsing relay factor: strconv.Atoi: parsing {text:?}: value out of range"))?;
-    match u8::try_from(number) {
-        Ok(factor) if number <= RELAYS_MAX => Ok(factor),
-        _ => Err("Invalid relay-factor: Relay factor must be in range: [0, 5]".to_owned()),
-    }
+    let number = strconv::atoi(text).map_err(ParameterError::RelayFactor)?;
+    u8::try_from(number).ok().filter(|factor| *factor <= RELAYS_MAX).ok_or(ParameterError::RelayFactorRange)
 }
 
-fn local_only(request: &ApiRequest, is_list: bool) -> Result<bool, String> {
+fn local_only(request: &ApiRequest, is_list: bool) -> Result<bool, ParameterError> {
     let Some(text) = request.params.non_empty("local-only") else { return Ok(false) };
-    let Some(local) = parse_bool(text) else {
-        return Err(format!("Error parsing local-only: strconv.ParseBool: parsing {text:?}: invalid syntax"));
-    };
+    let local = strconv::parse_bool(text).map_err(ParameterError::LocalOnly)?;
     if local && !is_list {
-        return Err("Invalid use of local-only: local-only can only be set for list requests".to_owned());
+        return Err(ParameterError::LocalChange);
     }
     Ok(local)
 }

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::catalog::insert_cache_header;
 use super::error::{Error, ErrorResponse};
-use super::request::{ApiRequest, ReadParams, parse_bool};
+use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
 use super::{convert, uuid_param};
 
@@ -262,7 +262,7 @@ async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
 }
 
 fn wants_mesh(request: &ApiRequest) -> bool {
-    request.params.get("connect").and_then(parse_bool) == Some(true)
+    request.params.get("connect").and_then(shared_go::strconv::to_bool) == Some(true)
 }
 
 /// The most instances in the answer. Consul: 0 and negative numbers mean no limit.

@@ -14,6 +14,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, HeaderMap};
 use futures_util::FutureExt;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use parking_lot::Mutex;
+use shared_go::strconv::parse_uint;
 use shared_go::unmarshal::{self, Fields, Struct};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -270,7 +271,7 @@ impl ApiRequest {
 
     /// A numeric parameter. `None` if it is absent.
     pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Error> {
-        self.params.get(name).map(parse_uint).transpose()
+        self.params.get(name).map(parse_uint).transpose().map_err(Error::InvalidNumber)
     }
 
     /// The rest of the path after the endpoint's prefix, or [`Error::Missing`] with `what` if it is empty.
@@ -340,24 +341,6 @@ async fn receive(body: Body, limit: usize, expected: usize, memory: &Stage) -> R
     timeout(BODY_TIMEOUT, complete).await.map_err(timed_out)?
 }
 
-/// Go's `strconv.ParseBool`.
-pub(super) fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
-}
-
-/// Go's `strconv.ParseUint` with base 10: only digits, no sign.
-fn parse_uint(text: &str) -> Result<u64, Error> {
-    let error = |reason| Error::InvalidNumber { text: text.to_owned(), reason };
-    if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(error("invalid syntax"));
-    }
-    text.parse().map_err(|_| error("value out of range"))
-}
-
 #[cfg(test)]
 mod tests {
     use futures_util::StreamExt;
@@ -400,16 +383,5 @@ mod tests {
     fn parameters_are_encoded_in_order_of_their_names() {
         let params = Params::parse("recurse&cas=1&token=a%20b&a=/é").expect("a query");
         assert_eq!(params.encode(), "a=%2F%C3%A9&cas=1&recurse=&token=a+b");
-    }
-
-    #[test]
-    fn numbers_are_parsed_as_by_go() {
-        let check = |text: &str, expected: Result<u64, &str>| {
-            assert_eq!(parse_uint(text).map_err(|error| error.to_string()), expected.map_err(str::to_owned));
-        };
-        check("18446744073709551615", Ok(u64::MAX));
-        check("18446744073709551616", Err(r#"strconv.ParseUint: parsing "18446744073709551616": value out of range"#));
-        check("+1", Err(r#"strconv.ParseUint: parsing "+1": invalid syntax"#));
-        check("", Err(r#"strconv.ParseUint: parsing "": invalid syntax"#));
     }
 }

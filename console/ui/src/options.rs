@@ -79,7 +79,7 @@ const fn switch(name: &'static str, help: &'static str, set: fn(&mut Options, &s
 macro_rules! sets {
     ($field:ident) => {
         |options, value| {
-            options.$field = flags::to_bool(value) == Some(true);
+            options.$field = shared_go::strconv::to_bool(value) == Some(true);
             Ok(())
         }
     };

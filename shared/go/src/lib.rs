@@ -9,6 +9,7 @@ pub mod json;
 pub mod network;
 pub mod os;
 pub mod quote;
+pub mod strconv;
 pub mod time;
 pub mod unmarshal;
 pub mod url;

@@ -72,7 +72,7 @@ impl<'a> Context<'a> {
     }
 
     pub(super) fn is_on(&self, name: &str) -> bool {
-        self.get(name).and_then(agent_config::parse_bool).unwrap_or(false)
+        self.get(name).and_then(shared_go::strconv::to_bool).unwrap_or(false)
     }
 
     pub(super) fn duration(&self, name: &'static str) -> Result<Duration, Error> {

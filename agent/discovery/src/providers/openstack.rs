@@ -9,7 +9,7 @@ use super::http::{Request, Tls, items, query, string};
 const PAGE: &str = "200";
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
-    let is_insecure = context.get("insecure").is_some_and(|text| agent_config::parse_bool(text) != Some(false));
+    let is_insecure = context.get("insecure").is_some_and(|text| shared_go::strconv::to_bool(text) != Some(false));
     let context = &context.with_tls(Tls { is_insecure, ..Tls::default() });
     // An argument comes before a variable.
     let id = context

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::duration;
+use crate::strconv::{self, Reason, atoi, parse_bool, parse_prefixed_uint, to_bool};
 
 /// The type of a flag's value. The `…Value` kinds accept the same values, but their errors have the text of Go's
 /// `strconv`, because Consul has its own parsers for them.
@@ -126,7 +127,7 @@ impl Parsed {
 
     /// The value of a `Uint` or `UintValue`, or 0.
     pub fn uint(&self, name: &str) -> u64 {
-        to_uint(self.text(name)).unwrap_or(0)
+        parse_prefixed_uint(self.text(name)).unwrap_or(0)
     }
 
     /// All values given to a flag, in order.
@@ -189,17 +190,11 @@ fn check_value(flag: &Flag, value: &str) -> Result<(), Error> {
         Kind::String | Kind::List => None,
         Kind::Pairs => (!value.contains('=')).then(|| format!("Missing \"=\" value in argument: {value}")),
         Kind::Bool => to_bool(value).is_none().then(|| "parse error".to_owned()),
-        Kind::BoolValue => {
-            to_bool(value).is_none().then(|| format!("strconv.ParseBool: parsing {value:?}: invalid syntax"))
-        }
-        Kind::Int => to_int(value).err().map(|error| error.flag_text().to_owned()),
-        Kind::Uint => to_uint(value).err().map(|error| error.flag_text().to_owned()),
-        Kind::UintValue => {
-            to_uint(value).err().map(|error| format!("strconv.ParseUint: parsing {value:?}: {}", error.strconv_text()))
-        }
-        Kind::IntValue => {
-            to_int(value).err().map(|error| format!("strconv.Atoi: parsing {value:?}: {}", error.strconv_text()))
-        }
+        Kind::BoolValue => parse_bool(value).err().map(|error| error.to_string()),
+        Kind::Int => atoi(value).err().map(flag_text),
+        Kind::Uint => parse_prefixed_uint(value).err().map(flag_text),
+        Kind::UintValue => parse_prefixed_uint(value).err().map(|error| error.to_string()),
+        Kind::IntValue => atoi(value).err().map(|error| error.to_string()),
         // A negative one is valid for Go. The command refuses it.
         Kind::Duration => duration::parse_signed(value).err().map(|_| "parse error".to_owned()),
         Kind::DurationValue => duration::parse(value).err().map(|error| error.to_string()),
@@ -209,60 +204,12 @@ fn check_value(flag: &Flag, value: &str) -> Result<(), Error> {
     Err(if flag.is_bool() { Error::BadBool { name, value, reason } } else { Error::BadValue { name, value, reason } })
 }
 
-/// Why a text is not a valid number.
-enum NumberError {
-    Syntax,
-    Range,
-}
-
-impl NumberError {
-    /// The text of Go's package `flag`.
-    fn flag_text(&self) -> &'static str {
-        match self {
-            Self::Syntax => "parse error",
-            Self::Range => "value out of range",
-        }
+/// The text of Go's package `flag` for an invalid number.
+fn flag_text(error: strconv::Error) -> String {
+    match error.reason {
+        Reason::Syntax => "parse error".to_owned(),
+        Reason::Range => error.reason.to_string(),
     }
-
-    /// The text of Go's package `strconv`.
-    fn strconv_text(&self) -> &'static str {
-        match self {
-            Self::Syntax => "invalid syntax",
-            Self::Range => "value out of range",
-        }
-    }
-}
-
-/// Go's `strconv.ParseBool`.
-pub fn to_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
-}
-
-fn to_int(text: &str) -> Result<i64, NumberError> {
-    let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
-    if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(NumberError::Syntax);
-    }
-    text.parse().map_err(|_| NumberError::Range)
-}
-
-fn to_uint(text: &str) -> Result<u64, NumberError> {
-    let lower = text.to_ascii_lowercase();
-    let (digits, radix) = match lower.as_bytes() {
-        [b'0', b'x', ..] => (&lower[2..], 16),
-        [b'0', b'o', ..] => (&lower[2..], 8),
-        [b'0', b'b', ..] => (&lower[2..], 2),
-        [b'0', _, ..] => (&lower[1..], 8),
-        _ => (lower.as_str(), 10),
-    };
-    if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
-        return Err(NumberError::Syntax);
-    }
-    u64::from_str_radix(digits, radix).map_err(|_| NumberError::Range)
 }
 
 /// The text that Go prints after a flag error: `Usage:` and all flags, sorted by name.
