@@ -7,7 +7,7 @@ mod tokens;
 mod translate;
 
 pub use self::authorizer::{Authorizer, DefaultPolicy, DownPolicy};
-pub use self::rules::{Rules, RulesError};
+pub use self::rules::{Rules, RulesError, SyntaxError};
 pub use self::tokens::AclTokens;
 pub use self::translate::translate;
 

@@ -23,11 +23,24 @@ pub(super) struct NamedRule {
     pub(super) access: Access,
 }
 
+/// Why a text is neither HCL nor a JSON object.
+#[derive(Debug, thiserror::Error)]
+pub enum SyntaxError {
+    #[error(transparent)]
+    Hcl(#[from] agent_hcl::SyntaxError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("expected an object")]
+    NotObject,
+}
+
 /// Why a text is no rules. The beginnings of the texts are Consul's.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum RulesError {
     #[error("Failed to parse ACL rules: {0}")]
-    Syntax(String),
+    Syntax(SyntaxError),
+    #[error("Failed to parse ACL rules: {0:?} needs a name and a block with its policy")]
+    WithoutBlock(&'static str),
     /// Consul accepts these in silence.
     #[error("Failed to parse ACL rules: there is no rule {0:?}")]
     UnknownRule(String),
@@ -54,8 +67,8 @@ impl Rules {
         let object = match json.trim_start().starts_with('{') {
             true if is_stored => parse_json(json).or_else(|error| agent_hcl::parse_json(json).map_err(|_| error)),
             true => parse_json(json),
-            false if is_stored => agent_hcl::parse(without_last_name(text)).map_err(|error| error.to_string()),
-            false => agent_hcl::parse(text).map_err(|error| error.to_string()),
+            false if is_stored => agent_hcl::parse(without_last_name(text)).map_err(SyntaxError::Hcl),
+            false => agent_hcl::parse(text).map_err(SyntaxError::Hcl),
         };
         let object: Map<String, Value> = object.map_err(RulesError::Syntax)?;
         let mut rules = Self::default();
@@ -125,10 +138,7 @@ impl Rules {
 
     /// Adds a block such as `{"web": {"policy": "read"}}`.
     fn add_named(&mut self, resource: Resource, is_prefix: bool, block: &Value) -> Result<(), RulesError> {
-        let Some(block) = block.as_object() else {
-            let text = format!("{:?} needs a name and a block with its policy", resource.name());
-            return Err(RulesError::Syntax(text));
-        };
+        let block = block.as_object().ok_or(RulesError::WithoutBlock(resource.name()))?;
         for (name, bodies) in block {
             for body in one_or_many(bodies) {
                 let mut fields = body.as_object().into_iter().flatten();
@@ -163,10 +173,10 @@ fn one_or_many(value: &Value) -> &[Value] {
 }
 
 /// Parses a JSON object. Blocks with the same name become a list, as in HCL: a lost one may have denied something.
-pub(super) fn parse_json(text: &str) -> Result<Map<String, Value>, String> {
-    match serde_json::from_str::<AllBlocks>(text).map_err(|error| error.to_string())?.0 {
+pub(super) fn parse_json(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    match serde_json::from_str::<AllBlocks>(text)?.0 {
         Value::Object(object) => Ok(object),
-        _ => Err("expected an object".to_owned()),
+        _ => Err(SyntaxError::NotObject),
     }
 }
 
@@ -298,12 +308,13 @@ mod tests {
     #[test]
     fn a_stored_policy_keeps_its_permissions_beside_a_rule_of_an_unknown_kind() {
         let known = r#"key "a" { policy = "read" }"#;
-        assert_eq!(Rules::parse_stored(&format!(r#"keys "b" {{ policy = "write" }} {known}"#)), Rules::parse(known));
+        let stored = Rules::parse_stored(&format!(r#"keys "b" {{ policy = "write" }} {known}"#));
+        assert_eq!(stored.expect("read"), Rules::parse(known).expect("valid"));
     }
 
     #[test]
     fn a_stored_policy_is_read_as_leniently_as_by_consul() {
-        let expected = Rules::parse(r#"key_prefix "" { policy = "write" }"#);
+        let expected = Rules::parse(r#"key_prefix "" { policy = "write" }"#).expect("valid");
         for text in [
             r#"{"key_prefix":{"":{"policy":"write"},},}"#,
             r#"{"key_prefix":{"":{"policy":"write""#,
@@ -313,7 +324,7 @@ mod tests {
             // Consul ignores the rest after a missing comma.
             r#"{"key_prefix":{"":{"policy":"write"}} "operator":"write"}"#,
         ] {
-            assert_eq!(Rules::parse_stored(text), expected, "{text}");
+            assert_eq!(Rules::parse_stored(text).expect(text), expected, "{text}");
             assert!(Rules::parse(text).is_err(), "{text}");
         }
     }

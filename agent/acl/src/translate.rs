@@ -2,14 +2,14 @@
 
 use serde_json::{Map, Value};
 
-use super::Resource;
+use super::{Resource, SyntaxError};
 
 /// Returns the rules in the present syntax. Comments are dropped.
-pub fn translate(text: &str) -> Result<String, String> {
+pub fn translate(text: &str) -> Result<String, SyntaxError> {
     let text = text.trim_start_matches('\u{feff}');
     let rules: Map<String, Value> = match text.trim_start().starts_with('{') {
         true => super::rules::parse_json(text)?,
-        false => agent_hcl::parse(text).map_err(|error| error.to_string())?,
+        false => agent_hcl::parse(text)?,
     };
     let mut blocks = Vec::new();
     for (kind, value) in &rules {
@@ -46,7 +46,7 @@ mod tests {
 
     #[track_caller]
     fn check(text: &str, expected: &str) {
-        assert_eq!(translate(text).as_deref(), Ok(expected), "{text}");
+        assert_eq!(translate(text).expect("translated"), expected, "{text}");
         Rules::parse(expected).expect("valid rules");
     }
 
@@ -60,6 +60,9 @@ mod tests {
              key_prefix \"b\" {\n  policy = \"read\"\n}",
         );
         check(r#"{"key": {"a": {"policy": "read"}}}"#, "key_prefix \"a\" {\n  policy = \"read\"\n}");
-        assert_eq!(translate("x {"), Err("At 1:5: object expected closing RBRACE got: EOF".to_owned()));
+        assert_eq!(
+            translate("x {").expect_err("not closed").to_string(),
+            "At 1:5: object expected closing RBRACE got: EOF"
+        );
     }
 }

@@ -1,14 +1,13 @@
 //! Arguments whose data may come from elsewhere.
 
 use std::io::{self, Read};
-use std::path::PathBuf;
 
-use shared_client::open_text;
+use shared_go::os::OpenError;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
-    #[error("Failed to read file: {}", open_text(.path, .cause))]
-    File { path: PathBuf, cause: io::Error },
+    #[error("Failed to read file: {0}")]
+    File(OpenError),
     #[error("Failed to read stdin: {0}")]
     Stdin(io::Error),
 }
@@ -16,7 +15,7 @@ pub(super) enum LoadError {
 /// Reads the data of an argument: `@FILE`, `-` for standard input, or the text itself.
 pub(super) fn load(argument: &str) -> Result<Vec<u8>, LoadError> {
     if let Some(path) = argument.strip_prefix('@') {
-        return std::fs::read(path).map_err(|cause| LoadError::File { path: path.into(), cause });
+        return std::fs::read(path).map_err(|cause| LoadError::File(OpenError::new(path, cause)));
     }
     if argument == "-" {
         let mut data = Vec::new();

@@ -6,8 +6,8 @@ use std::path::Path;
 use agent_config::CERTIFICATES_DIR;
 use agent_tls::pki::{self, Pair, Request, Role, Validity};
 use shared_go::flags::{Flag, Kind};
+use shared_go::os::OpenError;
 
-use super::tls::FileError;
 use super::{Call, Command, Entry, Group, Output, Target, offline, tls};
 
 pub(super) const GROUP: Group = Group {
@@ -48,7 +48,7 @@ const SERVERS_MAX: u32 = 99;
 #[derive(Debug, thiserror::Error)]
 enum WriteError {
     #[error(transparent)]
-    File(#[from] FileError),
+    File(#[from] OpenError),
     #[error(transparent)]
     Sign(#[from] pki::Error),
 }
@@ -113,7 +113,7 @@ impl Plan<'_> {
         Ok(tls::write_new(&operator.join("environment"), &self.environment(), 0o600)?)
     }
 
-    fn folder(&self, name: &str) -> Result<std::path::PathBuf, FileError> {
+    fn folder(&self, name: &str) -> Result<std::path::PathBuf, OpenError> {
         let path = self.directory.join(name);
         create_dir(&path)?;
         Ok(path)
@@ -204,8 +204,8 @@ export CONSUL_TLS_SERVER_NAME=server.{}.{}
 }
 
 /// Creates a directory that only its owner may enter. It must not exist.
-fn create_dir(path: &Path) -> Result<(), FileError> {
-    std::fs::DirBuilder::new().mode(0o700).create(path).map_err(|cause| FileError { path: path.to_owned(), cause })
+fn create_dir(path: &Path) -> Result<(), OpenError> {
+    std::fs::DirBuilder::new().mode(0o700).create(path).map_err(|cause| OpenError::new(path, cause))
 }
 
 #[cfg(test)]

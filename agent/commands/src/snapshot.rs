@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use agent_archive::{Contents, Metadata};
 use agent_runtime::atomic_file::PRIVATE;
 use shared_api::query;
-use shared_client::{Answer, open_text};
+use shared_client::Answer;
+use shared_go::os::OpenError;
 
 use super::{Call, Command, Entry, Group, Output, Target, failure};
 
@@ -70,7 +71,7 @@ fn file_argument(call: &Call) -> Result<&Path, Output> {
 
 fn open(path: &Path) -> Result<File, Output> {
     File::open(path)
-        .map_err(|error| Output::failure(format!("Error opening snapshot file: {}", open_text(path, &error))))
+        .map_err(|error| Output::failure(format!("Error opening snapshot file: {}", OpenError::new(path, error))))
 }
 
 fn verify(file: File) -> Result<(Metadata, Contents), Output> {
@@ -124,7 +125,7 @@ impl Unverified {
         let unverified = PathBuf::from(name);
         // An archive has the secrets of all tokens.
         let created = File::options().write(true).create(true).truncate(true).mode(PRIVATE).open(&unverified);
-        created.map_err(|error| write_error(&open_text(&unverified, &error)))?;
+        created.map_err(|error| write_error(&OpenError::new(&unverified, error)))?;
         Ok(Self(unverified))
     }
 

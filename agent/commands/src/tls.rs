@@ -6,8 +6,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use agent_tls::pki::{self, Pair, Request, Role, Validity};
-use shared_client::open_text;
 use shared_go::flags::{Flag, Kind};
+use shared_go::os::OpenError;
 
 use super::{Call, Command, Entry, Group, Output, Target};
 
@@ -102,14 +102,6 @@ const WARNING: &str = "==> WARNING: Server Certificates grants authority to beco
     that are not server nodes. Store them as securely as CA keys.
 ";
 
-/// A file or directory that could not be read or created.
-#[derive(Debug, thiserror::Error)]
-#[error("{}", open_text(.path, .cause))]
-pub(super) struct FileError {
-    pub path: PathBuf,
-    pub cause: io::Error,
-}
-
 pub(super) fn validity(call: &Call) -> Result<Validity, Output> {
     let days = call.flags.text("days").parse().ok().filter(|days| (1..=DAYS_MAX).contains(days));
     let days = days.ok_or_else(|| Output::failure(format!("-days must be from 1 to {DAYS_MAX}")))?;
@@ -170,7 +162,7 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     };
     let ca = or_default("ca", format!("{domain}-agent-ca.pem"));
     let ca_key = or_default("key", format!("{domain}-agent-ca-key.pem"));
-    let read = |path: &str| std::fs::read(path).map_err(|cause| FileError { path: path.into(), cause });
+    let read = |path: &str| std::fs::read(path).map_err(|cause| OpenError::new(path, cause));
     let ca_pem = read(&ca).map_err(|error| Output::failure(format!("Error reading CA: {error}")))?;
     let ca_key_pem = read(&ca_key).map_err(|error| Output::failure(format!("Error reading CA key: {error}")))?;
     if role == Role::Server {
@@ -207,17 +199,17 @@ fn free_names(prefix: &str) -> Result<(String, String), Output> {
 }
 
 /// Writes both files. Neither may exist.
-pub(super) fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), FileError> {
+pub(super) fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), OpenError> {
     // Consul: everybody on the host may read the key.
     write_new(key, &pair.key, 0o600)?;
     write_new(certificate, &pair.certificate, 0o644)
 }
 
 /// Writes a file that does not exist yet.
-pub(super) fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), FileError> {
+pub(super) fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), OpenError> {
     let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(|cause| FileError { path: path.to_owned(), cause })
+    written.map_err(|cause| OpenError::new(path, cause))
 }
 
 #[cfg(test)]

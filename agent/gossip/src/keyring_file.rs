@@ -19,7 +19,16 @@ pub enum KeyringError {
     #[error("write keyring {path}")]
     Write { path: PathBuf, source: io::Error },
     #[error("cannot use keyring {path}: {reason}; restore the file, or remove it and start with -encrypt")]
-    Damaged { path: PathBuf, reason: String },
+    Damaged { path: PathBuf, reason: ContentError },
+}
+
+/// Why the content of the file is no keyring.
+#[derive(Debug, thiserror::Error)]
+pub enum ContentError {
+    #[error(transparent)]
+    Encoding(#[from] shared_text::encoding::Error),
+    #[error("it is not a JSON list of 1 to {KEYS_MAX} base64 keys")]
+    NotKeys,
 }
 
 /// Reads the keys. Without a file, `given` is written to a new one. With a file, `given` is ignored, because the keys
@@ -55,15 +64,13 @@ fn to_json(keys: &[Key]) -> String {
     serde_json::json!(keys.iter().map(to_text).collect::<Vec<_>>()).to_string()
 }
 
-fn from_json(bytes: Vec<u8>) -> Result<Vec<Key>, String> {
-    let text = shared_text::encoding::decode(bytes).map_err(|error| error.to_string())?;
+fn from_json(bytes: Vec<u8>) -> Result<Vec<Key>, ContentError> {
+    let text = shared_text::encoding::decode(bytes)?;
     let keys = || -> Option<Vec<Key>> {
         let texts: Vec<String> = serde_json::from_str(&text).ok()?;
         texts.iter().map(|text| Key::new(&STANDARD.decode(text).ok()?).ok()).collect()
     };
-    keys()
-        .filter(|keys| (1..=KEYS_MAX).contains(&keys.len()))
-        .ok_or_else(|| format!("it is not a JSON list of 1 to {KEYS_MAX} base64 keys"))
+    keys().filter(|keys| (1..=KEYS_MAX).contains(&keys.len())).ok_or(ContentError::NotKeys)
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ pub use self::pool::SimulatedNetwork;
 pub use self::pool::{LONG_CALLS_MAX, Pool};
 pub use self::server::serve;
 pub use self::stream::Bytes as ByteStream;
-pub use self::wire::FRAME_BYTES_MAX;
+pub use self::wire::{FRAME_BYTES_MAX, WelcomeError};
 pub use self::yamux_stream::YamuxStream;
 
 /// The services that an agent offers to others. The numbers are part of the protocol.
@@ -217,7 +217,7 @@ pub enum DialError {
     Tls(String),
     /// The peer speaks another protocol, or no common version.
     #[error("{0}")]
-    Protocol(String),
+    Protocol(WelcomeError),
     #[error("{0}")]
     Io(String),
     /// This agent is shutting down.

@@ -194,17 +194,26 @@ pub(super) fn welcome(version: u8) -> [u8; HELLO_BYTES] {
 /// The response to a hello without TLS, of a server that demands TLS. Agents without TLS read it as no common version.
 pub(super) const TLS_DEMANDED: [u8; HELLO_BYTES] = [PROTOCOL, 0, 0, 0];
 
-/// The negotiated version, or the reason why there is none.
-pub(super) fn read_welcome([protocol, version, lowest, highest]: [u8; HELLO_BYTES]) -> Result<u8, String> {
+/// Why the response to a hello leaves no protocol to speak.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WelcomeError {
+    #[error("it answered with byte {0:#04x}, which is not the protocol of Quorate agents")]
+    OtherProtocol(u8),
+    #[error(
+        "it supports versions {lowest} to {highest} of the RPC protocol, this agent {VERSION_LOWEST} to \
+         {VERSION_HIGHEST}: upgrade the older one"
+    )]
+    NoCommonVersion { lowest: u8, highest: u8 },
+}
+
+/// The negotiated version.
+pub(super) fn read_welcome([protocol, version, lowest, highest]: [u8; HELLO_BYTES]) -> Result<u8, WelcomeError> {
     if protocol != PROTOCOL {
-        return Err(format!("it answered with byte {protocol:#04x}, which is not the protocol of Quorate agents"));
+        return Err(WelcomeError::OtherProtocol(protocol));
     }
     match version {
         VERSION_LOWEST..=VERSION_HIGHEST => Ok(version),
-        _ => Err(format!(
-            "it supports versions {lowest} to {highest} of the RPC protocol, this agent {VERSION_LOWEST} to \
-             {VERSION_HIGHEST}: upgrade the older one"
-        )),
+        _ => Err(WelcomeError::NoCommonVersion { lowest, highest }),
     }
 }
 
@@ -245,9 +254,9 @@ mod tests {
         assert_eq!(read_hello([1, 1, 9]), None);
         assert_eq!(read_hello([9, 1, 0]), None);
         assert_eq!(read_welcome(welcome(1)), Ok(1));
-        assert!(read_welcome([0x40, 0, 3, 4]).is_err_and(|text| text.contains("versions 3 to 4")));
+        assert!(read_welcome([0x40, 0, 3, 4]).is_err_and(|error| error.to_string().contains("versions 3 to 4")));
         assert!(read_welcome(TLS_DEMANDED).is_err(), "agents without TLS must not go on");
-        assert!(read_welcome(*b"HTTP").is_err_and(|text| text.contains("0x48")));
+        assert!(read_welcome(*b"HTTP").is_err_and(|error| error.to_string().contains("0x48")));
     }
 
     #[test]

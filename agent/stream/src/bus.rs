@@ -52,6 +52,17 @@ impl Frame {
     }
 }
 
+/// Why a reader cannot resume after an event. It gets the text in a `reset` frame, and a snapshot.
+#[derive(Debug, thiserror::Error)]
+enum ResumeError {
+    #[error("the event ID belongs to another agent or to an earlier run of this one")]
+    OtherBoot,
+    #[error("the event ID is newer than the last event")]
+    InTheFuture,
+    #[error("the events after that ID are no longer buffered")]
+    NotBuffered,
+}
+
 /// Origin and time of an event, and the node that it concerns.
 struct Header {
     origin: Origin,
@@ -255,8 +266,11 @@ impl Bus {
                 Ok(frames) => frames,
                 Err(reason) => {
                     // ID `<boot>-0`: a reader that loses the connection within the snapshot starts over.
-                    let mut frames =
-                        vec![self.framing(RESET, 0, &Framing { reason: Some(reason), ..Framing::default() })];
+                    let mut frames = vec![self.framing(
+                        RESET,
+                        0,
+                        &Framing { reason: Some(reason.to_string()), ..Framing::default() },
+                    )];
                     frames.extend(self.snapshot_frames(&inner, &filter));
                     frames
                 }
@@ -344,12 +358,12 @@ impl Bus {
         texts
     }
 
-    fn resume(&self, inner: &Inner, filter: &Filter, since: &EventId) -> Result<Vec<Bytes>, String> {
+    fn resume(&self, inner: &Inner, filter: &Filter, since: &EventId) -> Result<Vec<Bytes>, ResumeError> {
         if since.boot != *self.boot {
-            return Err("the event ID belongs to another agent or to an earlier run of this one".to_owned());
+            return Err(ResumeError::OtherBoot);
         }
         if since.seq > inner.last_seq {
-            return Err("the event ID is newer than the last event".to_owned());
+            return Err(ResumeError::InTheFuture);
         }
         let is_complete = |buffer: &VecDeque<Arc<Frame>>, limit| {
             buffer.len() < limit || buffer.front().is_none_or(|oldest| oldest.seq <= since.seq.saturating_add(1))
@@ -359,7 +373,7 @@ impl Bus {
             || (LOCK_KINDS.iter().any(|kind| filter.kinds.contains(kind))
                 && !is_complete(&inner.locks, LOCK_EVENTS_MAX))
         {
-            return Err("the events after that ID are no longer buffered".to_owned());
+            return Err(ResumeError::NotBuffered);
         }
         let buffered = inner.ring.iter().chain(&inner.lines).chain(&inner.locks);
         let mut frames: Vec<_> = buffered.filter(|f| f.seq > since.seq && filter.matches(f)).collect();

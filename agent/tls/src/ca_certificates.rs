@@ -6,8 +6,9 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
+use super::error::{FileError, LoadError, Wanted};
+use super::read;
 use super::settings::TlsInterface;
-use super::{LoadError, missing, read};
 
 /// Returns no certificates if no CA is configured.
 pub(super) fn load(from: &TlsInterface) -> Result<Vec<CertificateDer<'static>>, LoadError> {
@@ -19,24 +20,21 @@ pub(super) fn load(from: &TlsInterface) -> Result<Vec<CertificateDer<'static>>, 
     };
     let mut all = Vec::new();
     for file in files {
-        all.extend(certificates(&file).map_err(|cause| {
-            // Consul: the words before the colon.
-            LoadError(format!("Error loading from {}: {cause}", file.display()))
-        })?);
+        all.extend(certificates(&file).map_err(|cause| LoadError::Ca { path: file, cause })?);
     }
     Ok(all)
 }
 
-fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let content = read(file)?;
     let found: Vec<_> = CertificateDer::pem_slice_iter(&content).flatten().collect();
     if found.is_empty() {
-        return Err(missing(file, &content, "certificate"));
+        return Err(FileError::missing(file, &content, Wanted::Certificate));
     }
     let mut roots = RootCertStore::empty();
     for (at, certificate) in found.iter().enumerate() {
         if roots.add(certificate.clone()).is_err() {
-            return Err(format!("certificate {} in this file is not valid X.509", at + 1));
+            return Err(FileError::InvalidCertificate(at + 1));
         }
     }
     Ok(found)
@@ -44,13 +42,10 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
 
 /// The files of a directory and its subdirectories, in the order of their names.
 fn list(directory: &Path) -> Result<Vec<PathBuf>, LoadError> {
-    let failed = |error: std::io::Error| {
-        let reason = shared_go::os::error_text(&error);
-        LoadError(format!("lstat {}: {reason}", directory.display()))
-    };
+    let failed = |cause| LoadError::CaDirectory { path: directory.to_owned(), cause };
     let files = shared_client::ca_files(directory).map_err(failed)?;
     if files.is_empty() {
-        return Err(LoadError(format!("{}: no file in this directory", directory.display())));
+        return Err(LoadError::EmptyCaDirectory(directory.to_owned()));
     }
     Ok(files)
 }

@@ -34,17 +34,12 @@ impl Interface {
         let provider = Arc::new(provider(&rules.cipher_suites));
         let identity = Identity::load(rules)?;
         let cas = ca_certificates::load(rules)?;
-        // Consul: the texts.
-        let missing = match (cas.is_empty(), identity.is_none()) {
-            (true, _) if rules.verify_outgoing => "VerifyOutgoing set, and no CA certificate provided!",
-            (true, _) if rules.verify_incoming => "VerifyIncoming set but no CA certificates were provided",
-            (_, true) if rules.verify_incoming => {
-                "VerifyIncoming requires either a Cert and Key pair in the configuration file, or \
-                 auto_encrypt/auto_config be enabled"
-            }
-            _ => return Ok(Self { identity, cas, provider, rules: rules.clone() }),
-        };
-        Err(LoadError(missing.to_owned()))
+        match (cas.is_empty(), identity.is_none()) {
+            (true, _) if rules.verify_outgoing => Err(LoadError::OutgoingWithoutCa),
+            (true, _) if rules.verify_incoming => Err(LoadError::IncomingWithoutCa),
+            (_, true) if rules.verify_incoming => Err(LoadError::IncomingWithoutCertificate),
+            _ => Ok(Self { identity, cas, provider, rules: rules.clone() }),
+        }
     }
 
     /// The ends of the certificate and of the CAs. Of several CAs the last one counts: the others are
@@ -83,12 +78,11 @@ impl Interface {
     /// None without a certificate.
     fn server(&self, protocols: &[&str], verifies: bool) -> Result<Option<Arc<ServerConfig>>, LoadError> {
         let Some(identity) = &self.identity else { return Ok(None) };
-        let refused = |error: &dyn std::fmt::Display| LoadError(format!("TLS settings: {error}"));
         let clients: Arc<dyn ClientCertVerifier> =
             if verifies { Arc::new(Verifier::with_roots(self.cas.iter().cloned())) } else { Arc::new(NoClientAuth) };
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&self.versions())
-            .map_err(|error| refused(&error))?
+            .map_err(LoadError::Versions)?
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))));
         if verifies {
@@ -160,7 +154,6 @@ pub struct RpcClient {
 
 impl Outgoing {
     pub(super) fn new(rpc: &Interface, server_name: &str) -> Result<Self, LoadError> {
-        let refused = |error: &dyn std::fmt::Display| LoadError(format!("TLS settings: {error}"));
         if !rpc.rules.has_ca() {
             return Ok(Self::Never);
         }
@@ -171,7 +164,7 @@ impl Outgoing {
         };
         let builder = ClientConfig::builder_with_provider(Arc::clone(&rpc.provider))
             .with_protocol_versions(&rpc.versions())
-            .map_err(|error| refused(&error))?
+            .map_err(LoadError::Versions)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let config = match &rpc.identity {
@@ -180,7 +173,7 @@ impl Outgoing {
             }
             None => builder.with_no_client_auth(),
         };
-        let name = ServerName::try_from(server_name.to_owned()).map_err(|error| refused(&error))?;
+        let name = ServerName::try_from(server_name.to_owned()).map_err(LoadError::ServerName)?;
         let client = RpcClient { config: Arc::new(config), name };
         Ok(if rpc.rules.verify_outgoing { Self::Always(client) } else { Self::IfAnnounced(client) })
     }

@@ -6,6 +6,7 @@
 
 mod ca_certificates;
 mod configs;
+mod error;
 pub mod handshake;
 mod identity;
 #[cfg(any(test, feature = "certificates"))]
@@ -24,9 +25,11 @@ use arc_swap::ArcSwap;
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
 use shared_client::verifier::verify_name;
+use shared_go::os::OpenError;
 use shared_time::WallTime;
 
 pub use self::configs::{Outgoing, RpcClient};
+pub use self::error::{Content, FileError, LoadError};
 use self::settings::Tls;
 
 /// A port that takes TLS connections, each with its own protocol names (ALPN) and rules for client certificates.
@@ -92,11 +95,6 @@ pub struct OwnCertificateError {
     /// Continues "the certificate …".
     pub cause: String,
 }
-
-/// Why the certificates were not loaded, with Consul's text where it has one. Names the file, never its content.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct LoadError(String);
 
 impl Certificates {
     /// Reads the files that the configuration names. Without any, there are no configurations and RPC is not encrypted.
@@ -164,8 +162,7 @@ impl Set {
         let rpc = configs::Interface::load(&settings.rpc)?;
         let https = configs::Interface::load(&settings.https)?;
         if settings.needs_certificate && https.identity.is_none() {
-            let text = "HTTPS and encrypted DNS need a certificate: set cert_file and key_file";
-            return Err(LoadError(text.to_owned()));
+            return Err(LoadError::ListenerWithoutCertificate);
         }
         let demands_name = settings.rpc.verify_incoming && settings.rpc.verify_server_hostname;
         let mut expiries: Vec<_> = rpc.expiries().chain(https.expiries()).collect();
@@ -188,37 +185,14 @@ impl Set {
 /// The most bytes of a file with certificates. Larger ones are refused, since they are something else.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// Reads a file with certificates or a key, without a byte-order mark. The error has Go's text: `open F: …`.
-fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let failed = |error: &std::io::Error| shared_client::open_text(path, error);
-    let metadata = std::fs::metadata(path).map_err(|error| failed(&error))?;
+/// Reads a file with certificates or a key, without a byte-order mark.
+fn read(path: &Path) -> Result<Vec<u8>, FileError> {
+    let failed = |error| OpenError::new(path, error);
+    let metadata = std::fs::metadata(path).map_err(failed)?;
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
-        return Err(format!("{}: not a file with certificates", path.display()));
+        return Err(FileError::SpecialOrTooLarge(path.to_owned()));
     }
-    let mut content = std::fs::read(path).map_err(|error| failed(&error))?;
+    let mut content = std::fs::read(path).map_err(failed)?;
     shared_text::encoding::strip_mark(&mut content);
     Ok(content)
-}
-
-/// Says why a file has no `wanted` in PEM, such as `certificate`. Never quotes the file: it may be a secret.
-fn missing(path: &Path, content: &[u8], wanted: &str) -> String {
-    let has = |label: &str| content.windows(label.len()).any(|window| window == label.as_bytes());
-    let command = if wanted == "certificate" { "x509" } else { "pkey" };
-    let cause = match content {
-        [] => "it is empty".to_owned(),
-        _ if has("-----BEGIN ENCRYPTED PRIVATE KEY-----") || has("Proc-Type: 4,ENCRYPTED") => {
-            "its key is encrypted: remove the passphrase with openssl pkey".to_owned()
-        }
-        _ if has("-----BEGIN OPENSSH PRIVATE KEY-----") => "it has a key of SSH, not one for TLS".to_owned(),
-        _ if wanted == "certificate" && has("PRIVATE KEY-----") => "it has a private key".to_owned(),
-        _ if wanted != "certificate" && has("-----BEGIN CERTIFICATE-----") => "it has a certificate".to_owned(),
-        _ if has("-----BEGIN ") => "its PEM blocks are damaged or of another kind".to_owned(),
-        // The first bytes of a sequence with a long length.
-        [0x30, 0x81..=0x84, ..] => {
-            format!("it is DER: convert it to PEM with openssl {command} -inform der -in {}", path.display())
-        }
-        _ => shared_text::encoding::decode(content.to_vec())
-            .map_or_else(|error| error.to_string(), |_| "it is not PEM".to_owned()),
-    };
-    format!("{}: no {wanted} in this file: {cause}", path.display())
 }

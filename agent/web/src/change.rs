@@ -2,6 +2,8 @@
 //!
 //! The API checks the permissions of the client, so that `allow_write_http_from` and `block_endpoints` hold here too.
 
+use std::fmt;
+
 use axum::body::Body;
 use axum::extract::Request;
 use maud::{Markup, html};
@@ -43,6 +45,22 @@ pub(super) struct Answer {
     warning: Option<String>,
 }
 
+/// Why a call of the API changed nothing. Displayed in the current language: see [`PageRequest::say`].
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CallError {
+    InvalidRequest { line: String },
+    Refused { status: u16, text: String },
+}
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&match self {
+            Self::InvalidRequest { line } => t!("{line} is no valid request", line),
+            Self::Refused { status, text } => t!("refused: {status} {text}", status, text),
+        })
+    }
+}
+
 /// Sends a change through the API.
 pub(super) async fn send(request: &PageRequest, change: &ChangeRequest) -> Outcome {
     let line = change.line();
@@ -50,18 +68,18 @@ pub(super) async fn send(request: &PageRequest, change: &ChangeRequest) -> Outco
     match call(request, method, target, change.body().to_owned()).await {
         Ok(answer) if answer.body.trim() == "false" => Outcome::Conflict,
         Ok(answer) => Outcome::Done(answer.warning),
-        Err(text) => Outcome::Refused(text),
+        Err(error) => Outcome::Refused(request.say(|| error.to_string())),
     }
 }
 
-/// Calls an endpoint with the token of the reader. The error is the reason for people.
-pub(super) async fn call(request: &PageRequest, method: &str, target: &str, body: String) -> Result<Answer, String> {
+/// Calls an endpoint with the token of the reader.
+pub(super) async fn call(request: &PageRequest, method: &str, target: &str, body: String) -> Result<Answer, CallError> {
     let mut call = Request::builder().method(method).uri(target);
     if request.reader.is_signed_in() {
         call = call.header(query::TOKEN, request.reader.secret());
     }
     let Ok(call) = call.body(Body::from(body)) else {
-        return Err(request.say(|| t!("{line} is no valid request", line = format!("{method} {target}"))));
+        return Err(CallError::InvalidRequest { line: format!("{method} {target}") });
     };
     let response = request.api.call(call).await;
     let (status, headers) = (response.status(), response.headers().clone());
@@ -69,7 +87,7 @@ pub(super) async fn call(request: &PageRequest, method: &str, target: &str, body
     let body = String::from_utf8_lossy(&body).into_owned();
     if !status.is_success() {
         let text = body.split_whitespace().collect::<Vec<_>>().join(" ");
-        return Err(request.say(|| t!("refused: {status} {text}", status = status.as_u16(), text)));
+        return Err(CallError::Refused { status: status.as_u16(), text });
     }
     Ok(Answer { body, warning: headers.get(query::WARNING).and_then(|value| value.to_str().ok()).map(str::to_owned) })
 }

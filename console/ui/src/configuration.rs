@@ -125,15 +125,51 @@ fn expand_home(path: &Path) -> PathBuf {
     }
 }
 
+/// Why the file is not used.
+#[derive(Debug, thiserror::Error)]
+pub enum FileError {
+    #[error(transparent)]
+    Read(std::io::Error),
+    #[error(transparent)]
+    Encoding(encoding::Error),
+    #[error("line {line}: {fault}")]
+    At { line: usize, fault: Fault },
+    #[error(transparent)]
+    Whole(Fault),
+}
+
+/// A mistake in the file.
+#[derive(Debug, thiserror::Error)]
+pub enum Fault {
+    #[error("{}", .0.message().lines().next().unwrap_or_default())]
+    Toml(Box<toml::de::Error>),
+    #[error("key \"C-c\": C-c always quits")]
+    ReservedKey,
+    #[error("key {0:?}: a key is written like F5, C-f, space or x")]
+    InvalidKey(String),
+    #[error("{0:?} is no command of the palette; `none` turns a key off")]
+    UnknownCommand(String),
+    #[error("unknown name {name:?}; there are {}", .known.join(", "))]
+    UnknownName { name: String, known: Vec<&'static str> },
+    #[error("a period has {} to {} seconds", PERIODS.start, PERIODS.end)]
+    Period,
+    #[error("{list} has no column {column:?}")]
+    UnknownColumn { list: String, column: String },
+    #[error("context {0:?} needs addresses = [\"HOST:8500\"]")]
+    ContextWithoutAddresses(String),
+    #[error("there is no context {0:?}")]
+    UnknownContext(String),
+}
+
 impl Configuration {
     /// Reads the file at `path`, or the user's. Only a file that was named must exist.
     pub fn load(path: Option<&Path>) -> Result<Self> {
         let Some(place) = path.map(Path::to_owned).or_else(default_path) else { return Ok(Self::default()) };
         let text = match std::fs::read(&place) {
-            Ok(bytes) => encoding::decode(bytes).map_err(|error| error.to_string()),
+            Ok(bytes) => encoding::decode(bytes).map_err(FileError::Encoding),
             Err(error) if error.kind() == ErrorKind::NotFound && path.is_none() => return Ok(Self::default()),
             Err(error) if path.is_some() => return Err(eyre!("read {}: {error}", place.display())),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(FileError::Read(error)),
         };
         Ok(text.and_then(|text| Self::parse(&text)).unwrap_or_else(|why| Self {
             // The file may have asked for it.
@@ -143,53 +179,55 @@ impl Configuration {
         }))
     }
 
-    /// The error names the line.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let at = |span: Range<usize>, why: &str| format!("line {}: {why}", line(text, span.start));
-        let file: File = toml::from_str(text).map_err(|error| {
-            let why = error.message().lines().next().unwrap_or_default();
-            error.span().map_or_else(|| why.to_owned(), |span| at(span, why))
+    pub fn parse(text: &str) -> Result<Self, FileError> {
+        let at = |span: Range<usize>, fault| FileError::At { line: line(text, span.start), fault };
+        let file: File = toml::from_str(text).map_err(|error| match error.span() {
+            Some(span) => at(span, Fault::Toml(Box::new(error))),
+            None => FileError::Whole(Fault::Toml(Box::new(error))),
         })?;
         let mut keys = Vec::new();
         for (key, command) in &file.keys {
-            if !key_name::is_name(key) || key == "C-c" {
-                let why = if key == "C-c" { "C-c always quits" } else { "a key is written like F5, C-f, space or x" };
-                return Err(at(command.span(), &format!("key {key:?}: {why}")));
+            if key == "C-c" {
+                return Err(at(command.span(), Fault::ReservedKey));
+            }
+            if !key_name::is_name(key) {
+                return Err(at(command.span(), Fault::InvalidKey(key.clone())));
             }
             let action = match command.get_ref().as_str() {
                 "none" => None,
-                name => Some(commands::action_named(name).ok_or_else(|| {
-                    at(command.span(), &format!("{name:?} is no command of the palette; `none` turns a key off"))
-                })?),
+                name => Some(
+                    commands::action_named(name)
+                        .ok_or_else(|| at(command.span(), Fault::UnknownCommand(name.to_owned())))?,
+                ),
             };
             keys.push((key.clone(), action));
         }
         let mut periods = BTreeMap::new();
         for (name, seconds) in &file.periods {
-            let source = find(&POLLED, name).map_err(|why| at(seconds.span(), &why))?;
+            let source = find(&POLLED, name).map_err(|why| at(seconds.span(), why))?;
             if !PERIODS.contains(seconds.get_ref()) {
-                let (least, most) = (PERIODS.start, PERIODS.end);
-                return Err(at(seconds.span(), &format!("a period has {least} to {most} seconds")));
+                return Err(at(seconds.span(), Fault::Period));
             }
             periods.insert(source, Duration::from_secs_f64(*seconds.get_ref()));
         }
         let mut columns = Vec::new();
         for (name, names) in &file.columns {
-            let pane = find(&LISTS, name).map_err(|why| at(names.span(), &why))?;
-            lists::choose_columns(&mut Model::default(), pane, names.get_ref())
-                .map_err(|column| at(names.span(), &format!("{name} has no column {column:?}")))?;
+            let pane = find(&LISTS, name).map_err(|why| at(names.span(), why))?;
+            lists::choose_columns(&mut Model::default(), pane, names.get_ref()).map_err(|column| {
+                at(names.span(), Fault::UnknownColumn { list: name.clone(), column: column.to_owned() })
+            })?;
             columns.push((pane, names.get_ref().clone()));
         }
         let mut colors = MarkColors::default();
         for (name, color) in &file.colors {
-            colors.set(find(&MARKS, name).map_err(|why| at(color.span(), &why))?, *color.get_ref());
+            colors.set(find(&MARKS, name).map_err(|why| at(color.span(), why))?, *color.get_ref());
         }
         if let Some((name, _)) = file.contexts.iter().find(|(_, context)| context.addresses.is_empty()) {
             let start = text.find(&format!("contexts.{name}")).unwrap_or(0);
-            return Err(at(start..start, &format!("context {name:?} needs addresses = [\"HOST:8500\"]")));
+            return Err(at(start..start, Fault::ContextWithoutAddresses(name.clone())));
         }
         if let Some(name) = file.context.as_ref().filter(|name| !file.contexts.contains_key(name.get_ref())) {
-            return Err(at(name.span(), &format!("there is no context {:?}", name.get_ref())));
+            return Err(at(name.span(), Fault::UnknownContext(name.get_ref().clone())));
         }
         let contexts = file.contexts.keys().cloned().collect();
         let context = file.context.map(Spanned::into_inner);
@@ -219,11 +257,11 @@ fn line(text: &str, at: usize) -> usize {
     text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1
 }
 
-fn find<T: Copy>(table: &[(&str, T)], name: &str) -> Result<T, String> {
-    let found = table.iter().find(|(known, _)| *known == name);
-    found.map(|(_, value)| *value).ok_or_else(|| {
-        let known: Vec<&str> = table.iter().map(|(known, _)| *known).collect();
-        format!("unknown name {name:?}; there are {}", known.join(", "))
+fn find<T: Copy>(table: &[(&'static str, T)], name: &str) -> Result<T, Fault> {
+    let found = table.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
+    found.ok_or_else(|| Fault::UnknownName {
+        name: name.to_owned(),
+        known: table.iter().map(|(known, _)| *known).collect(),
     })
 }
 
@@ -234,7 +272,7 @@ mod tests {
 
     #[track_caller]
     fn check_fault(text: &str, expected: &str) {
-        let fault = Configuration::parse(text).err().unwrap_or_default();
+        let fault = Configuration::parse(text).err().map(|error| error.to_string()).unwrap_or_default();
         assert!(fault.starts_with(expected), "{text}: {fault}");
     }
 

@@ -9,32 +9,46 @@ use shared_text::encoding;
 
 use crate::terminal;
 
-/// Returns the new text, `None` if it is unchanged, or why nothing was edited. Blocks until the editor ends.
+/// Why nothing was edited.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EditError {
+    #[error("create a file: {0}")]
+    Create(io::Error),
+    #[error("write a file: {0}")]
+    Write(io::Error),
+    #[error("start the editor: {0}")]
+    Start(io::Error),
+    #[error("there is no editor {0:?}: set EDITOR to yours")]
+    NoEditor(String),
+    #[error("{editor} ended with status {code}: nothing was changed")]
+    Failed { editor: String, code: i32 },
+    #[error("read the edited file: {0}")]
+    Read(io::Error),
+    #[error("the edited text was not accepted: {0}")]
+    Encoding(encoding::Error),
+    #[error("the edited text was not accepted: it is not UTF-8")]
+    NotUtf8,
+}
+
+/// Returns the new text, or `None` if it is unchanged. Blocks until the editor ends.
 ///
 /// `name` is the name of the temporary file: editors recognise the syntax by it.
-pub(crate) fn edit(name: &str, text: &str) -> Result<Option<String>, String> {
-    let failed = |what: &str, error: &dyn std::fmt::Display| format!("{what}: {error}");
+pub(crate) fn edit(name: &str, text: &str) -> Result<Option<String>, EditError> {
     // Only the owner can read the directory, because the text may be a secret.
-    let directory = tempfile::Builder::new().prefix("console-").tempdir().map_err(|e| failed("create a file", &e))?;
+    let directory = tempfile::Builder::new().prefix("console-").tempdir().map_err(EditError::Create)?;
     let path = directory.path().join(file_name(name));
-    std::fs::write(&path, text).map_err(|e| failed("write a file", &e))?;
+    std::fs::write(&path, text).map_err(EditError::Write)?;
     let editor =
         ["VISUAL", "EDITOR"].iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
     let editor = editor.unwrap_or_else(|| "vi".to_owned());
-    match run(&editor, &path).map_err(|e| failed("start the editor", &e))? {
+    match run(&editor, &path).map_err(EditError::Start)? {
         0 => {}
-        127 => return Err(format!("there is no editor {editor:?}: set EDITOR to yours")),
-        code => return Err(format!("{editor} ended with status {code}: nothing was changed")),
+        127 => return Err(EditError::NoEditor(editor)),
+        code => return Err(EditError::Failed { editor, code }),
     }
-    let edited = std::fs::read(&path).map_err(|e| failed("read the edited file", &e))?;
-    let edited = match String::from_utf8(edited) {
-        Ok(edited) => edited,
-        Err(fault) => {
-            let reason = encoding::decode(fault.into_bytes())
-                .map_or_else(|error| error.to_string(), |_| "it is not UTF-8".to_owned());
-            return Err(format!("the edited text was not accepted: {reason}"));
-        }
-    };
+    let edited = String::from_utf8(std::fs::read(&path).map_err(EditError::Read)?).map_err(|fault| {
+        encoding::decode(fault.into_bytes()).map_or_else(EditError::Encoding, |_| EditError::NotUtf8)
+    })?;
     Ok(Some(edited).filter(|edited| edited != text))
 }
 

@@ -159,7 +159,7 @@ struct Console<'s> {
     client: Client,
     /// Where to look for recordings.
     recordings: Vec<PathBuf>,
-    seeks: JoinSet<(Seek, std::result::Result<Box<Chapter>, String>)>,
+    seeks: JoinSet<(Seek, std::result::Result<Box<Chapter>, recording::ReadError>)>,
     messages: mpsc::Receiver<Msg>,
     /// `None` while an editor runs, and until the terminal has reported.
     keys: Option<EventStream>,
@@ -484,9 +484,7 @@ impl Console<'_> {
     /// Reads a part of the recording on another thread.
     fn seek(&mut self, seek: Seek) {
         let recordings = self.recordings.clone();
-        self.seeks.spawn_blocking(move || {
-            (seek, recording::read(&recordings, seek).map(Box::new).map_err(|error| error.to_string()))
-        });
+        self.seeks.spawn_blocking(move || (seek, recording::read(&recordings, seek).map(Box::new)));
     }
 
     fn apply_to_demo(&mut self, node: String, action: DemoAction) -> Result<()> {
@@ -499,7 +497,7 @@ impl Console<'_> {
     fn edit(&mut self, name: &str, text: &str) -> Result<()> {
         // Ends the stream's thread, which would take keys from the editor.
         self.keys = None;
-        let result = self.guard.outside(|| editor::edit(name, text));
+        let result = self.guard.outside(|| editor::edit(name, text)).map_err(|error| error.to_string());
         self.keys = Some(EventStream::new());
         // Signals for the editor reached this process too.
         self.signals = Signals::new()?;

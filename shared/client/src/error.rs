@@ -4,8 +4,10 @@
 
 use std::error::Error as StdError;
 use std::fmt;
+use std::path::PathBuf;
 
-use shared_go::os;
+use shared_go::os::{self, OpenError};
+use shared_text::encoding;
 
 use super::tls_failure::{explain_alert, explain_certificate};
 
@@ -17,9 +19,9 @@ use super::tls_failure::{explain_alert, explain_certificate};
 pub enum Error {
     #[error("Unknown protocol scheme: {0}")]
     Scheme(String),
-    /// A file named by the settings. `cause` names the file and the problem.
+    /// A file named by the settings.
     #[error("{what}{cause}")]
-    File { what: &'static str, cause: String },
+    File { what: &'static str, cause: FileError },
     #[error("both client cert and client key must be provided")]
     IncompleteClientCertificate,
     /// An unusable address, token or certificate in the settings.
@@ -37,6 +39,18 @@ pub enum Error {
     /// A successful response with an invalid body.
     #[error("decode the answer to {url}: {cause}")]
     Decode { url: String, cause: String },
+}
+
+/// Why a file with a token or certificates cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum FileError {
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    #[error("{path}: {fault}")]
+    Encoding { path: PathBuf, fault: encoding::Error },
+    /// Consul's text, followed by the file's encoding if that is the problem.
+    #[error("Couldn't parse PEM in: {path}{}", .fault.map(|fault| format!(": {fault}")).unwrap_or_default())]
+    NoPem { path: PathBuf, fault: Option<encoding::Error> },
 }
 
 impl Error {

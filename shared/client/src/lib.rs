@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-pub use error::{Error, Failure};
+pub use error::{Error, Failure, FileError};
 use identity::IdentityError;
 use reqwest::Method;
 use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderName, HeaderValue};
@@ -29,7 +29,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-pub use settings::{ADDRESS_DEFAULT, Settings, ca_files, open_text};
+pub use settings::{ADDRESS_DEFAULT, Settings, ca_files};
 use shared_api::query;
 use shared_go::url;
 use shared_text::encoding;
@@ -173,7 +173,7 @@ fn tls(settings: &Settings, is_tls: bool) -> Result<rustls::ClientConfig, Error>
                 let [key, certificate] =
                     [&settings.client_key, &settings.client_cert].map(|file| file.clone().unwrap_or_default());
                 let cause = match error {
-                    IdentityError::NoCertificate => no_pem(&certificate, pem.clone()),
+                    IdentityError::NoCertificate => no_pem(&certificate, pem.clone()).to_string(),
                     IdentityError::NoKey => format!("{error} in: {}", key.display()),
                     IdentityError::OtherKey => format!("{} is not the key of {}", key.display(), certificate.display()),
                     _ => format!("{} with the key {}: {error}", certificate.display(), key.display()),
@@ -187,10 +187,8 @@ fn tls(settings: &Settings, is_tls: bool) -> Result<rustls::ClientConfig, Error>
     Ok(config)
 }
 
-/// Consul's text, followed by the file's encoding if that is the problem.
-fn no_pem(path: &Path, content: Vec<u8>) -> String {
-    let encoding = encoding::decode(content).err().map_or(String::new(), |fault| format!(": {fault}"));
-    format!("Couldn't parse PEM in: {}{encoding}", path.display())
+fn no_pem(path: &Path, content: Vec<u8>) -> FileError {
+    FileError::NoPem { path: path.to_owned(), fault: encoding::decode(content).err() }
 }
 
 /// Resolves a host name. Blocks.

@@ -6,9 +6,11 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use shared_go::os::OpenError;
+use shared_go::strconv::to_bool;
 use shared_text::encoding;
 
-use super::Error;
+use super::{Error, FileError};
 
 /// The default address of an agent's HTTP API.
 pub const ADDRESS_DEFAULT: &str = "127.0.0.1:8500";
@@ -137,7 +139,8 @@ impl Settings {
     /// The token to send: from the token file if that has one.
     pub(super) fn effective_token(&self) -> Result<Option<String>, Error> {
         let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
-        let text = |content| encoding::decode(content).map_err(|fault| format!("{}: {fault}", path.display()));
+        let text =
+            |content| encoding::decode(content).map_err(|fault| FileError::Encoding { path: path.clone(), fault });
         let content = read(path).and_then(text);
         let content = content.map_err(|cause| Error::File { what: "Error loading token file: ", cause })?;
         let token = content.trim().to_owned();
@@ -156,7 +159,7 @@ impl Settings {
             return Ok(vec![(path.clone(), read(path).map_err(fault)?)]);
         }
         let Some(directory) = &self.ca_path else { return Ok(Vec::new()) };
-        let paths = ca_files(directory).map_err(|e| fault(open_text(directory, &e)))?;
+        let paths = ca_files(directory).map_err(|e| fault(OpenError::new(directory, e).into()))?;
         paths.into_iter().map(|path| Ok((path.clone(), read(&path).map_err(fault)?))).collect()
     }
 
@@ -205,23 +208,10 @@ pub fn ca_files(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     Err(std::io::Error::other(format!("more than {CA_ENTRIES_MAX} files")))
 }
 
-fn to_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let mut content = std::fs::read(path).map_err(|e| open_text(path, &e))?;
+fn read(path: &Path) -> Result<Vec<u8>, FileError> {
+    let mut content = std::fs::read(path).map_err(|e| OpenError::new(path, e))?;
     encoding::strip_mark(&mut content);
     Ok(content)
-}
-
-/// The text of Go's file errors: `open PATH: no such file or directory`.
-pub fn open_text(path: &Path, error: &std::io::Error) -> String {
-    format!("open {}: {}", path.display(), shared_go::os::error_text(error))
 }
 
 #[cfg(test)]

@@ -58,11 +58,10 @@ impl From<Pattern> for String {
 }
 
 impl TryFrom<String> for Pattern {
-    type Error = String;
+    type Error = regex_lite::Error;
 
-    fn try_from(text: String) -> Result<Self, String> {
-        let regex = RegexBuilder::new(&text).case_insensitive(true).size_limit(PATTERN_SIZE_MAX).build();
-        regex.map(Self).map_err(|error| error.to_string())
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        RegexBuilder::new(&text).case_insensitive(true).size_limit(PATTERN_SIZE_MAX).build().map(Self)
     }
 }
 
@@ -90,7 +89,7 @@ impl RowFilter {
             }
             match Term::parse(word) {
                 Ok(term) => terms.extend(term),
-                Err(cause) => error = Some(cause),
+                Err(cause) => error = Some(cause.to_string()),
             }
         }
         alternatives.push(terms);
@@ -154,7 +153,7 @@ impl RowFilter {
 
 impl Term {
     /// Returns `None` for a term without a value: the user is still typing.
-    fn parse(word: &str) -> Result<Option<Self>, String> {
+    fn parse(word: &str) -> Result<Option<Self>, regex_lite::Error> {
         let (field, negated, operator, value) = match word.split_once(['=', '~']) {
             Some((field, value)) if is_field(field.strip_suffix('!').unwrap_or(field)) => {
                 let operator = word.as_bytes()[field.len()];

@@ -2,6 +2,7 @@
 //! once all have agreed. `plan` decides, this carries it out. The root starts it on a server without Raft state; it
 //! ends once there is some.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +18,8 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::initialize::Initializer;
-use super::plan::{BootstrapConfig, Founder, Founders, Step, check_proposal, next_step};
+use super::initialize::{FormError, Initializer};
+use super::plan::{BootstrapConfig, Founder, Founders, Objection, Step, check_proposal, next_step};
 use crate::GossipServer;
 
 /// The other server has to write its agreement to disk.
@@ -47,6 +48,39 @@ enum ProposalResponse {
     /// The server is part of a cluster already.
     HasState,
     Refused(String),
+}
+
+impl From<Objection> for ProposalResponse {
+    fn from(objection: Objection) -> Self {
+        Self::Refused(objection.to_string())
+    }
+}
+
+/// Why no cluster was formed. The text is this server's status in the log, and the proposal is repeated.
+#[derive(Debug, thiserror::Error)]
+enum ProposalError {
+    #[error("this server has Raft state, and waits for its leader")]
+    HasState,
+    #[error("{0} has Raft state already: this server waits to be added by its leader")]
+    OtherHasState(String),
+    #[error("cannot write the agreement to form a cluster: {0}")]
+    WriteAgreement(io::Error),
+    /// `missing` has the name of each other server with its answer.
+    #[error("{agreed} of {founders} servers have agreed; {}", .missing.join("; "))]
+    NotAgreed { agreed: usize, founders: usize, missing: Vec<String> },
+    #[error(transparent)]
+    Form(Box<FormError>),
+}
+
+/// Why a server gave no answer to a proposal.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error("{0} is no IP address and port")]
+    Address(String),
+    #[error(transparent)]
+    Call(#[from] agent_rpc::Error),
+    #[error(transparent)]
+    Decode(#[from] payload::DecodeError),
 }
 
 /// Clones act for the same server.
@@ -123,7 +157,7 @@ impl BootstrapCoordinator {
                     log_complete(&founders, &mut complete);
                     match self.propose(&founders).await {
                         Ok(()) => return,
-                        Err(why) => why,
+                        Err(error) => error.to_string(),
                     }
                 }
             };
@@ -165,13 +199,12 @@ impl BootstrapCoordinator {
     }
 
     /// Agrees, gets the agreement of all others, and forms the cluster.
-    async fn propose(&self, founders: &Founders) -> Result<(), String> {
+    async fn propose(&self, founders: &Founders) -> Result<(), ProposalError> {
         let _turn = self.turn.lock().await;
         if self.initializer.has_state().await {
-            return Err("this server has Raft state, and waits for its leader".to_owned());
+            return Err(ProposalError::HasState);
         }
-        let written = self.initializer.agree(founders).await;
-        written.map_err(|error| format!("cannot write the agreement to form a cluster: {error}"))?;
+        self.initializer.agree(founders).await.map_err(ProposalError::WriteAgreement)?;
         let mut agreed = vec![self.own.id.as_u128()];
         let mut missing = Vec::new();
         // Two rounds: a server that agrees in the first may release another one for the second.
@@ -185,20 +218,16 @@ impl BootstrapCoordinator {
             for (id, founder, response) in futures_util::future::join_all(requests).await {
                 match response {
                     Ok(ProposalResponse::Agreed) => agreed.push(id.as_u128()),
-                    Ok(ProposalResponse::HasState) => {
-                        let name = &founder.name;
-                        return Err(format!(
-                            "{name} has Raft state already: this server waits to be added by its leader"
-                        ));
-                    }
-                    Ok(ProposalResponse::Refused(why)) | Err(why) => missing.push(format!("{}: {why}", founder.name)),
+                    Ok(ProposalResponse::HasState) => return Err(ProposalError::OtherHasState(founder.name.clone())),
+                    Ok(ProposalResponse::Refused(why)) => missing.push(format!("{}: {why}", founder.name)),
+                    Err(error) => missing.push(format!("{}: {error}", founder.name)),
                 }
             }
             if missing.is_empty() {
-                return self.initializer.form(founders).await;
+                return self.initializer.form(founders).await.map_err(|error| ProposalError::Form(Box::new(error)));
             }
         }
-        Err(format!("{} of {} servers have agreed; {}", agreed.len(), founders.len(), missing.join("; ")))
+        Err(ProposalError::NotAgreed { agreed: agreed.len(), founders: founders.len(), missing })
     }
 
     async fn request_agreement(
@@ -206,14 +235,13 @@ impl BootstrapCoordinator {
         founders: &Founders,
         to: &Founder,
         agreed: Vec<u128>,
-    ) -> Result<ProposalResponse, String> {
-        let address: SocketAddr =
-            to.address.parse().map_err(|_| format!("{} is no IP address and port", to.address))?;
+    ) -> Result<ProposalResponse, RequestError> {
+        let address: SocketAddr = to.address.parse().map_err(|_| RequestError::Address(to.address.clone()))?;
         let servers = founders.iter().map(|(id, founder)| (id.as_u128(), founder.clone())).collect();
         let proposal = Proposal { datacenter: self.own.datacenter.clone(), servers, agreed };
         let proposal = payload::encode(&proposal);
         let response = self.pool.call(address, Priority::Urgent, Service::Bootstrap, proposal, REQUEST_TIMEOUT).await;
-        payload::decode(&response.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+        Ok(payload::decode(&response?)?)
     }
 
     async fn answer(&self, call: Call) -> HandlerResult {
@@ -224,11 +252,11 @@ impl BootstrapCoordinator {
 
     async fn consider(&self, proposal: Proposal) -> Result<ProposalResponse, Refusal> {
         if proposal.datacenter != self.own.datacenter {
-            return Ok(ProposalResponse::Refused(format!("it is in datacenter {}", self.own.datacenter)));
+            return Ok(Objection::OtherDatacenter(self.own.datacenter.clone()).into());
         }
         // Two servers that propose to each other must not wait for each other.
         let Ok(_turn) = timeout(REQUEST_TIMEOUT / 2, self.turn.lock()).await else {
-            return Ok(ProposalResponse::Refused("it proposes a cluster itself".to_owned()));
+            return Ok(Objection::Proposing.into());
         };
         if self.initializer.has_state().await {
             return Ok(ProposalResponse::HasState);
@@ -238,13 +266,11 @@ impl BootstrapCoordinator {
         let agreed: Vec<Uuid> = proposal.agreed.into_iter().map(Uuid::from_u128).collect();
         let alive = Arc::clone(&self.members.borrow());
         let current = self.initializer.agreement();
-        if let Err(why) = check_proposal(&self.own, current.as_ref(), &alive, &founders, &agreed) {
-            return Ok(ProposalResponse::Refused(why));
+        if let Err(objection) = check_proposal(&self.own, current.as_ref(), &alive, &founders, &agreed) {
+            return Ok(objection.into());
         }
         let written = self.initializer.agree(&founders).await;
-        written.map_err(|error| {
-            Refusal::new(RefusalCode::Failed, format!("cannot write the agreement to form a cluster: {error}"))
-        })?;
+        written.map_err(|error| Refusal::new(RefusalCode::Failed, ProposalError::WriteAgreement(error).to_string()))?;
         Ok(ProposalResponse::Agreed)
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use openraft::errors::{InitializeError, RaftError};
 use shared_events::{RaftPeer, RaftState};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -12,7 +13,9 @@ use super::plan::{Founder, Founders};
 use crate::election::observations::Observations;
 use crate::storage::OpenRaft;
 use crate::storage::file::blocking;
-use crate::types::{Peer, ServerId};
+use crate::types::{Config, Peer, ServerId};
+
+pub(crate) type FormError = RaftError<Config, InitializeError<Config>>;
 
 /// Clones act on the same server.
 #[derive(Clone)]
@@ -53,13 +56,13 @@ impl Initializer {
     }
 
     /// Forms a cluster of these servers, all of which have agreed to it, and starts an election at once.
-    pub(crate) async fn form(&self, founders: &Founders) -> Result<(), String> {
+    pub(crate) async fn form(&self, founders: &Founders) -> Result<(), FormError> {
         let peer = |(id, founder): (&Uuid, &Founder)| {
             (ServerId::from(*id), Peer { name: founder.name.clone(), address: founder.address.clone() })
         };
         let members: BTreeMap<ServerId, Peer> = founders.iter().map(peer).collect();
         self.observed.elections.set_cause("the cluster is formed");
-        self.core.initialize(members).await.map_err(|error| error.to_string())
+        self.core.initialize(members).await
     }
 }
 

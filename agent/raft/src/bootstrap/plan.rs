@@ -82,6 +82,28 @@ pub(crate) fn next_step(own: &BootstrapConfig, alive: &[GossipServer]) -> Step {
     }
 }
 
+/// Why a server does not agree to a proposal. The proposer logs the text after the server's name.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Objection {
+    #[error("it is in datacenter {0}")]
+    OtherDatacenter(String),
+    #[error("it proposes a cluster itself")]
+    Proposing,
+    #[error("this server is not among those named")]
+    NotNamed,
+    #[error(
+        "it has agreed to form a cluster of {}, and {}, which proposed that, has not released it",
+        join_names(.0),
+        .0.values().next().map_or("nobody", |proposer| &proposer.name)
+    )]
+    Bound(Founders),
+    /// Has the status line of [`Step::Wait`].
+    #[error("{0}")]
+    Waiting(String),
+    #[error("it sees other servers than those named")]
+    OtherServers,
+}
+
 /// Decides whether a server without Raft state agrees to form a cluster of `proposed`, or why not. `current` is its
 /// agreement so far, `agreed` the servers that have agreed already, the proposer among them.
 pub(crate) fn check_proposal(
@@ -90,25 +112,21 @@ pub(crate) fn check_proposal(
     alive: &[GossipServer],
     proposed: &Founders,
     agreed: &[Uuid],
-) -> Result<(), String> {
+) -> Result<(), Objection> {
     if !proposed.contains_key(&own.id) {
-        return Err("this server is not among those named".to_owned());
+        return Err(Objection::NotNamed);
     }
     if let Some(current) = current.filter(|current| *current != proposed) {
         let proposer = current.first_key_value();
         let is_released = proposer.is_some_and(|(id, _)| *id == own.id || agreed.contains(id));
         if !is_released {
-            let proposer = proposer.map_or("nobody", |(_, founder)| founder.name.as_str());
-            let names = join_names(current);
-            return Err(format!(
-                "it has agreed to form a cluster of {names}, and {proposer}, which proposed that, has not released it"
-            ));
+            return Err(Objection::Bound(current.clone()));
         }
     }
     match next_step(own, alive) {
-        Step::Wait(why) => Err(why),
+        Step::Wait(why) => Err(Objection::Waiting(why)),
         Step::Propose(founders) | Step::AwaitProposal { founders, .. } if founders == *proposed => Ok(()),
-        Step::Propose(_) | Step::AwaitProposal { .. } => Err("it sees other servers than those named".to_owned()),
+        Step::Propose(_) | Step::AwaitProposal { .. } => Err(Objection::OtherServers),
     }
 }
 
@@ -195,7 +213,10 @@ mod tests {
         assert_eq!(check(Some(&second), &[id(1)]), Ok(()));
         assert_eq!(check(Some(&first), &[id(1)]), Ok(()), "the same proposer");
         let binding = founders(&[0, 2, 3]);
-        assert!(check(Some(&binding), &[id(1)]).is_err_and(|why| why.contains("n0, which proposed that, has not")));
+        assert!(
+            check(Some(&binding), &[id(1)])
+                .is_err_and(|why| why.to_string().contains("n0, which proposed that, has not"))
+        );
         assert_eq!(check(Some(&binding), &[id(1), id(0)]), Ok(()), "its proposer has agreed");
     }
 
@@ -203,8 +224,8 @@ mod tests {
     fn a_server_that_sees_others_or_is_not_named_does_not_agree() {
         let proposed = founders(&[1, 2, 3]);
         let check = |n: u128, all: &[GossipServer]| check_proposal(&own(n), None, all, &proposed, &[id(1)]);
-        assert!(check(4, &[alive(1), alive(2), alive(4)]).is_err_and(|why| why.contains("not among")));
-        assert!(check(2, &[alive(1), alive(2), alive(4)]).is_err_and(|why| why.contains("other servers")));
-        assert!(check(2, &[alive(1), alive(2)]).is_err_and(|why| why.contains("missing one more")));
+        assert!(check(4, &[alive(1), alive(2), alive(4)]).is_err_and(|why| why.to_string().contains("not among")));
+        assert!(check(2, &[alive(1), alive(2), alive(4)]).is_err_and(|why| why.to_string().contains("other servers")));
+        assert!(check(2, &[alive(1), alive(2)]).is_err_and(|why| why.to_string().contains("missing one more")));
     }
 }

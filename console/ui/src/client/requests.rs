@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::Write;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -137,7 +138,8 @@ impl RequestTasks {
         let messages = self.messages.clone();
         self.tasks.spawn(async move {
             let written = tokio::task::spawn_blocking(move || write_new_file(&name, &text)).await;
-            let result = written.unwrap_or_else(|error| Err(error.to_string()));
+            let result = written.unwrap_or_else(|error| Err(error.into()));
+            let result = result.map(|path| path.display().to_string()).map_err(|error| error.to_string());
             let _ = messages.send(Msg::Saved { at: clock::now(), result }).await;
         });
     }
@@ -187,26 +189,31 @@ impl RequestTasks {
     }
 }
 
+/// Why a file was not saved.
+#[derive(Debug, thiserror::Error)]
+enum SaveError {
+    #[error("{path}: {}", shared_go::os::error_text(.cause))]
+    Write { path: PathBuf, cause: std::io::Error },
+    #[error("{directory} already contains {FILES_MAX} files named {name}; remove some")]
+    TooMany { directory: PathBuf, name: String },
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+}
+
 /// Never overwrites a file: appends a number to the name if it exists.
-fn write_new_file(name: &str, text: &str) -> Result<String, String> {
+fn write_new_file(name: &str, text: &str) -> Result<PathBuf, SaveError> {
     let directory = std::env::current_dir().unwrap_or_default();
     for number in 0..FILES_MAX {
         let name = if number == 0 { name.to_owned() } else { format!("{name}.{number}") };
         let path = directory.join(&name);
-        match File::options().write(true).create_new(true).open(&path) {
-            Ok(mut file) => {
-                let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
-                let path = path.display();
-                return match written {
-                    Ok(()) => Ok(path.to_string()),
-                    Err(error) => Err(format!("{path}: {}", shared_go::os::error_text(&error))),
-                };
-            }
+        let created = File::options().write(true).create_new(true).open(&path);
+        match created.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all())) {
+            Ok(()) => return Ok(path),
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(format!("{}: {}", path.display(), shared_go::os::error_text(&error))),
+            Err(cause) => return Err(SaveError::Write { path, cause }),
         }
     }
-    Err(format!("{} already contains {FILES_MAX} files named {name}; remove some", directory.display()))
+    Err(SaveError::TooMany { directory, name: name.to_owned() })
 }
 
 fn not_sent(reason: String) -> Response {

@@ -13,6 +13,7 @@ use crate::model::event_log::Kind;
 use crate::model::history::{Chapter, History, Moment, Step, StepFilter};
 use crate::model::{Model, Overlay, Recording, StatusMessage};
 use crate::msg::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
+use crate::recording::ReadError;
 
 const SPEED_MAX: u32 = 1_000;
 /// After a suspension, playing goes on where it was.
@@ -127,7 +128,7 @@ fn seek(model: &mut Model, to: SeekTo, leaders: bool) -> Vec<Effect> {
 }
 
 /// Shows the part of the recording that was read for [`Effect::Seek`].
-pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, String>) -> Vec<Effect> {
+pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, ReadError>) -> Vec<Effect> {
     // The operator may have returned to the present meanwhile.
     if model.seeking != Some(seek) {
         return Vec::new();
@@ -138,7 +139,7 @@ pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, String
     let chapter = match (result, seek.to) {
         (Ok(chapter), _) => chapter,
         (Err(_), SeekTo::After(end)) => return leave_recording(model, end, seek.into()),
-        (Err(error), _) => return report(model, &error),
+        (Err(error), _) => return report(model, &error.to_string()),
     };
     if model.setup.recording == Recording::Beside && model.raft.is_other_cluster(&chapter.peers) {
         return report(model, t!("the recording on this machine is of another cluster"));

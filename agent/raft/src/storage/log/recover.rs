@@ -12,7 +12,7 @@ use std::sync::Arc;
 use shared_time::WallTime;
 
 use super::frame::{self, Cursor, FRAME_BYTES, FrameHeader, HEAD_BYTES, Head, HeadError, Kind};
-use super::index::{EntryIndex, Slot};
+use super::index::{EntryIndex, OutOfOrder, Slot};
 use super::segment::{Segment, smaller_sizes};
 use crate::storage::file::{Disk, File, read_exact_at};
 use crate::storage::record;
@@ -37,6 +37,19 @@ pub(crate) enum RecoverError {
     /// Nothing was changed. The text tells an operator what to do.
     #[error("{0}")]
     Damaged(String),
+}
+
+/// Why a frame with a valid checksum does not belong into the log.
+#[derive(Debug, thiserror::Error)]
+enum FrameError {
+    #[error("a valid frame does not decode: {0}")]
+    Decode(#[from] record::DecodeError),
+    #[error("the first frame does not say what came before")]
+    NoCheckpoint,
+    #[error("a frame is too long")]
+    TooLong,
+    #[error(transparent)]
+    OutOfOrder(#[from] OutOfOrder),
 }
 
 /// Returns the log on `disk`, or none when there is no log yet, which is damage if one `is_expected`. Its segments have
@@ -183,7 +196,7 @@ impl Scan<'_> {
             })?;
             let payload = &bytes[frame::payload(header.length)];
             Self::apply(&mut self.index, kind, &header, chain.position, payload)
-                .map_err(|what| self.damaged(head.number, offset, &what))?;
+                .map_err(|error| self.damaged(head.number, offset, &error.to_string()))?;
             if kind.is_entry() {
                 segment.last = segment.last.max(Some(header.index));
             }
@@ -205,24 +218,23 @@ impl Scan<'_> {
         header: &FrameHeader,
         position: u64,
         payload: &[u8],
-    ) -> Result<(), String> {
+    ) -> Result<(), FrameError> {
         let payload = header.encoded(payload);
-        let undecoded = |error: record::DecodeError| format!("a valid frame does not decode: {error}");
         let Some(index) = index else {
             if kind != Kind::Checkpoint {
-                return Err("the first frame does not say what came before".to_owned());
+                return Err(FrameError::NoCheckpoint);
             }
-            *index = Some(EntryIndex::from_carried(&record::read_carried(payload).map_err(undecoded)?));
+            *index = Some(EntryIndex::from_carried(&record::read_carried(payload)?));
             return Ok(());
         };
         match kind {
             Kind::Blank | Kind::Command | Kind::Membership => {
-                let length = u32::try_from(header.length).map_err(|_| "a frame is too long".to_owned())?;
+                let length = u32::try_from(header.length).map_err(|_| FrameError::TooLong)?;
                 let at = if kind == Kind::Command { record::read_proposal_time(payload) } else { WallTime::default() };
                 let slot = Slot { position, length, term: header.term, at };
-                index.push(header.index, slot).map_err(|error| error.to_string())?;
+                index.push(header.index, slot)?;
             }
-            Kind::Vote => index.set_vote(record::read_vote(payload).map_err(undecoded)?),
+            Kind::Vote => index.set_vote(record::read_vote(payload)?),
             Kind::Committed => index.set_committed(Some(LogId::new_term_index(header.term, header.index))),
             Kind::Truncate => index.truncate(header.index),
             Kind::Purge => index.purge(LogId::new_term_index(header.term, header.index)),

@@ -140,7 +140,7 @@ pub(super) async fn page(request: PageRequest, kind: Kind, item: Option<Item>) -
                 let text = request.say(|| t!("saved").to_owned());
                 return Ok(request.done(&to, Notice { mark: Mark::Good, text }));
             }
-            Err(text) => notice = Some(Notice { mark: Mark::Failed, text }),
+            Err(error) => notice = Some(Notice { mark: Mark::Failed, text: request.say(|| error.to_string()) }),
         }
     }
     let draw = move |scene: &Scene<'_>| {

@@ -1,6 +1,8 @@
 //! Dialogs that create, write and delete keys. All of them check the key's index, so that nobody overwrites the change
 //! of somebody else.
 
+use std::fmt;
+
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::key_value::name_error;
 use shared_cluster::operation::OperationKind;
@@ -47,14 +49,26 @@ pub fn request(dialog: &Dialog, model: &Model) -> ChangeRequest {
     }
 }
 
-/// The text to edit for the selected key, or why it cannot be edited here.
-pub fn draft(model: &Model) -> Result<Draft, String> {
-    let Some(value) = &model.keys.value else {
-        return Err(t!("no key is selected, or its value has not arrived").to_owned());
-    };
-    let Ok(text) = String::from_utf8(value.value.clone()) else {
-        return Err(t!("the value of {key} is not text: use `kv put {key} @FILE`", key = value.key));
-    };
+/// Why the selected key cannot be edited here.
+#[derive(Debug, thiserror::Error)]
+pub enum DraftError {
+    NoValue,
+    NotText { key: String },
+}
+
+impl fmt::Display for DraftError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoValue => f.write_str(t!("no key is selected, or its value has not arrived")),
+            Self::NotText { key } => f.write_str(&t!("the value of {key} is not text: use `kv put {key} @FILE`", key)),
+        }
+    }
+}
+
+/// The text to edit for the selected key.
+pub fn draft(model: &Model) -> Result<Draft, DraftError> {
+    let value = model.keys.value.as_ref().ok_or(DraftError::NoValue)?;
+    let text = String::from_utf8(value.value.clone()).map_err(|_| DraftError::NotText { key: value.key.clone() })?;
     let mut draft = Draft {
         key: value.key.clone(),
         text: text.clone(),

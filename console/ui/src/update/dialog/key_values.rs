@@ -29,7 +29,7 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
         },
         _ => match key_values::draft(model) {
             Ok(draft) => edit(model, draft),
-            Err(why) => reject(model, why),
+            Err(error) => reject(model, error.to_string()),
         },
     }
 }

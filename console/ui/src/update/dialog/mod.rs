@@ -25,16 +25,7 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
         OperationKind::CreateKey | OperationKind::WriteKey | OperationKind::DeleteKey => {
             return key_values::open(model, kind);
         }
-        OperationKind::Maintain => {
-            return match maintenance_dialog(model) {
-                Ok(dialog) => {
-                    let probe = dialog.probe().filter(|_| dialog.probe_result.is_none());
-                    show(model, dialog);
-                    probe_effect(model, probe)
-                }
-                Err(why) => reject(model, why),
-            };
-        }
+        OperationKind::Maintain => return open_maintenance(model),
         _ => {}
     }
     let name = if kind == OperationKind::Join { Some(String::new()) } else { dialog::selected_member(model) };
@@ -63,17 +54,17 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
     probe_effect(model, probe)
 }
 
-/// The maintenance dialog for the selected row, or the reason why there is none.
-fn maintenance_dialog(model: &Model) -> Result<Dialog, String> {
+/// Opens the maintenance dialog for the selected row, or shows why there is none.
+fn open_maintenance(model: &mut Model) -> Vec<Effect> {
     let Some((node, service)) = maintenance::target(model) else {
         let text = match model.pane() {
             Pane::Services => t!("no node or service instance is selected: press tab for the instances"),
             _ => t!("no node or service instance is selected"),
         };
-        return Err(text.to_owned());
+        return reject(model, text.to_owned());
     };
     if let Some(why) = maintenance::unavailable_reason(model, &node) {
-        return Err(why);
+        return reject(model, why);
     }
     // A whole node takes one more key press than a service instance.
     let focus = if service.is_some() { Field::Do } else { Field::Cancel };
@@ -82,7 +73,9 @@ fn maintenance_dialog(model: &Model) -> Result<Dialog, String> {
     dialog.address = address;
     dialog.probe_result = identity.map(ProbeResult::Agent);
     dialog.enables = !maintenance::is_on(model, &dialog);
-    Ok(dialog)
+    let probe = dialog.probe().filter(|_| dialog.probe_result.is_none());
+    show(model, dialog);
+    probe_effect(model, probe)
 }
 
 /// Switches between the service instance and its whole node.

@@ -1,0 +1,111 @@
+//! Why certificates were not loaded, with Consul's text where it has one. An error names the file and never quotes it,
+//! because it may be a secret.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use rustls::pki_types::InvalidDnsNameError;
+use shared_client::identity::IdentityError;
+use shared_go::os::{self, OpenError};
+use shared_text::encoding;
+
+/// The certificates in use stay as they are.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error("Error loading from {path}: {cause}")]
+    Ca { path: PathBuf, cause: FileError },
+    #[error("lstat {path}: {}", os::error_text(.cause))]
+    CaDirectory { path: PathBuf, cause: io::Error },
+    #[error("{0}: no file in this directory")]
+    EmptyCaDirectory(PathBuf),
+    #[error("Failed to load cert/key pair: {0}")]
+    Identity(FileError),
+    #[error("VerifyOutgoing set, and no CA certificate provided!")]
+    OutgoingWithoutCa,
+    #[error("VerifyIncoming set but no CA certificates were provided")]
+    IncomingWithoutCa,
+    #[error(
+        "VerifyIncoming requires either a Cert and Key pair in the configuration file, or auto_encrypt/auto_config be \
+         enabled"
+    )]
+    IncomingWithoutCertificate,
+    #[error("HTTPS and encrypted DNS need a certificate: set cert_file and key_file")]
+    ListenerWithoutCertificate,
+    #[error("TLS settings: {0}")]
+    Versions(rustls::Error),
+    #[error("TLS settings: {0}")]
+    ServerName(InvalidDnsNameError),
+}
+
+/// Why a file with certificates or a key cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum FileError {
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    #[error("{0}: not a file with certificates")]
+    SpecialOrTooLarge(PathBuf),
+    #[error("{path}: no certificate in this file: {found}")]
+    NoCertificate { path: PathBuf, found: Content },
+    #[error("{path}: no private key in this file: {found}")]
+    NoKey { path: PathBuf, found: Content },
+    /// Counts from 1.
+    #[error("certificate {0} in this file is not valid X.509")]
+    InvalidCertificate(usize),
+    #[error("tls: private key does not match public key\n    {key} is not the key of {certificate}")]
+    OtherKey { key: PathBuf, certificate: PathBuf },
+    #[error("{path}: {cause}")]
+    Unusable { path: PathBuf, cause: IdentityError },
+}
+
+/// What a file has instead of the expected PEM block.
+#[derive(Debug, thiserror::Error)]
+pub enum Content {
+    #[error("it is empty")]
+    Empty,
+    #[error("its key is encrypted: remove the passphrase with openssl pkey")]
+    EncryptedKey,
+    #[error("it has a key of SSH, not one for TLS")]
+    SshKey,
+    #[error("it has a private key")]
+    Key,
+    #[error("it has a certificate")]
+    Certificate,
+    #[error("its PEM blocks are damaged or of another kind")]
+    OtherPem,
+    #[error("it is DER: convert it to PEM with openssl {command} -inform der -in {path}")]
+    Der { command: &'static str, path: PathBuf },
+    #[error(transparent)]
+    Encoding(encoding::Error),
+    #[error("it is not PEM")]
+    Text,
+}
+
+/// The PEM block that a file should have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted {
+    Certificate,
+    Key,
+}
+
+impl FileError {
+    /// Finds out why the content of a file has no such block.
+    pub(super) fn missing(path: &Path, content: &[u8], wanted: Wanted) -> Self {
+        let has = |label: &str| content.windows(label.len()).any(|window| window == label.as_bytes());
+        let command = if wanted == Wanted::Certificate { "x509" } else { "pkey" };
+        let found = match content {
+            [] => Content::Empty,
+            _ if has("-----BEGIN ENCRYPTED PRIVATE KEY-----") || has("Proc-Type: 4,ENCRYPTED") => Content::EncryptedKey,
+            _ if has("-----BEGIN OPENSSH PRIVATE KEY-----") => Content::SshKey,
+            _ if wanted == Wanted::Certificate && has("PRIVATE KEY-----") => Content::Key,
+            _ if wanted == Wanted::Key && has("-----BEGIN CERTIFICATE-----") => Content::Certificate,
+            _ if has("-----BEGIN ") => Content::OtherPem,
+            // The first bytes of a sequence with a long length.
+            [0x30, 0x81..=0x84, ..] => Content::Der { command, path: path.to_owned() },
+            _ => encoding::decode(content.to_vec()).map_or_else(Content::Encoding, |_| Content::Text),
+        };
+        match wanted {
+            Wanted::Certificate => Self::NoCertificate { path: path.to_owned(), found },
+            Wanted::Key => Self::NoKey { path: path.to_owned(), found },
+        }
+    }
+}
