@@ -2,6 +2,7 @@
 
 mod output;
 mod policy;
+mod requests;
 mod role;
 mod selection;
 mod token;

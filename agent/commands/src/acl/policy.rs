@@ -1,11 +1,12 @@
 //! The commands `acl policy`.
 
 use serde_json::{Value, json};
-use shared_api::acl::{Policy, PolicyStub};
+use shared_api::acl::Policy;
 use shared_go::flags::{Flag, Kind};
 
-use super::output::{FORMAT, Format, META, POLICY, policy_list, policy_text};
-use super::selection::{Kind as Of, selected_id};
+use super::output::{FORMAT, Format, META, POLICY, policy_text};
+use super::requests;
+use super::selection::{Kind as Of, given_or, new_name, require_id_or_name, selected_id};
 use crate::{Call, Command, Entry, Group, Output, Target, argument, failure};
 
 pub(super) const GROUP: Group = Group {
@@ -60,7 +61,7 @@ const LIST: Command = Command {
     description: "  Lists all policies without their rules.",
     flags: &[FORMAT, META],
     target: Target::Servers,
-    run: |call| Box::pin(async move { Output::from_result(list(call).await) }),
+    run: |call| Box::pin(async move { Output::from_result(requests::list(call, Of::Policy).await) }),
 };
 
 const READ: Command = Command {
@@ -99,18 +100,8 @@ fn rules(call: &Call) -> Result<String, Output> {
     Ok(String::from_utf8_lossy(&loaded).into_owned())
 }
 
-fn check_selection(call: &Call) -> Result<(), Output> {
-    match (call.flags.text("id"), call.flags.text("name")) {
-        ("", "") => Err(Output::failure("Must specify either the -id or -name parameters")),
-        _ => Ok(()),
-    }
-}
-
 async fn create(call: &Call) -> Result<Output, Output> {
-    let name = call.flags.text("name");
-    if name.is_empty() {
-        return Err(Output::failure(format!("Missing require '-name' flag\n{}", call.help())));
-    }
+    let name = new_name(call)?;
     let format = Format::of(call)?;
     let body = json!({
         "Name": name,
@@ -119,30 +110,17 @@ async fn create(call: &Call) -> Result<Output, Output> {
         "Datacenters": call.flags.list("valid-datacenter"),
     });
     let client = call.client()?;
-    let request = call.scoped_to_datacenter(client.put("/v1/acl/policy")).json_body(&body);
-    let policy = request.json::<Value>().await.map_err(failure("Failed to create new policy"))?;
+    let policy = requests::put(call, &client, "/v1/acl/policy", &body, "Failed to create new policy").await?;
     format.print(call, policy, &POLICY, policy_text)
 }
 
 async fn delete(call: &Call) -> Result<Output, Output> {
-    check_selection(call)?;
-    let client = call.client()?;
-    let id = selected_id(call, &client, Of::Policy).await?;
-    let request = call.scoped_to_datacenter(client.delete(&format!("/v1/acl/policy/{id}")));
-    request.send().await.map_err(failure(&format!("Error deleting policy {id:?}")))?;
-    Ok(Output::success(format!("Policy {id:?} deleted successfully\n")))
-}
-
-async fn list(call: &Call) -> Result<Output, Output> {
-    let format = Format::of(call)?;
-    let client = call.client()?;
-    let request = call.scoped(client.get("/v1/acl/policies"));
-    let policies = request.json::<Value>().await.map_err(failure("Failed to retrieve the policy list"))?;
-    format.print::<Vec<PolicyStub>>(call, policies, &POLICY, policy_list)
+    require_id_or_name(call)?;
+    requests::delete(call, Of::Policy).await
 }
 
 async fn read(call: &Call) -> Result<Output, Output> {
-    check_selection(call)?;
+    require_id_or_name(call)?;
     let format = Format::of(call)?;
     let client = call.client()?;
     let id = selected_id(call, &client, Of::Policy).await?;
@@ -151,7 +129,7 @@ async fn read(call: &Call) -> Result<Output, Output> {
 }
 
 async fn update(call: &Call) -> Result<Output, Output> {
-    check_selection(call)?;
+    require_id_or_name(call)?;
     let format = Format::of(call)?;
     let client = call.client()?;
     let id = selected_id(call, &client, Of::Policy).await?;
@@ -163,10 +141,6 @@ async fn update(call: &Call) -> Result<Output, Output> {
             policy.map_err(failure("Error when retrieving current policy"))?
         }
     };
-    let text = |flag: &str, present: String| match call.flags.text(flag) {
-        "" => present,
-        given => given.to_owned(),
-    };
     let datacenters = match call.flags.list("valid-datacenter") {
         [] => present.datacenters,
         given => given.to_vec(),
@@ -174,12 +148,11 @@ async fn update(call: &Call) -> Result<Output, Output> {
     let rules = if call.flags.is_given("rules") { rules(call)? } else { present.rules };
     let body = json!({
         "ID": id,
-        "Name": text("name", present.name),
-        "Description": text("description", present.description),
+        "Name": given_or(call, "name", present.name),
+        "Description": given_or(call, "description", present.description),
         "Rules": rules,
         "Datacenters": datacenters,
     });
-    let request = call.scoped_to_datacenter(client.put(&path)).json_body(&body);
-    let policy = request.json::<Value>().await.map_err(failure(&format!("Error updating policy {id:?}")))?;
+    let policy = requests::put(call, &client, &path, &body, &format!("Error updating policy {id:?}")).await?;
     format.print(call, policy, &POLICY, policy_text)
 }

@@ -4,11 +4,9 @@ use serde_json::Value;
 use shared_api::acl::Role;
 use shared_go::flags::{Flag, Kind};
 
-use super::output::{FORMAT, Format, META, ROLE, role_list, role_text};
-use super::selection::{
-    Grants, Kind as Of, complete_id, has_any, merge_links, merge_nodes, merge_services, selected_id,
-};
-use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, SERVICE_IDENTITY};
+use super::output::{FORMAT, Format, META, ROLE, role_text};
+use super::selection::{Grants, Kind as Of, given_or, has_any, new_name, require_id_or_name, selected_id};
+use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, SERVICE_IDENTITY, requests};
 use crate::{Call, Command, Entry, Group, Output, Target, failure};
 
 pub(super) const GROUP: Group = Group {
@@ -57,7 +55,7 @@ const LIST: Command = Command {
     description: "  Lists all roles.",
     flags: &[FORMAT, META],
     target: Target::Servers,
-    run: |call| Box::pin(async move { Output::from_result(list(call).await) }),
+    run: |call| Box::pin(async move { Output::from_result(requests::list(call, Of::Role).await) }),
 };
 
 const READ: Command = Command {
@@ -92,10 +90,7 @@ const UPDATE: Command = Command {
 };
 
 async fn create(call: &Call) -> Result<Output, Output> {
-    let name = call.flags.text("name");
-    if name.is_empty() {
-        return Err(Output::failure(format!("Missing require '-name' flag\n{}", call.help())));
-    }
+    let name = new_name(call)?;
     if !has_any(call, &["policy-name", "policy-id", "service-identity", "node-identity"]) {
         return Err(Output::failure(
             "Cannot create a role without specifying -policy-name, -policy-id, -service-identity, or -node-identity at \
@@ -107,8 +102,7 @@ async fn create(call: &Call) -> Result<Output, Output> {
     let mut body = Grants::of(call, &client).await?.fields();
     body["Name"] = name.into();
     body["Description"] = call.flags.text("description").into();
-    let request = call.scoped_to_datacenter(client.put("/v1/acl/role")).json_body(&body);
-    let role = request.json::<Value>().await.map_err(failure("Failed to create new role"))?;
+    let role = requests::put(call, &client, "/v1/acl/role", &body, "Failed to create new role").await?;
     format.print(call, role, &ROLE, role_text)
 }
 
@@ -116,32 +110,18 @@ async fn delete(call: &Call) -> Result<Output, Output> {
     if call.flags.text("id").is_empty() && call.flags.text("name").is_empty() {
         return Err(Output::failure("Must specify the -id or -name parameters"));
     }
-    let client = call.client()?;
-    let id = selected_id(call, &client, Of::Role).await?;
-    let request = call.scoped_to_datacenter(client.delete(&format!("/v1/acl/role/{id}")));
-    request.send().await.map_err(failure(&format!("Error deleting role {id:?}")))?;
-    Ok(Output::success(format!("Role {id:?} deleted successfully\n")))
-}
-
-async fn list(call: &Call) -> Result<Output, Output> {
-    let format = Format::of(call)?;
-    let client = call.client()?;
-    let request = call.scoped(client.get("/v1/acl/roles"));
-    let roles = request.json::<Value>().await.map_err(failure("Failed to retrieve the role list"))?;
-    format.print::<Vec<Role>>(call, roles, &ROLE, role_list)
+    requests::delete(call, Of::Role).await
 }
 
 async fn read(call: &Call) -> Result<Output, Output> {
-    let (start, name) = (call.flags.text("id"), call.flags.text("name"));
-    if start.is_empty() && name.is_empty() {
-        return Err(Output::failure("Must specify either the -id or -name parameters"));
-    }
+    require_id_or_name(call)?;
+    let name = call.flags.text("name");
     let format = Format::of(call)?;
     let client = call.client()?;
-    let (path, what) = match start {
+    let (path, what) = match call.flags.text("id") {
         "" => (format!("/v1/acl/role/name/{name}"), format!("name {name:?}")),
-        start => {
-            let id = role_id(call, &client, start).await?;
+        _ => {
+            let id = selected_id(call, &client, Of::Role).await?;
             (format!("/v1/acl/role/{id}"), format!("ID {id:?}"))
         }
     };
@@ -158,9 +138,9 @@ async fn update(call: &Call) -> Result<Output, Output> {
     }
     let format = Format::of(call)?;
     let client = call.client()?;
-    let id = role_id(call, &client, call.flags.text("id")).await?;
+    let id = selected_id(call, &client, Of::Role).await?;
     let path = format!("/v1/acl/role/{id}");
-    let mut role = match call.flags.is_on("no-merge") {
+    let role = match call.flags.is_on("no-merge") {
         true => Role::default(),
         false => {
             let role = call.scoped(client.get(&path)).json_if_found().await;
@@ -168,24 +148,12 @@ async fn update(call: &Call) -> Result<Output, Output> {
             role.ok_or_else(|| Output::failure(format!("Role not found with ID {id:?}")))?
         }
     };
-    let given = Grants::of(call, &client).await?;
-    merge_links(&mut role.policies, given.policies);
-    merge_services(&mut role.service_identities, given.service_identities);
-    merge_nodes(&mut role.node_identities, given.node_identities);
     let Role { name, description, policies, service_identities, node_identities, .. } = role;
-    let text = |flag: &str, present: String| match call.flags.text(flag) {
-        "" => present,
-        given => given.to_owned(),
-    };
-    let mut body = Grants { policies, service_identities, node_identities }.fields();
-    body["Name"] = text("name", name).into();
-    body["Description"] = text("description", description).into();
-    let request = call.scoped_to_datacenter(client.put(&path)).json_body(&body);
-    let role = request.json::<Value>().await.map_err(failure(&format!("Error updating role {id:?}")))?;
+    let mut grants = Grants { policies, service_identities, node_identities };
+    grants.merge(Grants::of(call, &client).await?);
+    let mut body = grants.fields();
+    body["Name"] = given_or(call, "name", name).into();
+    body["Description"] = given_or(call, "description", description).into();
+    let role = requests::put(call, &client, &path, &body, &format!("Error updating role {id:?}")).await?;
     format.print(call, role, &ROLE, role_text)
-}
-
-async fn role_id(call: &Call, client: &shared_client::Client, start: &str) -> Result<String, Output> {
-    let id = complete_id(call, client, Of::Role, start).await;
-    id.map_err(|error| Output::failure(format!("Error determining role ID: {error}")))
 }

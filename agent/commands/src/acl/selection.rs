@@ -30,7 +30,16 @@ impl Kind {
         }
     }
 
-    fn list(self) -> (&'static str, &'static str) {
+    pub(super) fn title(self) -> &'static str {
+        match self {
+            Self::Token => "Token",
+            Self::Policy => "Policy",
+            Self::Role => "Role",
+        }
+    }
+
+    /// The path of the list, and the field with the ID.
+    pub(super) fn list(self) -> (&'static str, &'static str) {
         match self {
             Self::Token => ("/v1/acl/tokens", "AccessorID"),
             Self::Policy => ("/v1/acl/policies", "ID"),
@@ -53,12 +62,7 @@ pub(super) enum SelectionError {
 }
 
 /// Returns the whole ID for its beginning.
-pub(super) async fn complete_id(
-    call: &Call,
-    client: &Client,
-    kind: Kind,
-    start: &str,
-) -> Result<String, SelectionError> {
+async fn complete_id(call: &Call, client: &Client, kind: Kind, start: &str) -> Result<String, SelectionError> {
     if kind == Kind::Token && start == "anonymous" {
         return Ok(ANONYMOUS_TOKEN.to_owned());
     }
@@ -75,12 +79,6 @@ pub(super) async fn complete_id(
     }
 }
 
-/// The accessor ID of the token that `-id` selects.
-pub(super) async fn token_id(call: &Call, client: &Client) -> Result<String, Output> {
-    let id = complete_id(call, client, Kind::Token, call.flags.text("id")).await;
-    id.map_err(|error| Output::failure(format!("Error determining token ID: {error}")))
-}
-
 async fn id_of_name(call: &Call, client: &Client, kind: Kind, name: &str) -> Result<String, SelectionError> {
     let (path, field) = kind.list();
     let found: Vec<Value> = call.scoped(client.get(path)).json().await?;
@@ -90,11 +88,35 @@ async fn id_of_name(call: &Call, client: &Client, kind: Kind, name: &str) -> Res
 
 /// The object that `-id` or `-name` selects. Consul: `-id` counts first.
 pub(super) async fn selected_id(call: &Call, client: &Client, kind: Kind) -> Result<String, Output> {
-    let found = match (call.flags.text("id"), call.flags.text("name")) {
-        ("", name) => id_of_name(call, client, kind, name).await,
-        (start, _) => complete_id(call, client, kind, start).await,
+    let found = match call.flags.text("id") {
+        "" => id_of_name(call, client, kind, call.flags.text("name")).await,
+        start => complete_id(call, client, kind, start).await,
     };
     found.map_err(|error| Output::failure(format!("Error determining {} ID: {error}", kind.name())))
+}
+
+/// Refuses a call that selects no policy or role.
+pub(super) fn require_id_or_name(call: &Call) -> Result<(), Output> {
+    match (call.flags.text("id"), call.flags.text("name")) {
+        ("", "") => Err(Output::failure("Must specify either the -id or -name parameters")),
+        _ => Ok(()),
+    }
+}
+
+/// The value of `-name` for a new policy or role.
+pub(super) fn new_name(call: &Call) -> Result<&str, Output> {
+    match call.flags.text("name") {
+        "" => Err(Output::failure(format!("Missing require '-name' flag\n{}", call.help()))),
+        name => Ok(name),
+    }
+}
+
+/// The value of a flag in an update. Without one, the present value stays.
+pub(super) fn given_or(call: &Call, flag: &str, present: String) -> String {
+    match call.flags.text(flag) {
+        "" => present,
+        given => given.to_owned(),
+    }
 }
 
 /// The policies or roles of `-policy-id`, `-policy-name` and so on.
@@ -157,6 +179,20 @@ impl Grants {
         })
     }
 
+    /// Adds what is not there yet. An identity of a service that is there already is replaced.
+    pub(super) fn merge(&mut self, added: Self) {
+        merge_links(&mut self.policies, added.policies);
+        for identity in added.service_identities {
+            self.service_identities.retain(|other| other.service != identity.service);
+            self.service_identities.push(identity);
+        }
+        for identity in added.node_identities {
+            if !self.node_identities.contains(&identity) {
+                self.node_identities.push(identity);
+            }
+        }
+    }
+
     /// The fields of a request.
     pub(super) fn fields(&self) -> Value {
         json!({
@@ -173,22 +209,6 @@ pub(super) fn merge_links(present: &mut Vec<Link>, added: Vec<Link>) {
         let is_same = |other: &Link| if link.id.is_empty() { other.name == link.name } else { other.id == link.id };
         if !present.iter().any(is_same) {
             present.push(link);
-        }
-    }
-}
-
-/// Adds identities. One of a service that is there already is replaced.
-pub(super) fn merge_services(present: &mut Vec<ServiceIdentity>, added: Vec<ServiceIdentity>) {
-    for identity in added {
-        present.retain(|other| other.service != identity.service);
-        present.push(identity);
-    }
-}
-
-pub(super) fn merge_nodes(present: &mut Vec<NodeIdentity>, added: Vec<NodeIdentity>) {
-    for identity in added {
-        if !present.contains(&identity) {
-            present.push(identity);
         }
     }
 }

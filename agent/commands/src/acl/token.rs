@@ -1,13 +1,12 @@
 //! The commands `acl token`, without `update`.
 
 use serde_json::{Value, json};
-use shared_api::acl::Token;
 use shared_go::flags::{Flag, Kind};
 
-use super::output::{self, FORMAT, Format, META, TOKEN, token_list, token_text};
-use super::selection::{Grants, Kind as Of, TOKEN_ID, has_any, links, token_id};
+use super::output::{FORMAT, Format, META, TOKEN, token_text};
+use super::selection::{Grants, Kind as Of, TOKEN_ID, has_any, links, selected_id};
 use super::token_update::UPDATE;
-use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY};
+use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, requests};
 use crate::{Call, Command, Entry, Group, Output, Target, failure};
 
 pub(super) const GROUP: Group = Group {
@@ -82,7 +81,7 @@ const LIST: Command = Command {
     description: "  Lists all tokens without their secrets.",
     flags: &[FORMAT, META],
     target: Target::Servers,
-    run: |call| Box::pin(async move { Output::from_result(list(call).await) }),
+    run: |call| Box::pin(async move { Output::from_result(requests::list(call, Of::Token).await) }),
 };
 
 const READ: Command = Command {
@@ -118,8 +117,7 @@ async fn create(call: &Call) -> Result<Output, Output> {
     if let Some(ttl) = call.flags.given_text("expires-ttl") {
         body["ExpirationTTL"] = ttl.into();
     }
-    let request = call.scoped_to_datacenter(client.put("/v1/acl/token")).json_body(&body);
-    let token = request.json::<Value>().await.map_err(failure("Failed to create new token"))?;
+    let token = requests::put(call, &client, "/v1/acl/token", &body, "Failed to create new token").await?;
     format.print(call, token, &TOKEN, token_text)
 }
 
@@ -129,10 +127,10 @@ async fn clone(call: &Call) -> Result<Output, Output> {
     }
     let format = Format::of(call)?;
     let client = call.client()?;
-    let id = token_id(call, &client).await?;
+    let id = selected_id(call, &client, Of::Token).await?;
     let body = json!({ "Description": call.flags.text("description") });
-    let request = call.scoped_to_datacenter(client.put(&format!("/v1/acl/token/{id}/clone"))).json_body(&body);
-    let token = request.json::<Value>().await.map_err(failure("Error cloning token"))?;
+    let token =
+        requests::put(call, &client, &format!("/v1/acl/token/{id}/clone"), &body, "Error cloning token").await?;
     format.print(call, token, &TOKEN, token_text)
 }
 
@@ -140,19 +138,7 @@ async fn delete(call: &Call) -> Result<Output, Output> {
     if call.flags.text("id").is_empty() {
         return Err(Output::failure("Must specify the -id parameter"));
     }
-    let client = call.client()?;
-    let id = token_id(call, &client).await?;
-    let request = call.scoped_to_datacenter(client.delete(&format!("/v1/acl/token/{id}")));
-    request.send().await.map_err(failure(&format!("Error deleting token {id:?}")))?;
-    Ok(Output::success(format!("Token {id:?} deleted successfully\n")))
-}
-
-async fn list(call: &Call) -> Result<Output, Output> {
-    let format = Format::of(call)?;
-    let client = call.client()?;
-    let request = call.scoped(client.get("/v1/acl/tokens"));
-    let tokens = request.json::<Value>().await.map_err(failure("Failed to retrieve the token list"))?;
-    format.print::<Vec<Token>>(call, tokens, &output::LISTED_TOKEN, token_list)
+    requests::delete(call, Of::Token).await
 }
 
 async fn read(call: &Call) -> Result<Output, Output> {
@@ -165,7 +151,7 @@ async fn read(call: &Call) -> Result<Output, Output> {
     let (path, context) = match is_self {
         true => ("/v1/acl/token/self".to_owned(), "Error reading token".to_owned()),
         false => {
-            let id = token_id(call, &client).await?;
+            let id = selected_id(call, &client, Of::Token).await?;
             (format!("/v1/acl/token/{id}"), format!("Error reading token {id:?}"))
         }
     };

@@ -1,12 +1,12 @@
 //! The command `acl token update`.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use shared_api::acl::Token;
 use shared_go::flags::{Flag, Kind};
 
 use super::output::{FORMAT, Format, META, TOKEN, token_text};
-use super::selection::{Grants, Kind as Of, TOKEN_ID, links, merge_links, merge_nodes, merge_services, token_id};
-use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY};
+use super::selection::{Grants, Kind as Of, TOKEN_ID, given_or, links, merge_links, selected_id};
+use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, requests};
 use crate::{Call, Command, Output, Target, failure};
 
 pub(super) const UPDATE: Command = Command {
@@ -41,32 +41,24 @@ async fn update(call: &Call) -> Result<Output, Output> {
     }
     let format = Format::of(call)?;
     let client = call.client()?;
-    let id = token_id(call, &client).await?;
+    let id = selected_id(call, &client, Of::Token).await?;
     let path = format!("/v1/acl/token/{id}");
     let token = call.scoped(client.get(&path)).json::<Token>().await;
     let Token { description, policies, roles, service_identities, node_identities, local, .. } =
         token.map_err(failure("Error when retrieving current token"))?;
     let kept = |flag: &str| call.flags.is_on(flag);
-    let given = Grants::of(call, &client).await?;
     let mut grants = Grants {
         policies: if kept("merge-policies") { policies } else { Vec::new() },
         service_identities: if kept("merge-service-identities") { service_identities } else { Vec::new() },
         node_identities: if kept("merge-node-identities") { node_identities } else { Vec::new() },
     };
-    merge_links(&mut grants.policies, given.policies);
-    merge_services(&mut grants.service_identities, given.service_identities);
-    merge_nodes(&mut grants.node_identities, given.node_identities);
+    grants.merge(Grants::of(call, &client).await?);
     let mut roles = if kept("merge-roles") { roles } else { Vec::new() };
     merge_links(&mut roles, links(call, &client, Of::Role).await?);
-    let description = match call.flags.text("description") {
-        "" => description,
-        text => text.to_owned(),
-    };
     let mut body = grants.fields();
     body["Roles"] = json!(roles);
-    body["Description"] = description.into();
+    body["Description"] = given_or(call, "description", description).into();
     body["Local"] = local.into();
-    let request = call.scoped_to_datacenter(client.put(&path)).json_body(&body);
-    let token = request.json::<Value>().await.map_err(failure(&format!("Failed to update token {id}")))?;
+    let token = requests::put(call, &client, &path, &body, &format!("Failed to update token {id}")).await?;
     format.print(call, token, &TOKEN, token_text)
 }
