@@ -42,7 +42,7 @@ const CREATE: Command = Command {
             $ {program} acl token create -description \"web servers\" \\\n          \
             -policy-name readers -service-identity web",
     flags: &[
-        Flag::new("accessor", Kind::String, "Accessor TOKEN_ID, a UUID. The default is a random one."),
+        Flag::new("accessor", Kind::String, "Accessor ID, a UUID. The default is a random one."),
         Flag::new("description", Kind::String, "Description of the token."),
         Flag::new(
             "expires-ttl",
@@ -57,7 +57,7 @@ const CREATE: Command = Command {
         POLICY_NAME,
         ROLE_ID,
         ROLE_NAME,
-        Flag::new("secret", Kind::String, "Secret TOKEN_ID, a UUID. The default is a random one."),
+        Flag::new("secret", Kind::String, "Secret ID, a UUID. The default is a random one."),
         SERVICE_IDENTITY,
     ],
     target: Target::Servers,
