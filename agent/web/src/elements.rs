@@ -103,8 +103,22 @@ pub(super) const fn column(title: &'static str, sort: &'static str, class: &'sta
     Column { title, sort, class }
 }
 
-/// The head of a table, whose titles sort it. `default` is the order without `?sort=`.
-pub(super) fn table_head(columns: &[Column], address: &ListAddress, default: &str) -> Markup {
+/// A table whose titles sort it. `default` is the order without `?sort=`.
+pub(super) fn table(
+    columns: &[Column],
+    address: &ListAddress,
+    default: &str,
+    rows: impl Iterator<Item = Markup>,
+) -> Markup {
+    html! {
+        div .scroll { table {
+            (table_head(columns, address, default))
+            tbody { @for row in rows { (row) } }
+        } }
+    }
+}
+
+fn table_head(columns: &[Column], address: &ListAddress, default: &str) -> Markup {
     let current = if address.sort.is_empty() { default } else { &address.sort };
     html! {
         thead { tr {

@@ -116,10 +116,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, kind: Option<&str>, rows: &[Li
         }
         (elements::search(address, "", "node=web-1"))
         (elements::partial(scene, SHOWN))
-        div .scroll { table {
-            (elements::table_head(COLUMNS, address, ""))
-            tbody { @for row in shown { (event_row(scene, row)) } }
-        } }
+        (elements::table(COLUMNS, address, "", shown.iter().map(|row| event_row(scene, row))))
         @let is_filtered = kind.is_some() || !address.filter.is_empty();
         @if rows.is_empty() { (elements::empty(scene, SHOWN, u32::from(is_filtered), t!("no events"))) }
         nav .tools aria-label=(t!("Pages of the list")) {

@@ -88,10 +88,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, since: &HashM
             div .actions { a href=(scene.links.page(&["join"])) aria-keyshortcuts="J" { (t!("Join")) } }
         }
         (elements::filter(scene, &[Resource::Node], address, page, "status!=alive or type=server"))
-        div .scroll { table {
-            (elements::table_head(COLUMNS, address, "status"))
-            tbody { @for row in rows { (node_row(scene, row, since.get(&row.name))) } }
-        } }
+        (elements::table(COLUMNS, address, "status", rows.iter().map(|row| node_row(scene, row, since.get(&row.name)))))
         @if rows.is_empty() { (elements::empty(scene, &[Resource::Node], page.total, t!("no nodes"))) }
         (elements::pager(address, page.matched))
     }

@@ -58,10 +58,7 @@ fn draw(scene: &Scene<'_>, name: &str, address: &ListAddress, page: &ListPage) -
     html! {
         div .title { h1 { (text(name)) } (health(page.counts)) }
         (elements::filter(scene, SHOWN, address, page, "status=critical meta.rack=3"))
-        div .scroll { table {
-            (elements::table_head(COLUMNS, address, "status"))
-            tbody { @for row in rows { (instance(scene, row, &page.histories)) } }
-        } }
+        (elements::table(COLUMNS, address, "status", rows.iter().map(|row| instance(scene, row, &page.histories))))
         @if rows.is_empty() { p .empty { (t!("no instance matches")) } }
         (elements::pager(address, page.matched))
     }

@@ -34,10 +34,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
     html! {
         div .title { h1 { (t!("Services")) } (health(page.counts)) }
         (elements::filter(scene, SHOWN, address, page, "status=critical meta.rack=3"))
-        div .scroll { table {
-            (elements::table_head(COLUMNS, address, "status"))
-            tbody { @for row in rows { (service_row(scene, row)) } }
-        } }
+        (elements::table(COLUMNS, address, "status", rows.iter().map(|row| service_row(scene, row))))
         @if rows.is_empty() { (elements::empty(scene, SHOWN, page.total, t!("no services"))) }
         (elements::pager(address, page.matched))
     }

@@ -56,10 +56,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
     html! {
         div .title { h1 { (t!("Sessions")) } (lists(scene, "sessions")) }
         (elements::filter(scene, SHOWN, address, page, "node=web-1 locks!=0"))
-        div .scroll { table {
-            (elements::table_head(SESSIONS, address, "session"))
-            tbody { @for row in rows { (session_row(scene, row)) } }
-        } }
+        (elements::table(SESSIONS, address, "session", rows.iter().map(|row| session_row(scene, row))))
         @if rows.is_empty() { (elements::empty(scene, SHOWN, page.total, t!("no sessions"))) }
         (elements::pager(address, page.matched))
     }
@@ -115,10 +112,7 @@ pub(super) fn locks_table(
     log: &LockLog,
 ) -> Markup {
     html! {
-        div .scroll { table {
-            (elements::table_head(LOCKS, address, "key"))
-            tbody { @for row in rows { (lock_row(scene, row, log)) } }
-        } }
+        (elements::table(LOCKS, address, "key", rows.iter().map(|row| lock_row(scene, row, log))))
         @if rows.is_empty() { (elements::empty(scene, SHOWN, total, t!("no locks"))) }
     }
 }

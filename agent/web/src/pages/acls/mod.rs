@@ -284,10 +284,7 @@ fn draw_list(scene: &Scene<'_>, kind: Kind, address: &ListAddress, page: &ListPa
             div .actions { a href=(scene.links.page(&["acls", kind.path(), "create"])) aria-keyshortcuts="n" { (t!("Create")) } }
         }
         (elements::filter(scene, &[], address, page, if kind == Kind::Token { "policy=web" } else { "" }))
-        div .scroll { table {
-            (elements::table_head(kind.columns(), address, "name"))
-            tbody { @for row in rows { (draw_row(scene, kind, row)) } }
-        } }
+        (elements::table(kind.columns(), address, "name", rows.iter().map(|row| draw_row(scene, kind, row))))
         @if rows.is_empty() { p .empty { (t!("none")) } }
         (elements::pager(address, page.matched))
     }
