@@ -12,22 +12,22 @@ use uuid::Uuid;
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, string};
-use super::instance_role;
+use super::instance_role::{Credentials, RoleService};
 
 /// At most 100.
 const PAGE: u64 = 100;
 const UNESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-struct Credentials {
-    id: String,
-    secret: String,
-    token: Option<String>,
-}
+const ROLES: RoleService = RoleService {
+    name: "ram",
+    fields: ["/AccessKeyId", "/AccessKeySecret", "/SecurityToken"],
+    advice: "give this instance a RAM role, or set access_key_id and access_key_secret",
+};
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (endpoint, region) = (context.url("endpoint", "https")?, context.need("region")?);
     let (key, value) = (context.need("tag_key")?, context.need("tag_value")?);
-    let credentials = credentials(context).await?;
+    let credentials = ROLES.find(context).await?;
     let request = |page: &u64| {
         let now = Timestamp::from_microsecond(clock::wall().micros()).unwrap_or(Timestamp::UNIX_EPOCH);
         let (size, page) = (PAGE.to_string(), page.to_string());
@@ -58,23 +58,14 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         .await
 }
 
-async fn credentials(context: &Context<'_>) -> Result<Credentials, Error> {
-    if let Some(id) = context.get("access_key_id") {
-        let (secret, token) = (context.need("access_key_secret")?, context.get("security_token"));
-        return Ok(Credentials { id: id.to_owned(), secret: secret.to_owned(), token: token.map(str::to_owned) });
-    }
-    let list = format!("{}/latest/meta-data/ram/security-credentials/", context.url("metadata_endpoint", "http")?);
-    let advice = "give this instance a RAM role, or set access_key_id and access_key_secret";
-    let role = instance_role::credentials(context, &list, &[], advice).await?;
-    let found = string(&role, "/AccessKeyId").zip(string(&role, "/AccessKeySecret"));
-    let (id, secret) = found.ok_or(Error::NoCredentials { holder: "the role of this instance", advice })?;
-    Ok(Credentials { id, secret, token: string(&role, "/SecurityToken") })
-}
-
 /// The query string with a signature of version 1.
 fn signed(credentials: &Credentials, pairs: &[(&str, &str)]) -> String {
     let mut pairs = pairs.to_vec();
-    pairs.extend([("AccessKeyId", &*credentials.id), ("SignatureMethod", "HMAC-SHA1"), ("SignatureVersion", "1.0")]);
+    pairs.extend([
+        ("AccessKeyId", &*credentials.key_id),
+        ("SignatureMethod", "HMAC-SHA1"),
+        ("SignatureVersion", "1.0"),
+    ]);
     pairs.extend(credentials.token.as_deref().map(|token| ("SecurityToken", token)));
     pairs.sort_unstable();
     let escape = |text: &str| utf8_percent_encode(text, UNESCAPED).to_string();
@@ -101,7 +92,7 @@ mod tests {
     /// The example in the reference of the API.
     #[test]
     fn signature_is_that_of_the_published_example() {
-        let credentials = Credentials { id: "testid".to_owned(), secret: "testsecret".to_owned(), token: None };
+        let credentials = Credentials { key_id: "testid".to_owned(), secret: "testsecret".to_owned(), token: None };
         let pairs = [
             ("Timestamp", "2016-02-23T12:46:24Z"),
             ("Format", "XML"),

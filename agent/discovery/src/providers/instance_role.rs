@@ -5,7 +5,45 @@ use serde_json::Value;
 
 use super::context::Context;
 use super::error::Error;
-use super::http::Request;
+use super::http::{Request, string};
+
+/// An access key. A temporary one has a token.
+pub(super) struct Credentials {
+    pub key_id: String,
+    pub secret: String,
+    pub token: Option<String>,
+}
+
+/// The words in which Alibaba Cloud and Tencent Cloud differ.
+pub(super) struct RoleService {
+    /// Its name in the path of the metadata service.
+    pub name: &'static str,
+    /// JSON pointers to the key's ID, its secret and the token.
+    pub fields: [&'static str; 3],
+    pub advice: &'static str,
+}
+
+impl RoleService {
+    /// The key in the arguments, or else that of the role.
+    pub(super) async fn find(&self, context: &Context<'_>) -> Result<Credentials, Error> {
+        if let Some(key_id) = context.get("access_key_id") {
+            let (secret, token) = (context.need("access_key_secret")?, context.get("security_token"));
+            return Ok(Credentials {
+                key_id: key_id.to_owned(),
+                secret: secret.to_owned(),
+                token: token.map(str::to_owned),
+            });
+        }
+        let Self { name, fields, advice } = *self;
+        let list =
+            format!("{}/latest/meta-data/{name}/security-credentials/", context.url("metadata_endpoint", "http")?);
+        let role = credentials(context, &list, &[], advice).await?;
+        match fields.map(|field| string(&role, field)) {
+            [Some(key_id), Some(secret), token] => Ok(Credentials { key_id, secret, token }),
+            _ => Err(Error::NoCredentials { holder: "the role of this instance", advice }),
+        }
+    }
+}
 
 /// `advice` says what to do when there is no role.
 pub(super) async fn credentials(

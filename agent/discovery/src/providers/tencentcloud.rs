@@ -8,16 +8,17 @@ use shared_time::WallTime;
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, items, string};
-use super::{instance_role, signature};
+use super::instance_role::{Credentials, RoleService};
+use super::signature;
 
 /// At most 100.
 const PAGE: u64 = 100;
 
-struct Credentials {
-    id: String,
-    key: String,
-    token: Option<String>,
-}
+const ROLES: RoleService = RoleService {
+    name: "cam",
+    fields: ["/TmpSecretId", "/TmpSecretKey", "/Token"],
+    advice: "give this instance a CAM role, or set access_key_id and access_key_secret",
+};
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let (endpoint, region) = (context.url("endpoint", "https")?, context.need("region")?);
@@ -28,7 +29,7 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     ]);
     let addresses =
         if context.text("address_type") == "public_v4" { "/PublicIpAddresses/0" } else { "/PrivateIpAddresses/0" };
-    let credentials = credentials(context).await?;
+    let credentials = ROLES.find(context).await?;
     let request = |offset: &u64| {
         let body = json!({ "Filters": filters, "Offset": offset, "Limit": PAGE }).to_string();
         let request =
@@ -64,19 +65,6 @@ fn refusal(code: &str, message: &str) -> Error {
     Error::TencentRefused { code: code.to_owned(), advice, message: message.to_owned() }
 }
 
-async fn credentials(context: &Context<'_>) -> Result<Credentials, Error> {
-    if let Some(id) = context.get("access_key_id") {
-        let (key, token) = (context.need("access_key_secret")?, context.get("security_token"));
-        return Ok(Credentials { id: id.to_owned(), key: key.to_owned(), token: token.map(str::to_owned) });
-    }
-    let list = format!("{}/latest/meta-data/cam/security-credentials/", context.url("metadata_endpoint", "http")?);
-    let advice = "give this instance a CAM role, or set access_key_id and access_key_secret";
-    let role = instance_role::credentials(context, &list, &[], advice).await?;
-    let found = string(&role, "/TmpSecretId").zip(string(&role, "/TmpSecretKey"));
-    let (id, key) = found.ok_or(Error::NoCredentials { holder: "the role of this instance", advice })?;
-    Ok(Credentials { id, key, token: string(&role, "/Token") })
-}
-
 /// Signs the host and the headers that are set, with a signature of version 3.
 fn sign(credentials: &Credentials, request: Request, at: WallTime) -> Request {
     let at = Timestamp::from_microsecond(at.micros()).unwrap_or(Timestamp::UNIX_EPOCH);
@@ -85,8 +73,8 @@ fn sign(credentials: &Credentials, request: Request, at: WallTime) -> Request {
     let scope = format!("{date}/cvm/tc3_request");
     let text = format!("TC3-HMAC-SHA256\n{time}\n{scope}\n{}", signature::sha256(&canonical));
     let parts = [&*date, "cvm", "tc3_request", &*text];
-    let signature = signature::hex(&signature::chain(&format!("TC3{}", credentials.key), &parts));
-    let credential = format!("Credential={}/{scope}", credentials.id);
+    let signature = signature::hex(&signature::chain(&format!("TC3{}", credentials.secret), &parts));
+    let credential = format!("Credential={}/{scope}", credentials.key_id);
     let request = request.header("x-tc-timestamp", time).header(
         "authorization",
         format!("TC3-HMAC-SHA256 {credential}, SignedHeaders={headers}, Signature={signature}"),
@@ -102,7 +90,7 @@ mod tests {
     #[test]
     fn signature_is_that_of_the_published_example() {
         let key = "Gu5t9xGARNpq86cd98joQYCN3*******".to_owned();
-        let credentials = Credentials { id: "id".to_owned(), key, token: None };
+        let credentials = Credentials { key_id: "id".to_owned(), secret: key, token: None };
         let body = r#"{"Limit": 1, "Filters": [{"Values": ["\u672a\u547d\u540d"], "Name": "instance-name"}]}"#;
         let url = "https://cvm.tencentcloudapi.com/".to_owned();
         let request = Request::post("DescribeInstances", url, "application/json; charset=utf-8", body.to_owned());

@@ -10,17 +10,12 @@ use serde_json::Value;
 use crate::providers::context::Context;
 use crate::providers::error::Error;
 use crate::providers::http::{Request, string};
+use crate::providers::instance_role::Credentials;
 use crate::providers::{file, instance_role};
 
 const ADVICE: &str = "attach a role with ec2:DescribeInstances, or set access_key_id and secret_access_key";
 /// Serves the credentials of ECS tasks.
 const CONTAINER_URL: &str = "http://169.254.170.2";
-
-pub(super) struct Credentials {
-    pub key_id: String,
-    pub secret: String,
-    pub token: Option<String>,
-}
 
 pub(super) async fn find(context: &Context<'_>, region: &str) -> Result<Credentials, Error> {
     if let Some(found) = set(context)? {

@@ -8,10 +8,10 @@ use jiff::Timestamp;
 use roxmltree::{Document, Node};
 use shared_time::WallTime;
 
-use self::credentials::Credentials;
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, string};
+use super::instance_role::Credentials;
 use super::signature;
 
 /// At most 1,000.
