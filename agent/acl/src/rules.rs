@@ -168,7 +168,7 @@ fn without_last_name(text: &str) -> &str {
     before.map_or(text, |before| before.trim_end_matches(|c: char| c.is_alphanumeric() || c == '_'))
 }
 
-fn one_or_many(value: &Value) -> &[Value] {
+pub(super) fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 

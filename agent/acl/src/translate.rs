@@ -2,13 +2,14 @@
 
 use serde_json::{Map, Value};
 
+use super::rules::{one_or_many, parse_json};
 use super::{Resource, SyntaxError};
 
 /// Returns the rules in the present syntax. Comments are dropped.
 pub fn translate(text: &str) -> Result<String, SyntaxError> {
     let text = text.trim_start_matches('\u{feff}');
     let rules: Map<String, Value> = match text.trim_start().starts_with('{') {
-        true => super::rules::parse_json(text)?,
+        true => parse_json(text)?,
         false => agent_hcl::parse(text)?,
     };
     let mut blocks = Vec::new();
@@ -29,10 +30,6 @@ pub fn translate(text: &str) -> Result<String, SyntaxError> {
         }
     }
     Ok(blocks.join("\n\n"))
-}
-
-fn one_or_many(value: &Value) -> &[Value] {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 fn quoted(text: &str) -> String {

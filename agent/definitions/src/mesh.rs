@@ -3,7 +3,8 @@
 
 use agent_store::command::ServiceFields;
 use serde_json::{Value, json};
-use shared_api::normal_form::{self, default_proxy, is_empty};
+use shared_api::normal_form::{self, default_proxy};
+use shared_go::json::is_empty;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INT, Struct, TEXT, aliased, field};
 
 pub(super) static PROXY: Struct = Struct {

@@ -215,11 +215,6 @@ impl Gossip {
         })
     }
 
-    /// The bound address.
-    pub fn local_address(&self) -> SocketAddr {
-        self.local
-    }
-
     /// The encryption keys in use.
     pub fn keyring(&self) -> &Keyring {
         &self.keyring

@@ -43,7 +43,7 @@ async fn pool_on_the_default_bind_address_supports_ipv6() {
         let options = Options { bind, advertise: ip, ..options(name) };
         pool.push((Gossip::open(options, &tasks, sender).await.expect("free ports"), notices));
     }
-    let port = pool[0].0.local_address().port();
+    let port = pool[0].0.local.port();
     assert_eq!(
         pool[1].0.join(vec![SocketAddr::new(ip, port).to_string()]).await,
         JoinOutcome { contacted: 1, ..JoinOutcome::default() }
@@ -99,7 +99,7 @@ async fn two_agents_join_and_one_leaves() {
     let (tasks, second_tasks) = (Tasks::new(), Tasks::new());
     let (first, _first_notices) = open("one", &tasks).await;
     let (second, _second_notices) = open("two", &second_tasks).await;
-    let joined = second.join(vec![first.local_address().to_string()]).await;
+    let joined = second.join(vec![first.local.to_string()]).await;
     assert_eq!(joined.contacted, 1);
     let both = [("one", MemberStatus::Alive), ("two", MemberStatus::Alive)];
     eventually("both see both", &first, &both).await;
@@ -115,7 +115,7 @@ async fn stopped_agent_fails_and_can_be_forced_to_leave() {
     let (tasks, second_tasks) = (Tasks::new(), Tasks::new());
     let (first, _first_notices) = open("one", &tasks).await;
     let (second, _second_notices) = open("two", &second_tasks).await;
-    second.join(vec![first.local_address().to_string()]).await;
+    second.join(vec![first.local.to_string()]).await;
     eventually("they meet", &first, &[("one", MemberStatus::Alive), ("two", MemberStatus::Alive)]).await;
     assert!(second_tasks.end(Duration::from_secs(5)).await);
     drop(second);
@@ -162,7 +162,7 @@ async fn join_error_tells_what_is_wrong_with_the_keys() {
     ];
     for (ours, theirs, reason) in cases {
         let (one, two) = (open("one", ours).await, open("two", theirs).await);
-        let joined = one.join(vec![two.local_address().to_string()]).await;
+        let joined = one.join(vec![two.local.to_string()]).await;
         assert_eq!(joined.errors, [format!("Failed to join 127.0.0.1: {reason}")]);
         assert_eq!(two.keyring().decrypt_failures(), 1, "{reason}");
     }

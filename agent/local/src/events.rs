@@ -7,6 +7,7 @@ use agent_config::check_definition::{Check, Probe};
 use agent_store::command::{CheckStatus, ServiceFields};
 use parking_lot::{Mutex, MutexGuard};
 use shared_events::{Body, CheckState, Registrar, ServiceState};
+use shared_time::millis;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc};
 
@@ -102,15 +103,11 @@ pub(super) fn check_state(state: &LocalState, id: &str) -> Option<CheckState> {
         service_id: fields.service_id.clone(),
         service: service.map(|service| service.name.clone()).unwrap_or_default(),
         registrar: registrar(info.source),
-        deregister_after_ms: millis(info.deregister_after),
-        interval_ms: millis(info.interval),
-        timeout_ms: millis(info.timeout),
-        ttl_ms: millis(info.ttl),
+        deregister_after_ms: info.deregister_after.map(millis),
+        interval_ms: info.interval.map(millis),
+        timeout_ms: info.timeout.map(millis),
+        ttl_ms: info.ttl.map(millis),
     })
-}
-
-fn millis(span: Option<Duration>) -> Option<u64> {
-    span.and_then(|span| u64::try_from(span.as_millis()).ok())
 }
 
 fn registrar(source: Source) -> Registrar {

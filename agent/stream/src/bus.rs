@@ -136,7 +136,6 @@ pub struct Bus {
     node: Arc<str>,
     boot: Arc<str>,
     inner: Arc<Mutex<Inner>>,
-    dropped: Arc<AtomicU64>,
     log_level: Arc<LogLevel>,
     /// Number of open streams that include relayed events.
     reader_count: watch::Sender<usize>,
@@ -166,7 +165,6 @@ impl Bus {
             node: node.into(),
             boot: boot.into(),
             inner: Arc::new(Mutex::new(inner)),
-            dropped: Arc::new(AtomicU64::new(0)),
             log_level: Arc::new(LogLevel::default()),
             reader_count: watch::Sender::new(0),
         }
@@ -180,11 +178,6 @@ impl Bus {
     /// Number of open streams that include relayed events. Subscriptions by other servers do not count.
     pub fn watch_reader_count(&self) -> watch::Receiver<usize> {
         self.reader_count.subscribe()
-    }
-
-    /// Events dropped because of full reader queues, since the start.
-    pub fn dropped_total(&self) -> u64 {
-        self.dropped.load(Ordering::Relaxed)
     }
 
     /// Number of open streams.
@@ -247,9 +240,7 @@ impl Bus {
         }
         buffer.push_back(Arc::clone(&frame));
         for subscriber in inner.subscribers.iter().filter(|l| l.filter.matches(&frame)) {
-            if !subscriber.try_send(&frame) {
-                self.dropped.fetch_add(1, Ordering::Relaxed);
-            }
+            subscriber.try_send(&frame);
         }
     }
 
@@ -434,16 +425,15 @@ impl Inner {
 }
 
 impl Subscriber {
-    /// Queues the event. Returns false if the queue is full and the event is dropped.
-    fn try_send(&self, frame: &Frame) -> bool {
+    /// Queues the event. If the queue is full, the event is dropped and counted.
+    fn try_send(&self, frame: &Frame) {
         // Report dropped events before the next event.
         let missed = self.missed.swap(0, Ordering::Relaxed);
         let is_reported = missed == 0 || self.queue.try_send(Item::Lagged(missed)).is_ok();
         if is_reported && self.queue.try_send(Item::Frame(frame.text.clone())).is_ok() {
-            return true;
+            return;
         }
         self.missed.fetch_add(if is_reported { 1 } else { missed + 1 }, Ordering::Relaxed);
-        false
     }
 }
 

@@ -151,7 +151,6 @@ fn slow_reader_gets_the_number_of_dropped_events_before_the_next_event() {
     let items = drain(&mut subscription.reader);
     assert_eq!(items.len(), 2);
     assert_eq!(items[0], Item::Lagged(7));
-    assert_eq!(bus.dropped_total(), 7);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use agent_runtime::tasks::Tasks;
 use agent_store::notice::{EndCause, SessionNotice};
 use agent_store::query::Session;
 use shared_events::{Body, LockEvent, Role, SessionEnd, SessionEvent, SessionIdentity};
+use shared_time::millis;
 use tokio::sync::mpsc;
 
 use super::Bus;
@@ -87,10 +88,6 @@ fn to_event(notice: SessionNotice) -> (String, Body) {
             (session.fields.node.clone(), Body::Lock(event))
         }
     }
-}
-
-fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use shared_events::{MemberEvent, MemberReport, Provenance, Source};
-use shared_time::Moment;
+use shared_time::{Moment, millis};
 
 use super::member::{Member, to_tags};
 use super::suspicion::Suspicion;
@@ -49,10 +49,6 @@ pub(super) fn record_suspicion(now: Moment, suspicion: &Suspicion, provenance: &
     provenance.confirmations = Some(suspicion.confirmations());
     provenance.expected = Some(suspicion.confirmations_expected());
     provenance.suspected_ms = Some(millis(now.since(suspicion.start)));
-}
-
-pub(super) fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl Swim {

@@ -197,7 +197,7 @@ impl Swim {
             if suspicion.confirm(accusation.from) {
                 let at = suspicion.deadline();
                 provenance::record_suspicion(now, suspicion, &mut provenance);
-                provenance.fails_in_ms = Some(provenance::millis(at.since(now)));
+                provenance.fails_in_ms = Some(shared_time::millis(at.since(now)));
                 self.deadlines.arm(Timer::Suspicion(Name::clone(&member.name)), at.max(now));
                 self.broadcast(accusation.node, &Message::Suspect(*accusation));
                 self.notify_member(accusation.node, provenance, MemberEvent::Confirmed, out);
@@ -223,7 +223,7 @@ impl Swim {
         let suspicion = Suspicion::new(now, Name::from(accusation.from), min, max, expected);
         self.deadlines.arm(Timer::Suspicion(Name::clone(&member.name)), suspicion.deadline());
         provenance::record_suspicion(now, &suspicion, &mut provenance);
-        provenance.fails_in_ms = Some(provenance::millis(suspicion.deadline().since(now)));
+        provenance.fails_in_ms = Some(shared_time::millis(suspicion.deadline().since(now)));
         let before = PreviousState::of(member);
         member.suspicion = Some(Box::new(suspicion));
         member.incarnation = accusation.incarnation;

@@ -3,6 +3,7 @@
 
 use serde_json::{Map, Value, json};
 use shared_api::service_options;
+use shared_go::json::is_empty;
 
 /// The form of a value.
 #[derive(Debug, PartialEq, Eq)]
@@ -175,18 +176,6 @@ fn object(fields: &[(&str, Shape)], mut from: Map<String, Value>) -> Value {
         }
     }
     Value::Object(object)
-}
-
-/// Go: the values that `omitempty` leaves out.
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null | Value::Bool(false) => true,
-        Value::Bool(true) => false,
-        Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::String(text) => text.is_empty(),
-        Value::Array(list) => list.is_empty(),
-        Value::Object(map) => map.is_empty(),
-    }
 }
 
 #[cfg(test)]

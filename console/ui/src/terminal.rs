@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use color_eyre::config::{HookBuilder, Theme};
 use color_eyre::eyre::{Result, WrapErr, bail};
 use crossterm::cursor::{Hide, MoveTo, Show};
@@ -261,21 +263,8 @@ pub fn has_unread_input() -> bool {
 pub fn copy(text: &str) -> io::Result<()> {
     let end = (0..=COPY_BYTES_MAX.min(text.len())).rev().find(|index| text.is_char_boundary(*index)).unwrap_or(0);
     let mut out = io::stdout();
-    write!(out, "\x1b]52;c;{}\x07", base64(&text.as_bytes()[..end]))?;
+    write!(out, "\x1b]52;c;{}\x07", STANDARD.encode(&text.as_bytes()[..end]))?;
     out.flush()
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for three in bytes.chunks(3) {
-        let number = (0..3).fold(0usize, |sum, index| sum << 8 | usize::from(three.get(index).copied().unwrap_or(0)));
-        for index in 0..4 {
-            let letter = LETTERS[number >> (18 - 6 * index) & 63];
-            text.push(if index <= three.len() { char::from(letter) } else { '=' });
-        }
-    }
-    text
 }
 
 /// The terminal's report on the width of ★, while it arrives. A key stream would take it, so it must be opened later.
@@ -416,13 +405,5 @@ mod tests {
         assert!(has_256_colors("xterm-256color") && has_256_colors("xterm-kitty"));
         assert!(!has_256_colors("xterm") && !has_256_colors("linux"));
         assert!(has_few_glyphs("linux") && has_few_glyphs("vt220") && !has_few_glyphs("xterm"));
-    }
-
-    #[test]
-    fn base64_pads_incomplete_groups() {
-        for (text, expected) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("web ✖", "d2ViIOKclg==")]
-        {
-            assert_eq!(base64(text.as_bytes()), expected);
-        }
     }
 }

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
+use shared_go::json::is_empty;
 
 type Fields = Map<String, Value>;
 
@@ -123,18 +124,6 @@ fn duration(nanos: i64) -> String {
 fn set_fields(given: &Fields, names: &[&str]) -> Fields {
     let set = names.iter().filter_map(|name| Some(((*name).to_owned(), given.get(*name).filter(|v| !is_empty(v))?)));
     set.map(|(name, value)| (name, sorted(value))).collect()
-}
-
-/// Whether a value is one that Go's `omitempty` leaves out.
-pub fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Bool(on) => !on,
-        Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::String(text) => text.is_empty(),
-        Value::Array(list) => list.is_empty(),
-        Value::Object(map) => map.is_empty(),
-    }
 }
 
 /// Go writes maps in the order of their keys.

@@ -4,6 +4,7 @@
 use std::io::{self, Write};
 
 use serde::Serialize;
+use serde_json::Value;
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter, PrettyFormatter, Serializer};
 
 /// Encodes the bytes that Consul sends. Pretty output is indented and ends in a line feed.
@@ -19,6 +20,18 @@ pub fn encode<T: Serialize + ?Sized>(value: &T, pretty: bool) -> serde_json::Res
         value.serialize(&mut Serializer::with_formatter(&mut bytes, GoFormatter(CompactFormatter)))?;
     }
     Ok(bytes)
+}
+
+/// Whether a value is one that Go's `omitempty` leaves out.
+pub fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(on) => !on,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(list) => list.is_empty(),
+        Value::Object(map) => map.is_empty(),
+    }
 }
 
 struct GoFormatter<F>(F);

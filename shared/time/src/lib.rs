@@ -5,12 +5,18 @@ mod backoff;
 mod moment;
 
 use std::fmt;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 pub use self::backoff::backoff;
 pub use self::moment::Moment;
+
+/// The whole milliseconds of a span, as events carry them.
+pub fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
 
 /// Microseconds since the Unix epoch, serialized as `2026-11-21T01:46:00.000001Z`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -10,7 +10,7 @@ use agent_runtime::tasks::Tasks;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 use shared_events::{Progress, RaftEvent, RaftPeer, RaftState, ReplicationEvent, Role};
-use shared_time::{Moment, WallTime};
+use shared_time::{Moment, WallTime, millis};
 use tokio::sync::{mpsc, watch};
 
 use super::observations::Observations;
@@ -188,10 +188,6 @@ fn notify(out: &mut Vec<Effect>, event: RaftEvent) {
 
 fn find_peer<'p>(peers: &'p [RaftPeer], id: &str) -> Option<&'p RaftPeer> {
     peers.iter().find(|peer| peer.id == id)
-}
-
-fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Consul: `[{Suffrage:Voter ID:… Address:…} …]`

@@ -10,7 +10,7 @@ use agent_runtime::clock;
 use openraft::raft::VoteRequest;
 use parking_lot::{Mutex, MutexGuard};
 use shared_events::{ElectionEvent, ElectionRecord, ElectionResult, VoteAnswer};
-use shared_time::Moment;
+use shared_time::{Moment, millis};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -150,7 +150,7 @@ impl ElectionTracker {
     pub(crate) fn report_first_commit(&self, term: u64, no_writes: Option<Duration>) {
         let mut inner = self.lock();
         let Some(mut record) = inner.won.take().filter(|record| record.term == term) else { return };
-        record.no_writes_ms = no_writes.map(|span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
+        record.no_writes_ms = no_writes.map(millis);
         // Votes also arrive after the majority.
         if let Some(election) = inner.election.as_ref().filter(|election| election.term == term) {
             record.votes.clone_from(&election.votes);
@@ -409,8 +409,7 @@ impl Inner {
             tally: election.tally,
             need: election.need,
             result,
-            leaderless_ms: (result == ElectionResult::Won)
-                .then(|| u64::try_from(leaderless.as_millis()).unwrap_or(u64::MAX)),
+            leaderless_ms: (result == ElectionResult::Won).then(|| millis(leaderless)),
             no_writes_ms: None,
         }
     }

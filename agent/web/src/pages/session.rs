@@ -15,6 +15,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
 use shared_events::{Body, Level, SessionEvent};
 use shared_text::{format, t};
+use shared_time::millis;
 use uuid::Uuid;
 
 use super::{lock, sessions};
@@ -78,7 +79,7 @@ fn draw(scene: &Scene<'_>, session: &Session, locks: &ListPage, log: &LockLog) -
             dt { "ID" } dd .code { (id) }
             dt { (t!("Node")) } dd { a href=(scene.links.node(&fields.node)) { (text(&fields.node)) } }
             dt { "TTL" } dd { @if fields.ttl().is_none() { (t!("does not expire")) } @else { (sessions::ttl(session)) } }
-            dt { (t!("Lock delay")) } dd { (format::millis(millis(session))) }
+            dt { (t!("Lock delay")) } dd { (format::millis(millis(session.fields.lock_delay))) }
             dt { (t!("At its end")) } dd { (effect(session)) }
             @if !checks.is_empty() { dt { (t!("Checks")) } dd { (text(&checks.join(", "))) } }
         }
@@ -90,10 +91,6 @@ fn draw(scene: &Scene<'_>, session: &Session, locks: &ListPage, log: &LockLog) -
             }
         }
     }
-}
-
-fn millis(session: &Session) -> u64 {
-    u64::try_from(session.fields.lock_delay.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The effect of the session's end on its keys.
@@ -126,7 +123,7 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
     }
     let draw = move |scene: &Scene<'_>| {
         let (name, back) = (lock::name(&session), scene.links.session(&id.to_string()));
-        let delay = format::millis(millis(&session));
+        let delay = format::millis(millis(session.fields.lock_delay));
         let content = html! {
             h1 { (t!("End session")) " " (text(&name)) }
             form .dialog method="post" {

@@ -28,6 +28,17 @@ impl StatusCounts {
         self.alive + self.suspect + self.leaving + self.left + self.failed
     }
 
+    /// In the order in which they are shown.
+    pub fn by_status(&self) -> [(MemberStatus, usize); 5] {
+        [
+            (MemberStatus::Alive, self.alive),
+            (MemberStatus::Suspect, self.suspect),
+            (MemberStatus::Leaving, self.leaving),
+            (MemberStatus::Failed, self.failed),
+            (MemberStatus::Left, self.left),
+        ]
+    }
+
     fn count(&mut self, status: MemberStatus) {
         let count = match status {
             MemberStatus::Alive => &mut self.alive,

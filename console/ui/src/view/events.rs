@@ -9,6 +9,7 @@ use shared_text::{format, t};
 use super::{Scene, filter_line, labels, list, placeholder};
 use crate::connection::AgentKind;
 use crate::model::event_log::{ENTRIES_MAX, Entry, Kind, Kinds, level_word};
+use crate::model::lists::events::kind_word;
 use crate::model::panes::{Layout, Pane};
 use crate::theme::Part;
 use crate::widget::panel::Panel;
@@ -79,15 +80,6 @@ fn repetitions_width(visible: &[&Entry]) -> u16 {
         0,
         6,
     )
-}
-
-/// Log lines with errors and warnings show their level instead of `log`.
-fn kind_word(entry: &Entry) -> &'static str {
-    match (entry.kind, entry.level) {
-        (Kind::Log, Level::Error) => "ERROR",
-        (Kind::Log, Level::Warn) => "WARN",
-        (kind, _) => kind.word(),
-    }
 }
 
 fn kinds_words(kinds: Kinds) -> String {

@@ -59,13 +59,7 @@ fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
     }
     let shown = t!("{shown} of {count}", shown = model.members.shown(), count = counts.total());
     let mut pieces = vec![piece(format!("{shown} "), text)];
-    for (status, count) in [
-        (MemberStatus::Alive, counts.alive),
-        (MemberStatus::Suspect, counts.suspect),
-        (MemberStatus::Leaving, counts.leaving),
-        (MemberStatus::Failed, counts.failed),
-        (MemberStatus::Left, counts.left),
-    ] {
+    for (status, count) in counts.by_status() {
         if count == 0 && matches!(status, MemberStatus::Leaving | MemberStatus::Suspect) {
             continue;
         }

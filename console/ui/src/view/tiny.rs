@@ -68,13 +68,7 @@ fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
         return pieces;
     }
     let counts = model.members.counts;
-    for (status, count) in [
-        (MemberStatus::Alive, counts.alive),
-        (MemberStatus::Suspect, counts.suspect),
-        (MemberStatus::Leaving, counts.leaving),
-        (MemberStatus::Failed, counts.failed),
-        (MemberStatus::Left, counts.left),
-    ] {
+    for (status, count) in counts.by_status() {
         if count > 0 {
             pieces.push(piece(format!("  {} {count}", status_word(status)), theme.mark(status.into())));
         }

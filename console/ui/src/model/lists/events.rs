@@ -37,7 +37,7 @@ const COLUMNS: &[Column<Entry>] = &[
 ];
 
 /// Log lines with errors and warnings show their level instead of `log`.
-fn kind_word(entry: &Entry) -> &'static str {
+pub fn kind_word(entry: &Entry) -> &'static str {
     match (entry.kind, entry.level) {
         (Kind::Log, Level::Error) => "ERROR",
         (Kind::Log, Level::Warn) => "WARN",
