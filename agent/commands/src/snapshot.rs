@@ -156,6 +156,6 @@ impl Drop for Unverified {
     }
 }
 
-fn write_error(reason: &str) -> Output {
+fn write_error(reason: &(impl std::fmt::Display + ?Sized)) -> Output {
     Output::failure(format!("Error writing unverified snapshot file: {reason}"))
 }

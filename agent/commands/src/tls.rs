@@ -1,9 +1,9 @@
 //! The commands `tls ca create` and `tls cert create`, which write certificates to the working directory.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use agent_tls::pki::{self, Pair, Request, Role, Validity};
 use shared_go::flags::{Flag, Kind};

@@ -1,7 +1,6 @@
 //! Events about this agent's services and checks, for the event stream. Sending one never blocks.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use agent_config::check_definition::{Check, Probe};
 use agent_store::command::{CheckStatus, ServiceFields};

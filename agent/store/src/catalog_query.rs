@@ -7,7 +7,7 @@ use std::sync::Arc;
 use shared_api::registration::UNREGISTERED_META;
 
 use super::Store;
-use super::catalog::{Catalog, NodeRow, ServiceRow};
+use super::catalog::{Catalog, NodeRow};
 use super::command::CheckStatus;
 use super::name::{fold, is_same};
 use super::query::{Check, InstanceHealth, Node, NodeHealth, NodeMeta, NodeServices, Service};

@@ -1,7 +1,6 @@
 //! Publishes the events of sessions and locks, from the commands that this server applies while it leads.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use agent_raft::{OnApplied, Raft};
 use agent_runtime::clock;
@@ -92,6 +91,8 @@ fn to_event(notice: SessionNotice) -> (String, Body) {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use agent_store::command::SessionFields;
     use uuid::Uuid;
 

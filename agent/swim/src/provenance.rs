@@ -2,7 +2,6 @@
 //! changed.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use shared_events::{MemberEvent, MemberReport, Provenance, Source};
 use shared_time::{Moment, millis};
@@ -79,6 +78,7 @@ impl Swim {
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
+    use std::time::Duration;
 
     use shared_events::{Cause, MemberStatus, Pool};
 

@@ -58,7 +58,7 @@ fn replay(path: &Path, to: SeekTo) -> Scenario {
 fn perform(scenario: &mut Scenario, paths: &[PathBuf], effects: Vec<Effect>) {
     for effect in effects {
         let Effect::Seek(seek) = effect else { continue };
-        let result = recording::read(paths, seek).map(Box::new).map_err(|error| error.to_string());
+        let result = recording::read(paths, seek).map(Box::new);
         let more = sought(&mut scenario.model, seek, result);
         perform(scenario, paths, more);
     }

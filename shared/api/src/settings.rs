@@ -7,6 +7,7 @@
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
 use shared_go::duration;
+use shared_go::json::is_empty;
 
 use crate::normal_form::{self, SHOWN_DURATIONS, default_proxy};
 
@@ -102,7 +103,7 @@ fn deserialize<'de, D: Deserializer<'de>>(
         Value::Object(fields) if !is_json => normalize(fields),
         value => Some(value).filter(Value::is_object),
     };
-    Ok(value.filter(|value| !normal_form::is_empty(value)).map(|value| value.to_string()).unwrap_or_default())
+    Ok(value.filter(|value| !is_empty(value)).map(|value| value.to_string()).unwrap_or_default())
 }
 
 #[derive(Serialize)]

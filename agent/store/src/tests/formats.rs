@@ -347,7 +347,7 @@ fn tagged_commands_and_snapshots_have_these_bytes() {
 fn restoring(is_tagged: bool) -> Store {
     let (id, mut replica) = (Uuid::from_u128(9), Replica::at(20));
     replica.store = second();
-    let mut pieces = PieceWriter::default();
+    let mut pieces = crate::PieceWriter::default();
     pieces.key(&query::KvEntry { key: "a".to_owned(), session: Some(id), ..Default::default() });
     let records = if is_tagged { pieces.take() } else { restore::downgrade_piece(&pieces.take()).expect("translated") };
     for step in [RestoreCommand::Begin { id }, RestoreCommand::Piece { id, number: 0, records }] {

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
-use shared_events::{Level, MemberStatus};
+use shared_events::Level;
 use shared_text::{format, t};
 
 use super::{Scene, verdict};
