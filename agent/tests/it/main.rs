@@ -1,5 +1,5 @@
-//! Integration tests of the agent: real processes on loopback addresses and in network namespaces, DNS over real
-//! sockets, and simulated gossip pools.
+//! Integration tests of the agent: real processes on loopback addresses and in network namespaces, and DNS over
+//! real sockets.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where and ends")]
 
@@ -39,7 +39,6 @@ mod rejoin;
 mod request_forwarding;
 mod server;
 mod services;
-mod sim;
 mod snapshots;
 mod sockets;
 mod support;

@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng};
 use super::injected_bug::InjectedBug;
 use super::schedule::Schedule;
 
-/// Runs in each build. They take less than half a minute on one core, unoptimised.
+/// Runs in each build. They take about ten seconds of one core.
 const RUNS: u64 = 2_000;
 /// An injected bug has to be found within this many seeds.
 const SEEDS: u64 = 400;
@@ -44,7 +44,7 @@ fn report(schedule: Schedule, bug: Option<InjectedBug>) -> String {
     let log: Vec<String> = world.log().map(|line| format!("    {line}\n")).collect();
     format!(
         "{}\n  at commit {}, seed {seed}; the shortest schedule that still fails:\n{shortest}  the last of it:\n{}  \
-         again: SIM_SEED={seed} cargo test -p agent --test it sim::chaos",
+         again: SIM_SEED={seed} cargo test -p agent-swim --test sim chaos",
         outcome.err().unwrap_or_else(|| "only the whole schedule fails".to_owned()),
         commit(),
         log.concat()
