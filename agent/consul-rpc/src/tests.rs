@@ -20,7 +20,6 @@ use shared_events::Pool;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::connection::{ReadError, read_message};
@@ -193,21 +192,43 @@ async fn connections_that_say_nothing_or_another_protocol_are_closed() {
 /// A request to each method that is not of the service mesh, from a client of Consul 1.8.7.
 const RECORDED: &str = include_str!("golden/consul-1.8.7.txt");
 
+/// The recorded requests that need something which this server does not have: IDs of the recorded cluster, and the
+/// work of the leader's duties. All others succeed.
+const REFUSED: &[(&str, &str)] = &[
+    ("ACL.RoleResolve", "ACL not found"),
+    ("ACL.TokenClone", "ACL not found"),
+    ("Operator.AutopilotGetConfiguration", "autopilot config not initialized yet"),
+    ("Operator.ServerHealth", "No cluster leader"),
+    ("PreparedQuery.Execute", "Query not found"),
+    ("PreparedQuery.Get", "Query not found"),
+    ("Session.Apply", "Missing check 'serfHealth' registration"),
+];
+
 #[tokio::test]
 async fn recorded_requests_are_understood() {
     let mut fixture = Fixture::new().await;
+    for what in [AclBuiltin::ManagementPolicy, AclBuiltin::AnonymousToken] {
+        fixture.server.backend.write(AclCommand::AddBuiltin(what).into()).await.expect("written");
+    }
     fixture.enable_access_control(DefaultPolicy::Allow);
+    let root = fixture.call("ACL.BootstrapTokens", json!({})).await.expect("a token")["SecretID"].clone();
+    let token =
+        json!({"SecretID": "11111111-1111-1111-1111-111111111111", "Policies": [{"Name": "global-management"}]});
+    let created = fixture.call("ACL.TokenSet", json!({"Token": root, "Create": true, "ACLToken": token})).await;
+    created.expect("the token of the recording");
+    // `Health.ServiceNodes` blocks until this service has an index above 12.
+    for port in 1..=12 {
+        fixture.register(json!({"ID": "web", "Service": "web", "Port": port})).await;
+    }
+    let mut refused = Vec::new();
     for line in RECORDED.lines() {
         let (method, arguments) = line.split_once(' ').expect("a method and its arguments");
-        // A blocking query waits in vain.
-        let answer = timeout(Duration::from_millis(300), call(&fixture.context, method, bytes(arguments).into()));
-        if let Ok(Err(error)) = answer.await {
-            assert!(
-                !error.to_string().contains("decode") && !error.to_string().contains("can't find"),
-                "{method}: {error}"
-            );
+        match soon(call(&fixture.context, method, bytes(arguments).into())).await {
+            Ok(reply) => assert!(decode::<Json>(&reply).is_ok(), "{method}: {reply:?}"),
+            Err(error) => refused.push((method, error.to_string())),
         }
     }
+    assert_eq!(refused.iter().map(|(method, error)| (*method, error.as_str())).collect::<Vec<_>>(), REFUSED);
     fixture.server.end().await;
 }
 

@@ -47,7 +47,6 @@ async fn a_lone_voter_leads_at_once() {
     assert!(tasks.end(Duration::from_secs(30)).await, "every task ends");
     let mut seen = Vec::new();
     while let Ok(notice) = received.try_recv() {
-        let _ = &notice;
         seen.push(notice);
     }
     assert!(seen.iter().any(|n| matches!(n, Notice::Raft(RaftEvent::LeaderElected { term: 1, .. }))), "{seen:?}");

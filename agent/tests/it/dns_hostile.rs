@@ -162,6 +162,14 @@ async fn names_that_go_round_or_on_for_ever_are_refused() {
     assert!(served.tasks.end(LONGEST).await, "the tasks did not end");
 }
 
+/// Accepts a reset as the end of the connection, and fails on a time-out.
+#[track_caller]
+fn read_until_closed(stream: &mut TcpStream, received: &mut Vec<u8>) {
+    if let Err(error) = stream.read_to_end(received) {
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn lengths_that_lie_end_their_connection_and_no_other() {
     let served = serve(agent_config::Dns::default()).await;
@@ -182,8 +190,7 @@ async fn lengths_that_lie_end_their_connection_and_no_other() {
         stream.write_all(&framed[..end]).unwrap();
         stream.shutdown(Shutdown::Write).unwrap();
         let mut rest = Vec::new();
-        // A reset is fine; there must be no response.
-        let _ = stream.read_to_end(&mut rest);
+        read_until_closed(&mut stream, &mut rest);
         assert!(rest.is_empty(), "an answer to a question cut at {end}");
     }
     eventually("connections cut", || served.handle.counters().tcp_incomplete(), |cut| *cut >= count);
@@ -202,7 +209,7 @@ async fn lengths_that_lie_end_their_connection_and_no_other() {
         let mut stream = connect();
         stream.write_all(&bytes).unwrap();
         stream.shutdown(Shutdown::Write).unwrap();
-        let _ = stream.read_to_end(&mut Vec::new());
+        read_until_closed(&mut stream, &mut Vec::new());
     }
     assert_eq!(Message::from_vec(&over(&mut connect(), &question)).unwrap().answers.len(), 1);
     drop(silent);

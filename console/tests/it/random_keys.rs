@@ -103,7 +103,7 @@ fn random_keys_change_nothing_without_confirmation() {
     let end = Instant::now() + Duration::from_secs(seconds);
     let first = std::env::var("RANDOM_KEYS_SEED").map_or(0, |seed| seed.parse().expect("RANDOM_KEYS_SEED is a number"));
     let mut seed = first;
-    while Instant::now() < end {
+    while seed == first || Instant::now() < end {
         let played = std::panic::catch_unwind(|| play(seed));
         assert!(played.is_ok(), "seed {seed}");
         seed += 1;
