@@ -69,8 +69,8 @@ fn servers_find_each_other_in_kubernetes() {
 
 /// Runs a test in a network namespace with three addresses on a link that carries multicast. For the providers that
 /// leave loopback addresses out.
-fn on_own_link(name: &str, test: fn([String; 3])) {
-    let Some(lan) = Lan::new(name, 1) else { return };
+fn on_own_link(test: fn([String; 3])) {
+    let lan = Lan::new(1);
     lan.hosts[0].within(|| {
         let ip =
             |line: &str| assert!(Command::new("ip").args(line.split(' ')).status().expect("ip").success(), "{line}");
@@ -82,13 +82,15 @@ fn on_own_link(name: &str, test: fn([String; 3])) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn servers_find_each_other_in_vsphere() {
-    on_own_link("servers_find_each_other_in_vsphere", |addresses| elects_at(addresses, of("vsphere")));
+    on_own_link(|addresses| elects_at(addresses, of("vsphere")));
 }
 
 #[test]
+#[ignore = "needs root"]
 fn servers_find_each_other_by_multicast_dns() {
-    on_own_link("servers_find_each_other_by_multicast_dns", |addresses| {
+    on_own_link(|addresses| {
         let responder = mdns_sd::ServiceDaemon::new().expect("a responder");
         for (name, address) in ["a", "b", "c"].into_iter().zip(&addresses) {
             let service =

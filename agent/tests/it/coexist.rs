@@ -10,8 +10,9 @@ use crate::support::{Agent, Stream, eventually, scratch, within};
 const FOREIGN: &str = "is a HashiCorp Consul server of datacenter 'dc1'";
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn a_newcomer_stops_before_it_names_itself() {
-    let Some(consul) = program("a_newcomer_stops_before_it_names_itself") else { return };
+    let consul = program();
     let real = RealConsul::start(&consul);
     for flag in ["-join", "-retry-join"] {
         let dir = scratch();
@@ -31,8 +32,9 @@ fn a_newcomer_stops_before_it_names_itself() {
 }
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn a_newcomer_waits_until_gossip_has_failed_the_dead_servers() {
-    let Some(consul) = program("a_newcomer_waits_until_gossip_has_failed_the_dead_servers") else { return };
+    let consul = program();
     let (mut real, dir) = (RealConsul::start(&consul), scratch());
     let client = RealConsul::client(&consul, &dir.path().join("client"), &["-node=c1", &format!("-join={}", real.ip)]);
     eventually("the server", || client.http("/v1/agent/members"), |members| members.contains("\"one\""));
@@ -44,8 +46,9 @@ fn a_newcomer_waits_until_gossip_has_failed_the_dead_servers() {
 }
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn a_pool_of_ours_keeps_a_hashicorp_server_out_and_goes_on() {
-    let Some(consul) = program("a_pool_of_ours_keeps_a_hashicorp_server_out_and_goes_on") else { return };
+    let consul = program();
     let (dir, real) = (scratch(), RealConsul::start(&consul));
     let ours = Agent::server(dir.path());
     let (_, mut stream) = Stream::open(&ours.http(), "/v1/agent/events?kind=member", None).expect("a stream");
@@ -61,8 +64,9 @@ fn a_pool_of_ours_keeps_a_hashicorp_server_out_and_goes_on() {
 }
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn the_data_directory_of_a_hashicorp_client_is_taken_over() {
-    let Some(consul) = program("the_data_directory_of_a_hashicorp_client_is_taken_over") else { return };
+    let consul = program();
     let (servers, dir) = (scratch(), scratch());
     let server = Agent::server(servers.path());
     let (data, join) = (dir.path().join("data"), format!("-retry-join={}", server.address));

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Output;
 
 use crate::support::real_consul::{self, RealConsul, run};
-use crate::support::{eventually, scratch};
+use crate::support::{eventually, reserve_core, scratch};
 
 /// The output and exit code of a command.
 #[derive(Debug, PartialEq, Eq)]
@@ -73,8 +73,10 @@ impl Beside<'_> {
 }
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn verbs_print_what_consuls_verbs_print() {
-    let Some(theirs) = real_consul::program("verbs_print_what_consuls_verbs_print") else { return };
+    reserve_core();
+    let theirs = real_consul::program();
     let real = RealConsul::start(&theirs);
     let programs = [theirs, PathBuf::from(env!("CARGO_BIN_EXE_agent"))];
     let beside = Beside { real: &real, programs, differing: RefCell::default() };

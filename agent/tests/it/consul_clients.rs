@@ -9,8 +9,9 @@ use crate::support::real_consul::{RealConsul, program, run};
 use crate::support::{Agent, eventually, scratch};
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn a_genuine_client_registers_reads_and_locks() {
-    let Some(consul) = program("a_genuine_client_registers_reads_and_locks") else { return };
+    let consul = program();
     let (servers, dir) = (scratch(), scratch());
     let server = Agent::server(servers.path());
     let join = format!("-retry-join={}", server.address);
@@ -50,8 +51,9 @@ fn nodes(server: &Agent) -> (Vec<String>, Vec<String>) {
 
 /// The overviews rely on this after a change of servers.
 #[test]
+#[ignore = "needs a real Consul"]
 fn a_genuine_client_registers_again_with_new_servers() {
-    let Some(consul) = program("a_genuine_client_registers_again_with_new_servers") else { return };
+    let consul = program();
     let (old, new, dir) = (scratch(), scratch(), scratch());
     let mut server = Agent::server(old.path());
     let join = format!("-retry-join={}", server.address);

@@ -14,8 +14,9 @@ fn json_of(text: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn our_client_registers_reads_and_locks_on_a_genuine_server() {
-    let Some(consul) = program("our_client_registers_reads_and_locks_on_a_genuine_server") else { return };
+    let consul = program();
     let (server, dir) = (RealConsul::start(&consul), scratch());
     let (data, join) =
         (format!("-data-dir={}", dir.path().join("data").display()), format!("-retry-join={}", server.ip));
@@ -66,8 +67,9 @@ fn our_client_registers_reads_and_locks_on_a_genuine_server() {
 }
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn our_client_stays_when_ours_replace_genuine_servers() {
-    let Some(consul) = program("our_client_stays_when_ours_replace_genuine_servers") else { return };
+    let consul = program();
     let (theirs, servers, dir) = (RealConsul::start(&consul), scratch(), scratch());
     let (data, join) =
         (format!("-data-dir={}", dir.path().join("data").display()), format!("-retry-join={}", theirs.ip));

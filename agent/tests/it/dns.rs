@@ -468,7 +468,7 @@ impl Drop for Reference {
 }
 
 impl Reference {
-    pub(crate) fn start(program: &str, more: &[String]) -> Self {
+    pub(crate) fn start(more: &[String]) -> Self {
         static ALONE: Mutex<()> = Mutex::new(());
         let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
         // These ports were free a moment ago, and the address belongs to this test.
@@ -486,8 +486,8 @@ impl Reference {
             format!("-serf-wan-port={wan}"),
             "-grpc-port=-1".to_owned(),
         ];
-        let mut process = Process::new(program)
-            .args(["agent", "-dev"])
+        let mut process = Process::new(crate::support::real_consul::program())
+            .args(["agent", "-dev", "-hcl=disable_update_check = true"])
             .args(flags)
             .args(more)
             .stdout(Stdio::piped())
@@ -519,13 +519,10 @@ fn register(api: SocketAddr, body: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a real Consul"]
 async fn answers_are_those_of_the_real_consul() {
-    let Ok(program) = std::env::var("QUORATE_REAL_CONSUL") else {
-        println!("did not run: QUORATE_REAL_CONSUL does not name a real Consul");
-        return;
-    };
     let served = serve(agent_config::Dns::default()).await;
-    let reference = Reference::start(&program, &[]);
+    let reference = Reference::start(&[]);
     let mut differences = Vec::new();
     for asked in questions(QUESTIONS) {
         let (ours, mut theirs) = (lines(&asked.of(served.addr)), lines(&asked.of(reference.dns)));

@@ -242,11 +242,8 @@ chained.service.consul SRV noedns; chained.service.consul A 512; chained.service
 consul DS; web.service.consul DS; nxd.service.consul A; nxd.service.consul SRV; failing.service.consul A";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a real Consul"]
 async fn answers_with_recursors_are_those_of_the_real_consul() {
-    let Ok(program) = std::env::var("QUORATE_REAL_CONSUL") else {
-        println!("did not run: QUORATE_REAL_CONSUL does not name a real Consul");
-        return;
-    };
     let recursor = recursor(Manner::Answers);
     let ttl = [("w*", 9), ("web", 7), ("*", 3), ("Six", 4)];
     let ours = agent_config::Dns {
@@ -264,7 +261,7 @@ async fn answers_with_recursors_are_those_of_the_real_consul() {
             .to_owned(),
     ];
     let served = serve(ours).await;
-    let reference = Reference::start(&program, &theirs);
+    let reference = Reference::start(&theirs);
     let mut differences = Vec::new();
     for asked in questions(QUESTIONS) {
         let (ours, theirs) = (lines(&asked.of(served.addr)), lines(&asked.of(reference.dns)));

@@ -31,10 +31,10 @@ fn launch(address: String, dir: &Path, mut arguments: Vec<String>, more: &[Strin
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_server_on_a_full_disk_answers_reads_and_takes_writes_again_once_there_is_room() {
     let dir = scratch();
-    let test = "a_server_on_a_full_disk_answers_reads_and_takes_writes_again_once_there_is_room";
-    let Some(disk) = SmallDisk::new(test, dir.path().join("disk"), DISK_MIB) else { return };
+    let disk = SmallDisk::new(dir.path().join("disk"), DISK_MIB);
     let arguments = arguments(dir.path(), &disk.path.join("data"), "one");
     let mut agent = launch(own_address(), dir.path(), arguments, &["-bootstrap".to_owned()]);
     agent.wait_for_http();
@@ -76,10 +76,10 @@ fn a_server_on_a_full_disk_answers_reads_and_takes_writes_again_once_there_is_ro
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_leader_whose_disk_is_full_hands_over_and_catches_up_once_there_is_room() {
     let dir = scratch();
-    let test = "a_leader_whose_disk_is_full_hands_over_and_catches_up_once_there_is_room";
-    let Some(disk) = SmallDisk::new(test, dir.path().join("disk"), CLUSTER_DISK_MIB) else { return };
+    let disk = SmallDisk::new(dir.path().join("disk"), CLUSTER_DISK_MIB);
     let addresses: Vec<String> = (0..3).map(|_| own_address()).collect();
     let mut more = vec!["-bootstrap-expect=3".to_owned()];
     more.extend(addresses.iter().map(|address| format!("-retry-join={address}")));
@@ -122,10 +122,10 @@ fn a_leader_whose_disk_is_full_hands_over_and_catches_up_once_there_is_room() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_new_server_names_the_space_that_its_log_needs() {
     let dir = scratch();
-    let test = "a_new_server_names_the_space_that_its_log_needs";
-    let Some(disk) = SmallDisk::new(test, dir.path().join("disk"), 40) else { return };
+    let disk = SmallDisk::new(dir.path().join("disk"), 40);
     let arguments = arguments(dir.path(), &disk.path.join("data"), "one");
     let mut agent = launch(own_address(), dir.path(), arguments, &["-bootstrap".to_owned()]);
     let ended = agent.ended();
@@ -133,10 +133,10 @@ fn a_new_server_names_the_space_that_its_log_needs() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn writes_fail_with_the_cause_while_the_disks_of_both_followers_are_full() {
     let dir = scratch();
-    let test = "writes_fail_with_the_cause_while_the_disks_of_both_followers_are_full";
-    let Some(disk) = SmallDisk::new(test, dir.path().join("disk"), CLUSTER_DISK_MIB) else { return };
+    let disk = SmallDisk::new(dir.path().join("disk"), CLUSTER_DISK_MIB);
     let dirs: Vec<_> = (0..3).map(|_| scratch()).collect();
     let first = own_address();
     let server = |at: usize| {

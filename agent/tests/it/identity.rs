@@ -155,10 +155,9 @@ fn a_server_that_has_just_been_killed_can_be_forced_out_and_is_handed_no_leaders
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_leader_that_is_cut_off_says_so_and_answers_again_when_the_network_does() {
-    let Some(lan) = Lan::new("a_leader_that_is_cut_off_says_so_and_answers_again_when_the_network_does", 3) else {
-        return;
-    };
+    let lan = Lan::new(3);
     let cluster = Cluster::launch_on(&lan);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);

@@ -86,10 +86,11 @@ fn machines() -> Vec<(&'static str, &'static str)> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_machines_of_the_lab_are_one_cluster() {
     let machines = machines();
     assert_eq!(machines.len(), 5);
-    let Some(lan) = Lan::new("the_machines_of_the_lab_are_one_cluster", machines.len()) else { return };
+    let lan = Lan::new(machines.len());
     let dir = scratch();
     let started = lan.hosts.iter().zip(&machines);
     let running: Vec<_> = started.map(|(host, (name, role))| Machine::start(host, name, role, dir.path())).collect();

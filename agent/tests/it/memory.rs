@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, eventually, http_request_with, scratch};
+use crate::support::{Agent, eventually, http_request_with, reserve_core, scratch};
 
 const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
 /// Limit of resident memory, above that of the idle server.
@@ -76,7 +76,9 @@ fn expanding() -> Vec<(String, String, &'static str)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_request_takes_a_server_over_its_memory_limit() {
+    reserve_core();
     let dir = scratch();
     let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ master = "{MASTER}" }} }}"#);
     let agent = Agent::start(dir.path(), &["-dev", "-node=one", "-log-level=warn", &acl]);

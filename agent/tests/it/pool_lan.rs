@@ -12,8 +12,9 @@ use crate::support::{Agent, scratch, throughout, within};
 const FAILED: &str = "EventMemberFailed";
 
 #[test]
+#[ignore = "needs root"]
 fn both_sides_of_a_partition_go_on_and_are_one_again() {
-    let Some(lan) = Lan::new("both_sides_of_a_partition_go_on_and_are_one_again", 5) else { return };
+    let lan = Lan::new(5);
     let pool = PoolOf::joined(5, &lan.hosts, &[]);
     lan.part(&[0, 1, 2], &[3, 4]);
     pool.among_see(&[0, 1, 2], &[(3, "failed"), (4, "failed")]);
@@ -23,8 +24,9 @@ fn both_sides_of_a_partition_go_on_and_are_one_again() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn one_that_cannot_send_to_one_other_is_alive_for_all() {
-    let Some(lan) = Lan::new("one_that_cannot_send_to_one_other_is_alive_for_all", 4) else { return };
+    let lan = Lan::new(4);
     let pool = PoolOf::joined(4, &lan.hosts, &[]);
     lan.cut(&[1], &[2]);
     throughout(Duration::from_secs(20), "nobody fails", || pool.said(FAILED), |failed| *failed == 0);
@@ -37,8 +39,9 @@ fn one_that_cannot_send_to_one_other_is_alive_for_all() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_host_that_is_gone_comes_back_somewhere_else() {
-    let Some(lan) = Lan::new("a_host_that_is_gone_comes_back_somewhere_else", 4) else { return };
+    let lan = Lan::new(4);
     let mut pool = PoolOf::joined(3, &lan.hosts, &[]);
     // The host does not respond at all, so no refused connection proves the death.
     lan.part(&[2], &[0, 1]);
@@ -66,9 +69,10 @@ fn weather() -> (usize, Duration) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn in_bad_weather_no_live_member_is_declared_failed() {
     let (count, span) = weather();
-    let Some(lan) = Lan::new("in_bad_weather_no_live_member_is_declared_failed", count) else { return };
+    let lan = Lan::new(count);
     lan.worsen(0.05, Duration::from_millis(50));
     let pool = PoolOf::joined(count, &lan.hosts, &["-log-level=debug"]);
     throughout(span, "nobody fails", || pool.said(FAILED), |failed| *failed == 0);

@@ -20,9 +20,9 @@ struct Mixed {
 }
 
 impl Mixed {
-    /// Starts all agents and joins them to our first one. Returns none if a program is missing.
-    fn new(test: &str, more: &[&str]) -> Option<Self> {
-        let (serf, consul) = (real_serf::program(test)?, real_consul::program(test)?);
+    /// Starts all agents and joins them to our first one.
+    fn new(more: &[&str]) -> Self {
+        let (serf, consul) = (real_serf::program(), real_consul::program());
         let dir = scratch();
         let ours = PoolOf::joined(5, &[], more);
         let first = &ours.agents[0].1.address;
@@ -30,7 +30,7 @@ impl Mixed {
         let with = |join| [&[join, "-retry-interval=1s"], more].concat();
         let serfs = ["s1", "s2"].map(|name| RealSerf::start(&serf, name, dir.path(), &with(&join)));
         let consul = RealConsul::client(&consul, &dir.path().join("c1"), &[&with(&retry)[..], &["-node=c1"]].concat());
-        Some(Self { ours, serfs: serfs.into(), consul, _dir: dir })
+        Self { ours, serfs: serfs.into(), consul, _dir: dir }
     }
 
     fn seen_by(&self, name: &str) -> Members {
@@ -107,13 +107,13 @@ impl Mixed {
 }
 
 #[test]
+#[ignore = "needs a real Consul and a real Serf"]
 fn ours_and_theirs_are_one_pool() {
-    let Some(mixed) = Mixed::new("ours_and_theirs_are_one_pool", &[]) else { return };
-    mixed.lives();
+    Mixed::new(&[]).lives();
 }
 
 #[test]
+#[ignore = "needs a real Consul and a real Serf"]
 fn ours_and_theirs_are_one_encrypted_pool() {
-    let Some(mixed) = Mixed::new("ours_and_theirs_are_one_encrypted_pool", &[KEY]) else { return };
-    mixed.lives();
+    Mixed::new(&[KEY]).lives();
 }

@@ -7,7 +7,7 @@ use std::process::Output;
 use regex_lite::Regex;
 
 use crate::support::real_consul::{self, RealConsul, run};
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, reserve_core, scratch};
 
 /// Replaces the parts of an output that differ between any two agents.
 fn said(program: &PathBuf, ip: &str, line: &[&str]) -> String {
@@ -101,10 +101,10 @@ const REGISTRATIONS: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn the_real_command_prints_the_same_of_our_agent_as_of_its_own() {
-    let Some(program) = real_consul::program("the_real_command_prints_the_same_of_our_agent_as_of_its_own") else {
-        return;
-    };
+    reserve_core();
+    let program = real_consul::program();
     let real = RealConsul::start(&program);
     let dir = scratch();
     let ours = Agent::server(dir.path());

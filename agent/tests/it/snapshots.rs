@@ -90,8 +90,9 @@ fn shown(get: impl Fn(&str) -> String) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn a_consul_cluster_moves_here_and_back() {
-    let Some(theirs) = real_consul::program("a_consul_cluster_moves_here_and_back") else { return };
+    let theirs = real_consul::program();
     let dir = scratch();
     let (there, back) = (dir.path().join("there.snap"), dir.path().join("back.snap"));
     let old = RealConsul::start(&theirs);

@@ -10,8 +10,9 @@ use crate::support::lan::Lan;
 use crate::support::{Agent, eventually, http_request, scratch};
 
 #[test]
+#[ignore = "needs root"]
 fn the_unspecified_address_serves_all_addresses_of_the_host() {
-    let Some(lan) = Lan::new("the_unspecified_address_serves_all_addresses_of_the_host", 1) else { return };
+    let lan = Lan::new(1);
     let (host, dir) = (&lan.hosts[0], scratch());
     let data = dir.path().join("data");
     let arguments = [

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::support::{Agent, Stream, eventually, own_address, scratch};
+use crate::support::{Agent, Stream, eventually, own_address, reserve_core, scratch};
 
 /// Runs a command of the agent's program in this directory.
 #[track_caller]
@@ -322,10 +322,9 @@ ours() {
 "#;
 
 #[test]
+#[ignore = "needs openssl"]
 fn self_made_certificates_work_between_agents_and_with_the_commands() {
-    if Command::new("openssl").arg("version").output().is_err() {
-        return println!("self_made_certificates_work_between_agents_and_with_the_commands did not run: no openssl");
-    }
+    reserve_core();
     for (what, script) in SELF_MADE {
         let dir = scratch();
         let script = format!("{SELF_MADE_TOOLS}{script}; mkdir -p cas/below; cp ca.pem cas/below");

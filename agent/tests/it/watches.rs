@@ -126,6 +126,16 @@ fn a_wrong_watch_prevents_the_start() {
 /// Runs `exec` of this program, and of Consul's if it is there.
 #[test]
 fn a_command_runs_on_the_nodes_that_permit_it() {
+    check_exec(&env!("CARGO_BIN_EXE_agent").into());
+}
+
+#[test]
+#[ignore = "needs a real Consul"]
+fn the_real_exec_runs_on_the_nodes_that_permit_it() {
+    check_exec(&real_consul::program());
+}
+
+fn check_exec(program: &std::path::PathBuf) {
     let (dir, other) = (scratch(), scratch());
     let (data, data_of_other) = (dir.path().join("data"), other.path().join("data"));
     let permitted = "-hcl=disable_remote_exec=false";
@@ -136,18 +146,13 @@ fn a_command_runs_on_the_nodes_that_permit_it() {
     let join = format!("-retry-join={}", agent.address);
     let _other = Agent::start(other.path(), &["-node=two", &join, "-data-dir", &data_of_other.to_string_lossy()]);
     eventually("both nodes", || agent.get("/v1/catalog/nodes").body, |nodes| nodes.contains("\"two\""));
-    let theirs = std::env::var_os("QUORATE_REAL_CONSUL").map(std::path::PathBuf::from);
-    for program in [Some(env!("CARGO_BIN_EXE_agent").into()), theirs].into_iter().flatten() {
-        let words = ["exec", "echo out; echo err >&2; exit 3"].map(str::to_owned);
-        let output = real_consul::run(&program, &words, &[("CONSUL_HTTP_ADDR", &agent.http())], "");
-        let text = String::from_utf8_lossy(&output.stdout);
-        for line in
-            ["    one: out\n    one: err\n", "==> one: finished with exit code 3\n", "\n1 / 1 node(s) completed"]
-        {
-            assert!(text.contains(line), "{program:?}: {output:?}");
-        }
-        assert_eq!(output.status.code(), Some(2), "{output:?}");
+    let words = ["exec", "echo out; echo err >&2; exit 3"].map(str::to_owned);
+    let output = real_consul::run(program, &words, &[("CONSUL_HTTP_ADDR", &agent.http())], "");
+    let text = String::from_utf8_lossy(&output.stdout);
+    for line in ["    one: out\n    one: err\n", "==> one: finished with exit code 3\n", "\n1 / 1 node(s) completed"] {
+        assert!(text.contains(line), "{output:?}");
     }
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
     assert_eq!(agent.get("/v1/kv/_rexec?recurse").status, 404);
 }
 
@@ -242,8 +247,9 @@ fn words_after_the_prefix_of_lock_belong_to_the_child() {
 }
 
 #[test]
+#[ignore = "needs a real Consul"]
 fn the_real_command_takes_turns_at_our_agent() {
-    let Some(theirs) = real_consul::program("the_real_command_takes_turns_at_our_agent") else { return };
+    let theirs = real_consul::program();
     let dir = scratch();
     let agent = Agent::server(dir.path());
     let start = |name: &str, arguments: &[&str]| Contender::start(&theirs, &agent.http(), dir.path(), name, arguments);
@@ -258,8 +264,9 @@ fn the_real_command_takes_turns_at_our_agent() {
 
 /// The agent is Consul's, and so is one of the contenders.
 #[test]
+#[ignore = "needs a real Consul"]
 fn both_programs_compete_for_one_lock() {
-    let Some(theirs) = real_consul::program("both_programs_compete_for_one_lock") else { return };
+    let theirs = real_consul::program();
     let (real, dir) = (RealConsul::start(&theirs), scratch());
     let ours = Path::new(env!("CARGO_BIN_EXE_agent"));
     let start = |program: &Path, name: &str, arguments: &[&str]| {

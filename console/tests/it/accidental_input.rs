@@ -95,6 +95,7 @@ fn burst_of_keys_changes_nothing() {
 
 /// Keys that arrive one by one, as a slow line delivers pasted text.
 #[test]
+#[ignore = "slow"]
 fn text_typed_into_the_wrong_window_sends_no_request() {
     let long = format!("Tom, {} any idea?\n", "could you have a look at it? ".repeat(20));
     for scenario_fn in CLUSTERS {

@@ -53,6 +53,7 @@ pub(crate) fn press_every_key(console: &Console) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_key_leaves_the_console_responsive() {
     let mut console = console(&["demo"]);
     console.wait_for_text("3 of 3 voters up");

@@ -201,13 +201,11 @@ fn control_z_is_ignored_without_a_job_control_shell() {
 
 /// `docker exec` starts programs whose session is led from outside the container: its ID is 0 inside.
 #[test]
+#[ignore = "needs user namespaces"]
 fn control_z_is_ignored_in_a_container() {
     const CONTAINER: &str = "unshare --user --map-root-user --pid --fork --kill-child";
     let probe = Command::new("/bin/sh").args(["-c", &format!("{CONTAINER} true")]).status();
-    if !probe.is_ok_and(|status| status.success()) {
-        println!("did not run: this machine does not let tests create PID namespaces");
-        return;
-    }
+    assert!(probe.is_ok_and(|status| status.success()), "this user cannot create PID namespaces");
     let fake = FakeAgent::new(hashicorp);
     let arguments = ["--addr", &fake.address];
     let launch = Launch { arguments: &arguments, environment: &[], star_width: 1, directory: &std::env::temp_dir() };
@@ -387,18 +385,16 @@ fn put_maintenance(address: &str, on: bool) {
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }
 
-/// Needs `QUORATE_REAL_CONSUL`, the path of HashiCorp's `consul` program.
 #[test]
+#[ignore = "needs a real Consul"]
 fn real_consul_agent_is_shown() {
-    let Some(program) = std::env::var_os("QUORATE_REAL_CONSUL") else {
-        println!("did not run: QUORATE_REAL_CONSUL names no consul");
-        return;
-    };
+    let program = std::env::var_os("QUORATE_REAL_CONSUL").expect("QUORATE_REAL_CONSUL is the path of a real Consul");
     let id = std::process::id();
     let ip = format!("127.77.{}.{}", id / 250 % 250, 1 + id % 250);
     let http = format!("{ip}:8500");
     let mut consul = Command::new(program)
         .args(["agent", "-dev", "-node=srv-1", "-log-level=info", &format!("-bind={ip}"), &format!("-client={ip}")])
+        .arg("-hcl=disable_update_check = true")
         .stdout(Stdio::null())
         .spawn()
         .expect("consul");

@@ -135,11 +135,8 @@ mod tests {
             .args(key.split(' '))
             .args([Path::new("-out"), &certificate, Path::new("-keyout"), &private])
             .stderr(Stdio::null())
-            .status();
-        let Ok(made) = made else {
-            println!("did not run: no openssl");
-            return;
-        };
+            .status()
+            .expect("openssl is installed");
         assert!(made.success(), "{key}");
         let mut server = Command::new("openssl")
             .args(["s_server", "-www", "-accept", "127.0.0.1:0", version])
@@ -170,6 +167,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs openssl"]
     async fn old_versions_and_cipher_suites_are_supported() {
         check("-newkey rsa:1024 -sha1", "-tls1", "AES128-SHA").await;
         check("-newkey rsa:2048", "-tls1_1", "AES256-SHA").await;

@@ -36,6 +36,7 @@ fn seen_by_all(world: &mut World, of: NodeId, status: MemberStatus, limit: Durat
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_thousand_members_converge() {
     let members = size(10_000);
     for seed in seeds(1) {

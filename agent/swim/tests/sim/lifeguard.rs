@@ -1,7 +1,7 @@
 //! The experiment of the Lifeguard paper (arXiv 1707.00788): the effect of slow members on the others, with and without
 //! each part of Lifeguard.
 //!
-//! A build runs one small configuration. `SLOW_TESTS=1` runs all and prints the tables of `assets/docs/gossip.md`.
+//! The test runs one small configuration. `SLOW_TESTS=1` runs all and prints the tables of `assets/docs/gossip.md`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -156,6 +156,7 @@ fn latencies(runs: u64) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lifeguard_has_fewer_false_positives_than_swim() {
     if std::env::var_os("SLOW_TESTS").is_some() {
         let runs = number("SIM_RUNS").unwrap_or(1);

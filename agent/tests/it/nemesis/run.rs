@@ -21,13 +21,12 @@ use super::locks::{self, LOCKERS, LockResults, Locker};
 use super::watchers::{Observations, StopWatchers};
 use super::{convergence, now, shim};
 use crate::support::lan::Lan;
-use crate::support::{did_not_run, scratch};
+use crate::support::{reserve_core, scratch};
 
 /// Pause between rounds, so that not every fault meets a cluster in recovery.
 const REST: Duration = Duration::from_millis(300);
 
 pub(super) struct Plan {
-    pub(super) test: &'static str,
     pub(super) servers: usize,
     pub(super) seed: u64,
     /// Repetitions of all faults. With 0, the only fault is an isolated server.
@@ -67,18 +66,12 @@ struct ThreadResults {
     others: Vec<String>,
 }
 
-/// Runs the plan. Returns none, and reports a skipped test, if the requirements are missing.
-pub(super) fn run(plan: &Plan) -> Option<Report> {
+pub(super) fn run(plan: &Plan) -> Report {
+    reserve_core();
     let dir = scratch();
-    let library = match shim::make(dir.path()) {
-        Ok(library) => library,
-        Err(why) => {
-            did_not_run(plan.test, &why);
-            return None;
-        }
-    };
+    let library = shim::make(dir.path());
     // Hosts for the servers, a client agent and the test clients.
-    let lan = Lan::new(plan.test, plan.servers + 2)?;
+    let lan = Lan::new(plan.servers + 2);
     let cluster = Cluster::start(lan, &library, dir);
     let (seen, began) = (Observations::default(), now());
     let addresses = cluster.agents.iter().map(|agent| agent.address).collect();
@@ -131,7 +124,7 @@ pub(super) fn run(plan: &Plan) -> Option<Report> {
     if plan.reads == Reads::Consistent && (report.anomalies() > 0 || std::env::var_os("NEMESIS_KEEP").is_some()) {
         report.evidence = Some(keep(cluster, &history, &results.fault_log));
     }
-    Some(report)
+    report
 }
 
 /// Runs clients and faults until the faults are over and writes succeed again.

@@ -22,17 +22,15 @@ enum Field {
 pub(super) const EIO: i64 = 5;
 pub(super) const ENOSPC: i64 = 28;
 
-/// Builds the library with the C compiler that Rust needs anyway. Returns the reason if that fails.
-pub(super) fn make(dir: &Path) -> Result<PathBuf, String> {
+/// Builds the library with the C compiler that Rust needs anyway.
+pub(super) fn make(dir: &Path) -> PathBuf {
     let (source, library) = (dir.join("shim.c"), dir.join("shim.so"));
-    std::fs::write(&source, SOURCE).map_err(|e| format!("{}: {e}", source.display()))?;
+    std::fs::write(&source, SOURCE).expect("a file");
     let mut compiler = Command::new("cc");
     compiler.args(["-O1", "-Wall", "-shared", "-fPIC", "-o"]).arg(&library).arg(&source).arg("-ldl");
-    let made = compiler.stdin(Stdio::null()).output().map_err(|e| format!("no C compiler `cc`: {e}"))?;
-    match made.status.success() {
-        true => Ok(library),
-        false => Err(format!("`cc`: {}", String::from_utf8_lossy(&made.stderr).trim())),
-    }
+    let made = compiler.stdin(Stdio::null()).output().expect("a C compiler `cc`");
+    assert!(made.status.success(), "cc: {}", String::from_utf8_lossy(&made.stderr));
+    library
 }
 
 /// The control page of an agent. It persists over restarts.

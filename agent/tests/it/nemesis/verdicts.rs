@@ -14,9 +14,9 @@ use shared_cluster::quorum::Verdict;
 
 use super::cluster::{Agent, Cluster, LIMIT};
 use super::verdict_judge::{Claim, LATE_MAX, Truth};
-use super::{exclusive, now, request, shim};
+use super::{now, request, shim};
 use crate::support::lan::Lan;
-use crate::support::{did_not_run, scratch, within};
+use crate::support::{reserve_core, scratch, within};
 
 /// Each fault lasts longer than a verdict may be late, so that a wrong one cannot pass for a late one.
 const FAULT_TIME: Duration = LATE_MAX.saturating_add(Duration::from_secs(4));
@@ -50,27 +50,22 @@ fn client(cluster: &Cluster) -> usize {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn verdicts_about_three_servers_are_never_wrong() {
-    run("verdicts_about_three_servers_are_never_wrong", 3);
+    run(3);
 }
 
 #[test]
+#[ignore = "needs root"]
 fn verdicts_about_five_servers_are_never_wrong() {
-    let test = "verdicts_about_five_servers_are_never_wrong";
-    match std::env::var_os("SLOW_TESTS") {
-        Some(_) => run(test, 5),
-        None => did_not_run(test, "slow: set SLOW_TESTS=1"),
-    }
+    run(5);
 }
 
-fn run(test: &str, count: usize) {
-    let _alone = exclusive();
-    let Some(lan) = Lan::new(test, count + 2) else { return };
+fn run(count: usize) {
+    reserve_core();
+    let lan = Lan::new(count + 2);
     let dir = scratch();
-    let library = match shim::make(dir.path()) {
-        Ok(library) => library,
-        Err(why) => return did_not_run(test, &why),
-    };
+    let library = shim::make(dir.path());
     let cluster = Cluster::start(lan, &library, dir);
     // The number of voters stays the same.
     let rules = r#"{"CleanupDeadServers": false, "LastContactThreshold": "2s", "MaxTrailingLogs": 250}"#;
@@ -87,7 +82,7 @@ fn run(test: &str, count: usize) {
     let run =
         Run { cluster: &cluster, began: now(), is_watching: AtomicBool::new(true), is_writing: AtomicBool::new(true) };
     let (truth, readings, faults) = run.observe(&consoles);
-    let mut text = format!("{test}: {faults}\n");
+    let mut text = format!("verdicts about {count} servers: {faults}\n");
     let mut is_right = true;
     for ((name, _, discover), readings) in consoles.iter().zip(&readings) {
         let judgement = truth.judge(&readings.iter().map(|(claim, _)| *claim).collect::<Vec<_>>());

@@ -14,15 +14,11 @@ pub(crate) struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts it at `path`, which is created. Reports a skipped test if that is not possible.
-    pub(crate) fn new(test: &str, path: PathBuf, mib: u32) -> Option<Self> {
-        match mount(&path, mib) {
-            Ok(()) => Some(Self { path }),
-            Err(why) => {
-                super::did_not_run(test, &why);
-                None
-            }
-        }
+    /// Mounts it at `path`, which is created.
+    pub(crate) fn new(path: PathBuf, mib: u32) -> Self {
+        super::reserve_core();
+        mount(&path, mib).expect("a small disk needs root and `mount`");
+        Self { path }
     }
 
     fn ballast(&self) -> PathBuf {

@@ -73,28 +73,22 @@ pub(crate) struct Lan {
 }
 
 impl Lan {
-    /// Creates `count` hosts. Reports a skipped test if that is not possible.
-    pub(crate) fn new(test: &str, count: usize) -> Option<Self> {
+    /// Creates `count` hosts.
+    pub(crate) fn new(count: usize) -> Self {
         assert!(count <= HOSTS_MAX);
         let mut hosts = Vec::with_capacity(count);
         let mut links = Vec::with_capacity(count);
         for place in 0..count {
-            match std::thread::spawn(move || host(place)).join().expect("no panic") {
-                Ok((host, link)) => {
-                    hosts.push(Arc::new(host));
-                    links.push(link);
-                }
-                Err(why) => {
-                    super::did_not_run(test, &why);
-                    return None;
-                }
-            }
+            let made = std::thread::spawn(move || host(place)).join().expect("no panic");
+            let (host, link) = made.expect("a test network needs root, `ip` and /dev/net/tun");
+            hosts.push(Arc::new(host));
+            links.push(link);
         }
         let weather = Arc::new(Mutex::new(Weather::default()));
         let ended = Arc::new(AtomicBool::new(false));
         let wire =
             Wire { links, weather: Arc::clone(&weather), ended: Arc::clone(&ended), on_the_way: BinaryHeap::new() };
-        Some(Self { hosts, weather, ended, wire: Some(std::thread::spawn(move || wire.carry())) })
+        Self { hosts, weather, ended, wire: Some(std::thread::spawn(move || wire.carry())) }
     }
 
     fn change(&self, change: impl FnOnce(&mut Weather)) {

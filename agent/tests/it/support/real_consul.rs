@@ -4,20 +4,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use super::{did_not_run, eventually, own_address};
+use super::{eventually, own_address};
 
-/// Returns the program in `QUORATE_REAL_CONSUL`, or reports a skipped test.
-pub(crate) fn program(test: &str) -> Option<PathBuf> {
-    named_by("QUORATE_REAL_CONSUL", test)
-}
-
-/// Returns the program in an environment variable, or reports a skipped test.
-pub(crate) fn named_by(variable: &str, test: &str) -> Option<PathBuf> {
-    let program = std::env::var_os(variable).map(PathBuf::from);
-    if program.is_none() {
-        did_not_run(test, &format!("{variable} names no program"));
-    }
-    program
+/// Returns the program in `QUORATE_REAL_CONSUL`.
+pub(crate) fn program() -> PathBuf {
+    std::env::var_os("QUORATE_REAL_CONSUL").expect("QUORATE_REAL_CONSUL is the path of a real Consul").into()
 }
 
 pub(crate) struct RealConsul {

@@ -9,11 +9,10 @@ use std::process::{Child, Command, Stdio};
 
 use super::own_address;
 use super::pool::Members;
-use super::real_consul::named_by;
 
-/// Returns the program in `QUORATE_REAL_SERF`, or reports a skipped test.
-pub(crate) fn program(test: &str) -> Option<PathBuf> {
-    named_by("QUORATE_REAL_SERF", test)
+/// Returns the program in `QUORATE_REAL_SERF`.
+pub(crate) fn program() -> PathBuf {
+    std::env::var_os("QUORATE_REAL_SERF").expect("QUORATE_REAL_SERF is the path of a real Serf").into()
 }
 
 pub(crate) struct RealSerf {

@@ -39,8 +39,9 @@ fn sign_in(browser: &Browser, secret: &str) {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn a_token_decides_what_the_pages_show() {
-    let Some(browser) = Browser::start("a_token_decides_what_the_pages_show", "en") else { return };
+    let browser = Browser::start("en");
     let dir = scratch();
     let agent = start(&dir);
     // Without a token, nothing is shown, and nothing is shown as empty.

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 
 use super::browser::Browser;
 use super::cluster::{Cluster, page};
-use crate::support::did_not_run;
 
 /// Every kind of page and dialog.
 const PAGES: &[&str] = &[
@@ -29,13 +28,11 @@ const PAGES: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "needs a browser and axe-core"]
 fn pages_pass_the_rules_of_accessibility() {
-    let test = "pages_pass_the_rules_of_accessibility";
-    let Some(axe) = std::env::var_os("QUORATE_AXE").and_then(|path| std::fs::read_to_string(path).ok()) else {
-        did_not_run(test, "QUORATE_AXE is no path of axe.min.js");
-        return;
-    };
-    let Some(browser) = Browser::start(test, "en") else { return };
+    let axe = std::env::var_os("QUORATE_AXE").and_then(|path| std::fs::read_to_string(path).ok());
+    let axe = axe.expect("QUORATE_AXE is the path of axe.min.js");
+    let browser = Browser::start("en");
     let cluster = Cluster::started();
     let server = &cluster.servers[0];
     let check = json!({ "Name": "up", "TTL": "600s", "Status": "critical" });

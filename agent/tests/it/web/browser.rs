@@ -1,6 +1,6 @@
 //! Drives a real Chromium through ChromeDriver, which speaks the WebDriver protocol: JSON over HTTP.
 //!
-//! Each browser has a driver and a profile of its own. Tests that need one report that they did not run without it.
+//! Each browser has a driver and a profile of its own.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{did_not_run, eventually, http_request, scratch};
+use crate::support::{eventually, http_request, reserve_core, scratch};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The name under which WebDriver returns an element.
@@ -35,13 +35,11 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// Starts a browser whose reader prefers `language`. Reports a skipped test if there is none.
-    pub(crate) fn start(test: &str, language: &str) -> Option<Self> {
+    /// Starts a browser whose reader prefers `language`.
+    pub(crate) fn start(language: &str) -> Self {
+        reserve_core();
         let driver = Command::new("chromedriver").arg("--port=0").stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
-        let Ok(mut driver) = driver else {
-            did_not_run(test, "chromedriver is missing (Debian: chromium-driver)");
-            return None;
-        };
+        let mut driver = driver.expect("chromedriver is installed (Debian: chromium-driver)");
         let lines = BufReader::new(driver.stdout.take().expect("a pipe")).lines();
         let port = lines.map_while(Result::ok).find_map(|line| {
             line.strip_prefix("ChromeDriver was started successfully on port ")?
@@ -59,12 +57,9 @@ impl Browser {
         let wanted = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": options } } });
         let mut browser = Self { driver, address, session: String::new(), _profile: profile };
         let created = browser.send("POST /session", &wanted);
-        let Some(session) = created["sessionId"].as_str() else {
-            did_not_run(test, &format!("Chromium does not start: {}", created["message"]));
-            return None;
-        };
+        let session = created["sessionId"].as_str().unwrap_or_else(|| panic!("Chromium does not start: {created}"));
         browser.session = format!("/session/{session}");
-        Some(browser)
+        browser
     }
 
     /// Sends a command and returns its value, or the error that describes why there is none.

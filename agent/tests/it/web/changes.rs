@@ -9,8 +9,9 @@ use super::cluster::{Cluster, page};
 use crate::support::{Agent, eventually, http_request_with, scratch};
 
 #[test]
+#[ignore = "needs a browser"]
 fn keys_are_created_changed_and_deleted() {
-    let Some(browser) = Browser::start("keys_are_created_changed_and_deleted", "en") else { return };
+    let browser = Browser::start("en");
     let dir = scratch();
     let data = dir.path().join("data");
     let agent = Agent::start(
@@ -71,8 +72,9 @@ fn keys_are_created_changed_and_deleted() {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn members_join_are_forced_out_and_leave() {
-    let Some(browser) = Browser::start("members_join_are_forced_out_and_leave", "en") else { return };
+    let browser = Browser::start("en");
     let cluster = Cluster::started();
     let server = &cluster.servers[0];
     let dir = scratch();
@@ -118,9 +120,9 @@ fn members_join_are_forced_out_and_leave() {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn the_leadership_is_transferred_and_a_fatal_leave_asks_for_words() {
-    let test = "the_leadership_is_transferred_and_a_fatal_leave_asks_for_words";
-    let Some(browser) = Browser::start(test, "en") else { return };
+    let browser = Browser::start("en");
     let mut cluster = Cluster::started();
     let (leader, next) = (cluster.leader(), (cluster.leader() + 1) % 3);
     browser.open(&page(&cluster.servers[leader], &format!("dc1/nodes/srv-{}", next + 1)));
@@ -175,8 +177,9 @@ fn only_forms_of_our_pages_change_something() {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn pages_and_forms_work_without_the_script() {
-    let Some(browser) = Browser::start("pages_and_forms_work_without_the_script", "en") else { return };
+    let browser = Browser::start("en");
     let cluster = Cluster::started();
     let server = &cluster.servers[2];
     browser.disable_scripts();

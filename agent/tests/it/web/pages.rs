@@ -16,11 +16,9 @@ fn register(agent: &Agent, service: &serde_json::Value) {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn three_browsers_see_a_cluster_form_lose_its_leader_and_come_back() {
-    let name = "three_browsers_see_a_cluster_form_lose_its_leader_and_come_back";
-    let Some(first) = Browser::start(name, "en") else { return };
-    let browsers =
-        [first, Browser::start(name, "en").expect("another"), Browser::start(name, "zh-CN").expect("a third")];
+    let browsers = ["en", "en", "zh-CN"].map(Browser::start);
     let mut cluster = Cluster::planned();
     cluster.start_next();
     browsers[0].open(&page(&cluster.servers[0], ""));
@@ -62,8 +60,9 @@ fn three_browsers_see_a_cluster_form_lose_its_leader_and_come_back() {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn every_page_shows_text_of_anybody_as_text() {
-    let Some(browser) = Browser::start("every_page_shows_text_of_anybody_as_text", "en") else { return };
+    let browser = Browser::start("en");
     let cluster = Cluster::started();
     let server = &cluster.servers[0];
     let check = json!({ "Name": HOSTILE, "TTL": "600s", "Notes": HOSTILE });
@@ -106,8 +105,9 @@ fn every_page_shows_text_of_anybody_as_text() {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn tabs_of_one_browser_share_a_stream_and_stay_current() {
-    let Some(browser) = Browser::start("tabs_of_one_browser_share_a_stream_and_stay_current", "en") else { return };
+    let browser = Browser::start("en");
     let cluster = Cluster::started();
     let server = &cluster.servers[0];
     let mut tabs = Vec::new();
@@ -129,8 +129,9 @@ fn tabs_of_one_browser_share_a_stream_and_stay_current() {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn links_filters_and_the_back_button_work() {
-    let Some(browser) = Browser::start("links_filters_and_the_back_button_work", "en") else { return };
+    let browser = Browser::start("en");
     let cluster = Cluster::started();
     let server = &cluster.servers[1];
     for (at, agent) in cluster.servers.iter().enumerate() {

@@ -12,8 +12,9 @@ use crate::support::eventually;
 const SIZES: &[(u32, u32)] = &[(1440, 900), (360, 740)];
 
 #[test]
+#[ignore = "needs a browser"]
 fn pages_fit_the_screen_in_both_colour_schemes() {
-    let Some(browser) = Browser::start("pages_fit_the_screen_in_both_colour_schemes", "en") else { return };
+    let browser = Browser::start("en");
     let cluster = Cluster::started();
     let server = &cluster.servers[0];
     let (web, _dir) = cluster.client("web-1");

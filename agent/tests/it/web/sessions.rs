@@ -16,9 +16,9 @@ pub(super) fn create(agent: &Agent, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn the_holder_of_a_lock_is_shown_until_its_session_is_ended() {
-    let name = "the_holder_of_a_lock_is_shown_until_its_session_is_ended";
-    let Some(browser) = Browser::start(name, "en") else { return };
+    let browser = Browser::start("en");
     let dir = scratch();
     let data = format!("-data-dir={}", dir.path().join("data").display());
     let agent = Agent::start(dir.path(), &["-ui", "-server", "-bootstrap", "-node=one", &data]);

@@ -59,10 +59,10 @@ fn header(file: &str, text: &str) -> Option<String> {
     }
 }
 
-/// Finds ignored tests, and names that a package offers in place of another one.
+/// Finds tests that are ignored without a reason, and names that a package offers in place of another one.
 fn forbidden_lines(file: &str, text: &str) -> Vec<String> {
     let rules = [
-        ("#[ignore", "an ignored test"),
+        ("#[ignore]", "an ignored test without a reason"),
         ("pub use agent_", "a re-export of another package"),
         ("pub use shared_", "a re-export of another package"),
     ];
@@ -120,6 +120,7 @@ fn each_check_of_code_finds_its_violation() {
     check(file, "//! Fine.\nfn f() {}", &[]);
     check(file, "fn f() {}", &["agent/store/src/kv.rs:1: the header (`//!`) is missing"]);
     check(file, &"//! x\n".repeat(11), &["agent/store/src/kv.rs:1: the header has 11 lines, 10 are enough"]);
-    check(file, "//! x\n    #[ignore]\nfn f() {}", &["agent/store/src/kv.rs:2: an ignored test"]);
+    check(file, "//! x\n    #[ignore]\nfn f() {}", &["agent/store/src/kv.rs:2: an ignored test without a reason"]);
+    check(file, "//! x\n#[ignore = \"needs root\"]\nfn f() {}", &[]);
     check(file, "//! x\npub use agent_acl::X;", &["agent/store/src/kv.rs:2: a re-export of another package"]);
 }
