@@ -227,6 +227,6 @@ mod tests {
         let settings = parse(&arguments).expect("valid flags").settings;
         let setting = settings.get("node_meta").expect("set");
         assert_eq!(setting.value, serde_json::json!({"a": "b:c", "d": ""}));
-        assert_eq!(setting.source, "flag -node-meta");
+        assert_eq!(setting.source(), "flag -node-meta");
     }
 }

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use agent_store::command::VALUE_BYTES_MAX;
 use shared_go::unmarshal::is_zero;
 
-use super::errors::{Form, Problem};
+use super::errors::Problem;
 use super::join_target::without_secrets;
 use super::key::{Kind, Support};
 use super::settings::Settings;
@@ -118,9 +118,7 @@ fn refuse_unsupported_keys(v: &mut Values<'_>) {
             "segment" | "segments" => why.to_owned(),
             path => format!("{path} is not supported: {why}"),
         };
-        // Without the value: it may be a secret.
-        let detail = format!("{} ({})", key.path, setting.source);
-        v.problems.push(Problem { key: key.path.to_owned(), text, form: Form::Bare, detail });
+        v.refuse_secret(key.path, text);
     }
 }
 
@@ -602,8 +600,6 @@ fn encryption_key(v: &mut Values<'_>) -> Option<EncryptKey> {
         Ok(_) => "key size must be 16, 24 or 32 bytes".to_owned(),
         Err(error) => error.to_string(),
     };
-    let text = format!("encrypt has invalid key: {reason}");
-    // Without the value: it is a secret.
-    v.problems.push(Problem { key: "encrypt".to_owned(), text, form: Form::Bare, detail: String::new() });
+    v.refuse_secret("encrypt", format!("encrypt has invalid key: {reason}"));
     None
 }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use shared_go::unmarshal::is_zero;
 
 use super::definition_schema::{CHECK, CHECKS, SERVICE, SERVICES};
+use super::errors::Form;
 use super::key::{Key, Support};
 use super::table::NO_MESH;
 use super::validate::{MetadataError, metadata_error};
@@ -88,10 +89,10 @@ fn list<'a>(values: &Values<'a>, key: &str) -> &'a [Value] {
 
 fn parse_list<T>(values: &mut Values<'_>, key: &str, parse: impl Fn(&Value) -> Result<T, DefinitionError>) -> Vec<T> {
     let mut parsed = Vec::new();
-    for value in list(values, key) {
+    for (index, value) in list(values, key).iter().enumerate() {
         match parse(value) {
             Ok(definition) => parsed.push(definition),
-            Err(error) => values.refuse_listed(key, error.to_string()),
+            Err(error) => values.refuse_entry(key, index, error.to_string(), Form::Listed),
         }
     }
     parsed

@@ -81,7 +81,7 @@ pub(super) const CHECK: &[Key] = &[
     enterprise("namespace", Text),
     works("notes", Text, "", "Text for people."),
     refused("os_service", Text, LATER),
-    works("output_max_size", Int, "(same as check_output_max_size)", "Most bytes of output to keep."),
+    works("output_max_size", Int, "(same as check_output_max_size)", "Maximum bytes of output to keep."),
     enterprise("partition", Text),
     works("service_id", Text, "", "ID of the service that the check belongs to."),
     unneeded("shell", Text, "commands in containers run without a shell; name one in args"),
@@ -146,8 +146,8 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn type_error(&mut self, text: String) {
-        self.bad.types.push(text);
+    fn type_error(&mut self, path: &str, text: String) {
+        self.bad.add_type_errors(path, [text]);
     }
 
     fn block(&mut self, path: &str, value: &Value, read: ReadBlock<'a>) -> Option<Value> {
@@ -156,11 +156,11 @@ impl<'a> Reader<'a> {
             Value::Array(_) => {
                 let is_single = path.ends_with("service") || path.ends_with("check");
                 let hint = if is_single { format!(": name several '{path}s'") } else { String::new() };
-                self.type_error(format!("'{path}' expected a map, got 'slice'{hint}"));
+                self.type_error(path, format!("'{path}' expected a map, got 'slice'{hint}"));
             }
             other => {
                 let found = go_type(other, self.format);
-                self.type_error(format!("'{path}' expected a map, got '{found}'"));
+                self.type_error(path, format!("'{path}' expected a map, got '{found}'"));
             }
         }
         None
@@ -173,7 +173,7 @@ impl<'a> Reader<'a> {
             Value::Object(_) if self.format == Format::Hcl => std::slice::from_ref(value),
             other => {
                 let found = if other.is_object() { "map" } else { go_type(other, self.format) };
-                self.type_error(format!("'{path}': source data must be an array or slice, got {found}"));
+                self.type_error(path, format!("'{path}': source data must be an array or slice, got {found}"));
                 return None;
             }
         };
@@ -218,7 +218,7 @@ impl<'a> Reader<'a> {
     }
 
     fn convert(&mut self, kind: super::key::Kind, value: &Value, path: &str) -> Option<Value> {
-        convert(kind, value, path, self.format).map_err(|mut errors| self.bad.types.append(&mut errors)).ok()
+        convert(kind, value, path, self.format).map_err(|errors| self.bad.add_type_errors(path, errors)).ok()
     }
 
     /// Reads the keys of one block by the rows of `table`; `read_block` reads those of kind `Block`.

@@ -2,10 +2,12 @@
 //!
 //! `load` calls [`merge`] for each file and each `-hcl` flag. All errors of a document are collected.
 
+use agent_hcl::Outline;
 use serde_json::{Map, Value};
 
 use super::convert::{Format, convert, go_type, single};
 use super::errors::BadFile;
+use super::key::{Key, Kind};
 use super::lookup::{self, Entry};
 use super::settings::Settings;
 use super::{agent_flags, definition_schema};
@@ -23,7 +25,11 @@ pub(super) struct Document {
 pub(super) fn merge(document: &Document, settings: &mut Settings) -> Result<(), BadFile> {
     let mut bad = BadFile::new(&document.name);
     match parse(document) {
-        Ok(object) => Reader { document, settings, bad: &mut bad }.block("", &object),
+        Ok(object) => {
+            let outline = Outline::new(&document.text, document.notation() == Format::Json);
+            Reader { document, outline: &outline, settings, bad: &mut bad }.block("", &object);
+            bad.locate(&outline);
+        }
         Err(syntax) => bad.syntax = Some(syntax.to_string()),
     }
     if bad.is_good() { Ok(()) } else { Err(bad) }
@@ -31,6 +37,7 @@ pub(super) fn merge(document: &Document, settings: &mut Settings) -> Result<(), 
 
 struct Reader<'a> {
     document: &'a Document,
+    outline: &'a Outline,
     settings: &'a mut Settings,
     bad: &'a mut BadFile,
 }
@@ -38,29 +45,30 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// Reads the keys of the block at `prefix`.
     fn block(&mut self, prefix: &str, object: &Map<String, Value>) {
-        let document = self.document;
-        let (source, format) = (&document.name, document.notation());
+        let format = self.document.notation();
         for (name, value) in object.iter().filter(|(_, value)| !value.is_null()) {
             let path = if prefix.is_empty() { name.clone() } else { format!("{prefix}.{name}") };
             match lookup::find(&path) {
                 Entry::Key(key) => {
                     if let Some(list) = definition_schema::list_key(key.path) {
                         let definitions = definition_schema::read(&path, value, format, self.bad);
-                        if !definitions.is_empty() {
-                            self.settings.merge(list, Value::Array(definitions), source);
-                        }
+                        self.merge_entries(list, &path, definitions);
                         continue;
                     }
                     match convert(key.kind, value, &path, format) {
-                        Ok(value) => self.settings.merge(key, value, source),
-                        Err(mut errors) => self.bad.types.append(&mut errors),
+                        Ok(Value::Array(blocks)) if key.kind == Kind::Blocks => self.merge_entries(key, &path, blocks),
+                        Ok(value) => self.merge(key, value, self.outline.line(&path)),
+                        Err(errors) => self.bad.add_type_errors(&path, errors),
                     }
                 }
                 Entry::Block => match single(value) {
                     Value::Object(inner) => self.block(&path, inner),
-                    Value::Array(_) => self.bad.types.push(format!("'{path}' expected a map, got 'slice'")),
+                    Value::Array(_) => {
+                        self.bad.add_type_errors(&path, [format!("'{path}' expected a map, got 'slice'")])
+                    }
                     other => {
-                        self.bad.types.push(format!("'{path}' expected a map, got '{}'", go_type(other, format)));
+                        let found = go_type(other, format);
+                        self.bad.add_type_errors(&path, [format!("'{path}' expected a map, got '{found}'")]);
                     }
                 },
                 Entry::Unknown => {
@@ -68,6 +76,20 @@ impl Reader<'_> {
                     self.bad.unknown.push((path, nearest));
                 }
             }
+        }
+    }
+
+    fn merge(&mut self, key: &'static Key, value: Value, line: usize) {
+        self.settings.merge(key, value, &format!("{}:{line}", self.document.name));
+    }
+
+    /// Merges a list entry by entry, so that each keeps its own line.
+    fn merge_entries(&mut self, key: &'static Key, path: &str, entries: Vec<Value>) {
+        let (lines, line_of_key) = (self.outline.entry_lines(path), self.outline.line(path));
+        // A repeated key may have replaced earlier entries.
+        let replaced = lines.len().saturating_sub(entries.len());
+        for (index, entry) in entries.into_iter().enumerate() {
+            self.merge(key, Value::Array(vec![entry]), lines.get(replaced + index).copied().unwrap_or(line_of_key));
         }
     }
 }
@@ -112,7 +134,7 @@ fn parse(document: &Document) -> Result<Map<String, Value>, SyntaxError<'_>> {
 /// A JSON syntax error in the words of Go's decoder. Line and column are added, which Go leaves out.
 fn json_error(text: &str, error: &serde_json::Error) -> String {
     if error.is_eof() {
-        return "unexpected end of JSON input".to_owned();
+        return format!("unexpected end of JSON input (line {})", error.line());
     }
     let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or("");
     let message = error.to_string();
@@ -174,7 +196,8 @@ mod tests {
 
     #[track_caller]
     fn types(format: Format, text: &str, expected: &str) {
-        assert_eq!(read(format, text).expect_err("a bad document").types, [expected]);
+        let bad = read(format, text).expect_err("a bad document");
+        assert_eq!(bad.types.iter().map(|(_, text)| text).collect::<Vec<_>>(), [expected]);
     }
 
     #[test]
@@ -208,7 +231,7 @@ mod tests {
         syntax("{a:1}", "invalid character 'a' looking for beginning of object key string (line 1, column 2)");
         syntax("{}\0", "invalid character '\\x00' after top-level value (line 1, column 3)");
         syntax("{} x", "invalid character 'x' after top-level value (line 1, column 4)");
-        syntax("{", "unexpected end of JSON input");
+        syntax("{", "unexpected end of JSON input (line 1)");
         syntax("[]", "json: cannot unmarshal array into Go value of type map[string]interface {}");
     }
 

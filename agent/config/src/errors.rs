@@ -2,7 +2,10 @@
 //!
 //! Each step of `load` adds to them. The agent and the commands print [`Errors`] and exit.
 
+use std::collections::BTreeMap;
 use std::fmt;
+
+use agent_hcl::Outline;
 
 use super::lookup;
 
@@ -31,15 +34,33 @@ pub(super) struct BadFile {
     pub name: String,
     /// The JSON or HCL syntax error.
     pub syntax: Option<String>,
-    /// Values of the wrong type, `'KEY' expected type …`.
-    pub types: Vec<String>,
+    /// Keys with a value of the wrong type, each with Consul's text: `'KEY' expected type …`.
+    pub types: Vec<(String, String)>,
     /// Unknown keys, each with the most similar known one.
     pub unknown: Vec<(String, Option<&'static str>)>,
+    /// The line of each key in `types` and `unknown`.
+    lines: BTreeMap<String, usize>,
 }
 
 impl BadFile {
     pub(super) fn new(name: &str) -> BadFile {
-        BadFile { name: name.to_owned(), syntax: None, types: Vec::new(), unknown: Vec::new() }
+        BadFile { name: name.to_owned(), syntax: None, types: Vec::new(), unknown: Vec::new(), lines: BTreeMap::new() }
+    }
+
+    pub(super) fn add_type_errors(&mut self, key: &str, texts: impl IntoIterator<Item = String>) {
+        self.types.extend(texts.into_iter().map(|text| (key.to_owned(), text)));
+    }
+
+    /// Looks up the lines of the errors so far.
+    pub(super) fn locate(&mut self, outline: &Outline) {
+        let keys = self.types.iter().map(|(key, _)| key).chain(self.unknown.iter().map(|(key, _)| key));
+        self.lines = keys.map(|key| (key.clone(), outline.line(key))).collect();
+    }
+
+    /// `KEY (FILE:LINE)`, indented as a line below Consul's text.
+    fn location(&self, key: &str) -> String {
+        let line = self.lines.get(key).map_or(String::new(), |line| format!(":{line}"));
+        format!("    {key} ({}{line})", self.name)
     }
 
     pub(super) fn is_good(&self) -> bool {
@@ -53,18 +74,20 @@ impl BadFile {
         }
         if !self.types.is_empty() {
             // Consul sorts them.
-            let mut types = self.types.clone();
-            types.sort();
-            let lines: String = types.iter().map(|t| format!("\n* {t}")).collect();
-            all.push(format!("failed to parse {}: {} error(s) decoding:\n{lines}", self.name, self.types.len()));
+            let mut types: Vec<_> = self.types.iter().collect();
+            types.sort_by(|a, b| a.1.cmp(&b.1));
+            let lines: String = types.iter().map(|(_, text)| format!("\n* {text}")).collect();
+            let mut locations: Vec<_> = types.iter().map(|(key, _)| self.location(key)).collect();
+            locations.dedup();
+            let (count, locations) = (types.len(), locations.join("\n"));
+            all.push(format!("failed to parse {}: {count} error(s) decoding:\n{lines}\n{locations}", self.name));
         }
         if !self.unknown.is_empty() {
             let texts: Vec<String> = self.unknown.iter().map(|(key, _)| format!("invalid config key {key}")).collect();
             let mut text = format!("failed to parse {}: {}", self.name, listed(&texts));
             for (key, nearest) in &self.unknown {
-                if let Some(nearest) = nearest {
-                    text += &format!("    {key}: did you mean {nearest}?\n");
-                }
+                let hint = nearest.map_or(String::new(), |nearest| format!(": did you mean {nearest}?"));
+                text += &format!("{}{hint}\n", self.location(key));
             }
             all.push(text);
         }

@@ -10,7 +10,7 @@ use shared_go::unmarshal::is_zero;
 use super::agent_flags::{self, Flags};
 use super::convert::Format;
 use super::document::{self, Document};
-use super::errors::{Errors, Refusal};
+use super::errors::{Errors, Form, Refusal};
 use super::files::{self, FileStamps, file_stamps};
 use super::key::Support;
 use super::settings::Settings;
@@ -62,12 +62,14 @@ pub fn validate(paths: &[String], format: Option<&str>, host: &Host) -> Result<L
     }
     let loaded = load_flags(flags, host)?;
     // The agent reports a wrong watch when it starts, as Consul does.
-    agent_watch::definition::parse_all(&loaded.config.watches).map_err(|error| {
-        let mut refusal = Refusal::default();
-        refusal.add(&error.to_string());
-        Errors::Refused(refusal)
-    })?;
-    Ok(loaded)
+    let mut values = Values::new(&loaded.settings, host, false);
+    for (index, watch) in loaded.config.watches.iter().enumerate() {
+        if let Err(error) = agent_watch::definition::parse_all(std::slice::from_ref(watch)) {
+            values.refuse_entry("watches", index, error.to_string(), Form::Bare);
+        }
+    }
+    let refusal = Refusal { problems: values.problems, ..Refusal::default() };
+    if refusal.is_empty() { Ok(loaded) } else { Err(Errors::Refused(refusal)) }
 }
 
 /// Loads the services that files and directories define, and a message for each skipped file.
@@ -166,7 +168,7 @@ fn atlas_notice(flags: &Flags) -> Option<Notice> {
 
 /// Notices for keys without full support. Keys with the same reason share one.
 fn support_notices(settings: &Settings) -> Vec<Notice> {
-    let mut groups: Vec<(Support, Vec<&str>, Vec<&str>)> = Vec::new();
+    let mut groups: Vec<(Support, Vec<&str>, Vec<String>)> = Vec::new();
     for (key, setting) in settings.keys().filter(|(_, setting)| !is_zero(&setting.value)) {
         if !matches!(key.support, Support::Unneeded(_) | Support::Ignored(_)) {
             continue;
@@ -177,8 +179,8 @@ fn support_notices(settings: &Settings) -> Vec<Notice> {
         }
         let (_, paths, sources) = &mut groups[at];
         paths.push(key.path);
-        if !sources.contains(&&*setting.source) {
-            sources.push(&setting.source);
+        if !sources.contains(&setting.source()) {
+            sources.push(setting.source());
         }
     }
     let notices = groups.into_iter().filter_map(|(support, paths, sources)| {

@@ -115,7 +115,7 @@ fn a_template_without_a_single_result_is_reported() {
     assert_eq!(config.advertise_addr, config.bind_addr);
     let config = loads(&format!("{BIND} retry_join = [\"{none}\"]"), &["GetInterfaceIP `docker0`"]);
     assert!(config.join_lan.retry.is_empty());
-    refused(&format!("bind_addr = \"{none}\""), "(flags-0.hcl): the template finds no address on this host");
+    refused(&format!("bind_addr = \"{none}\""), "(flags-0.hcl:1): the template finds no address on this host");
     refused("bind_addr = \"{{ GetPrivateIPs }}\"", "found 10.2.0.9, 10.1.1.5, fd00:1::5");
     refused("bind_addr = \"{{ nope }}\"", "error parsing \"{{ nope }}\": function \"nope\" not defined");
     refused(&format!("{BIND} serf_lan = \"{{{{ GetPrivateIPs }}}}\""), "multiple addresses found: 10.2.0.9 10.1.1.5");

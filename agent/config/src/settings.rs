@@ -11,8 +11,17 @@ use super::lookup;
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Setting {
     pub value: Value,
-    /// The file or flag that set it last.
-    pub source: String,
+    /// The flags, or files with their lines, that the value comes from; one for each entry of a list.
+    pub sources: Vec<String>,
+}
+
+impl Setting {
+    /// The sources as one text.
+    pub(super) fn source(&self) -> String {
+        let mut sources = self.sources.clone();
+        sources.dedup();
+        sources.join(", ")
+    }
 }
 
 /// All keys that are set, by path. `Debug` hides the values, because some are secrets.
@@ -41,30 +50,37 @@ impl Settings {
 
     /// Merges a later source over earlier ones: lists are concatenated, maps are merged, other values are replaced.
     pub(super) fn merge(&mut self, key: &'static Key, value: Value, source: &str) {
-        let source = source.to_owned();
+        let entries = value.as_array().map_or(1, |list| list.len().max(1));
+        self.merge_setting(key, Setting { value, sources: vec![source.to_owned(); entries] });
+    }
+
+    fn merge_setting(&mut self, key: &'static Key, later: Setting) {
         let Some(before) = self.0.get_mut(key.path) else {
-            self.0.insert(key.path, Setting { value, source });
+            self.0.insert(key.path, later);
             return;
         };
-        match (&mut before.value, value) {
-            (Value::Array(list), Value::Array(more)) => list.extend(more),
+        match (&mut before.value, later.value) {
+            (Value::Array(list), Value::Array(more)) => {
+                // Drops the source of an empty list.
+                before.sources.truncate(list.len());
+                list.extend(more);
+            }
             (Value::Object(map), Value::Object(more)) => map.extend(more),
-            (old, value) => *old = value,
+            (old, value) => {
+                *old = value;
+                before.sources.clear();
+            }
         }
-        before.source = source;
+        before.sources.extend(later.sources);
     }
 
     /// Merges the flags over the files. Consul: a list from flags comes before that from files.
     pub(super) fn merge_flags(&mut self, flags: &Self) {
-        for (key, Setting { value, source }) in flags.keys() {
-            let mut value = value.clone();
-            if let (Value::Array(list), Some(Value::Array(from_files))) =
-                (&mut value, self.0.get(key.path).map(|setting| &setting.value))
-            {
-                list.extend(from_files.iter().cloned());
-                self.0.remove(key.path);
+        for (key, flag) in flags.keys() {
+            let from_files = if flag.value.is_array() { self.0.remove(key.path) } else { None };
+            for setting in std::iter::once(flag.clone()).chain(from_files) {
+                self.merge_setting(key, setting);
             }
-            self.merge(key, value, source);
         }
     }
 

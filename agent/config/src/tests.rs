@@ -115,7 +115,7 @@ fn invalid_flags_and_keys_are_refused() {
     assert_eq!(
         usage("-dev -hcl foo=1~data_dri=2"),
         "==> failed to parse flags-0.hcl: 2 errors occurred:\n\t* invalid config key foo\n\t* invalid config key data_dri\n\n    \
-         data_dri: did you mean data_dir?\n"
+         foo (flags-0.hcl:1)\n    data_dri (flags-0.hcl:1): did you mean data_dir?\n"
     );
     refused(
         "-dev -hcl server=\"x\"",
@@ -130,7 +130,49 @@ fn all_problems_are_reported_at_once_with_their_source() {
         text,
         "==> 3 errors occurred:\n\t* retry_interval: invalid duration: \"x\": time: invalid duration \"x\"\n\t\
          * bootstrap_expect cannot be -1. Must be greater than or equal to zero\n\t* data_dir cannot be empty\n\n    \
-         retry_interval = \"x\" (flags-0.hcl)\n    bootstrap_expect = -1 (flag -bootstrap-expect)\n"
+         retry_interval = \"x\" (flags-0.hcl:1)\n    bootstrap_expect = -1 (flag -bootstrap-expect)\n"
+    );
+}
+
+#[test]
+fn validate_names_the_file_and_line_of_each_error() {
+    #[track_caller]
+    fn check(files: &[(&str, &str)], expected: &[&str]) {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (name, text) in files.iter().chain(&[("z.hcl", "data_dir = \"d\"")]) {
+            std::fs::write(dir.path().join(name), text).expect("written");
+        }
+        let root = dir.path().to_string_lossy().into_owned();
+        let text = validate(std::slice::from_ref(&root), None, &host()).expect_err("an error").to_string();
+        let text = text.replace(&format!("{root}/"), "");
+        assert_eq!(text.lines().filter_map(|line| line.strip_prefix("    ")).collect::<Vec<_>>(), expected, "{text}");
+    }
+    check(
+        &[("a.hcl", "\nServer = 1\nports {\n  htp = 1\n}\nzzz = 1")],
+        &["Server (a.hcl:2)", "ports.htp (a.hcl:4): did you mean ports.http?", "zzz (a.hcl:6)"],
+    );
+    check(
+        &[("a.json", "{\"services\": [\n{\"port\": 1},\n{\"check\": {\n\"ttl\": 1}}]}")],
+        &["services[1].check.ttl (a.json:4)"],
+    );
+    check(
+        &[("a.hcl", "log_level = \"x\""), ("b.json", "{\n\"log_level\": \"y\",\n\"encrypt\": \"secret\"}")],
+        &["log_level = \"y\" (b.json:2)", "encrypt (b.json:3)"],
+    );
+    check(
+        &[("a.hcl", "\nrecursors = [\"::\"]"), ("b.hcl", "recursors = [\"10.0.0.1\"]")],
+        &["recursors = [\"::\",\"10.0.0.1\"] (a.hcl:2, b.hcl:1)"],
+    );
+    check(
+        &[
+            ("a.hcl", "services { name = \"a\" }\nservices { token = \"secret\" }"),
+            ("b.hcl", "service { name = \"b\" }\n\ncheck { name = \"c\" }"),
+        ],
+        &["services (a.hcl:2)", "checks (b.hcl:3)"],
+    );
+    check(
+        &[("a.hcl", "watches = [\n{ type = \"nodes\", args = [\"x\"] },\n{ type = \"nodes\" },\n{ type = \"x\" }]")],
+        &["watches (a.hcl:3)", "watches (a.hcl:4)"],
     );
 }
 
@@ -323,7 +365,7 @@ fn atlas_flags_and_keys_are_accepted_with_a_warning() {
     assert_eq!(loaded.notices, [Notice { is_warning: true, text: text.to_owned() }]);
     let loaded = good("-data-dir d -hcl atlas_infrastructure=\"U/infra\"~atlas_join=true");
     let text = "atlas_infrastructure, atlas_join have no effect: Atlas has been shut down; list members in retry_join: \
-                source=\"flags-0.hcl\"";
+                source=\"flags-0.hcl:1\"";
     assert_eq!(loaded.notices, [Notice { is_warning: true, text: text.to_owned() }]);
 }
 

@@ -7,7 +7,6 @@ use std::path::PathBuf;
 
 use agent_tls::settings::{Tls, TlsInterface};
 
-use super::errors::{Form, Problem};
 use super::values::Values;
 use super::{Config, Listen};
 
@@ -71,7 +70,7 @@ pub(super) fn auto_encrypt(v: &mut Values<'_>, is_server: bool) {
         (false, _, true) => "auto_encrypt.allow_tls can only be used on a server.",
         _ => return,
     };
-    v.problems.push(Problem { key: key.to_owned(), text: text.to_owned(), form: Form::Bare, detail: String::new() });
+    v.refuse_secret(key, text);
 }
 
 /// The keys that can hold a setting of an interface, the strongest first.

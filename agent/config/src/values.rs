@@ -62,7 +62,7 @@ impl<'a> Values<'a> {
         };
         self.settings
             .get(key)
-            .map_or(String::new(), |setting| format!("{key} = {} ({})", shown(&setting.value), setting.source))
+            .map_or(String::new(), |setting| format!("{key} = {} ({})", shown(&setting.value), setting.source()))
     }
 
     /// Records a problem that Consul prints on its own.
@@ -81,6 +81,19 @@ impl<'a> Values<'a> {
     pub(super) fn refuse_listed(&mut self, key: &str, text: String) {
         let problem = Problem { key: key.to_owned(), text, form: Form::Listed, detail: self.location(key) };
         self.problems.push(problem);
+    }
+
+    /// As [`Self::refuse`], without the value.
+    pub(super) fn refuse_secret(&mut self, key: &str, text: impl Into<String>) {
+        let detail = self.settings.get(key).map_or(String::new(), |setting| format!("{key} ({})", setting.source()));
+        self.problems.push(Problem { key: key.to_owned(), text: text.into(), form: Form::Bare, detail });
+    }
+
+    /// Records a problem of one entry in a list of definitions. The entry is not shown: it may have a token.
+    pub(super) fn refuse_entry(&mut self, key: &str, index: usize, text: String, form: Form) {
+        let source = self.settings.get(key).and_then(|setting| setting.sources.get(index));
+        let detail = source.map_or(String::new(), |source| format!("{key} ({source})"));
+        self.problems.push(Problem { key: key.to_owned(), text, form, detail });
     }
 
     /// Warns of a value that is accepted but does not have the intended effect.

@@ -5,10 +5,12 @@
 //! for any other repeated name the last value wins. Nesting is limited, so that no input can exhaust the stack.
 
 mod json;
+mod outline;
 
 use serde_json::{Map, Number, Value};
 
 pub use self::json::parse_json;
+pub use self::outline::Outline;
 
 /// Limits the recursion. Valid configurations are far less deep.
 const DEPTH_MAX: usize = 64;
