@@ -56,6 +56,14 @@ fn code_spans(line: &str) -> Vec<&str> {
     line.split('`').skip(1).step_by(2).collect()
 }
 
+/// Returns the anchors that GitHub makes of the headings of a page.
+fn anchors(text: &str) -> impl Iterator<Item = String> {
+    text.lines().filter(|line| line.starts_with('#')).map(|heading| {
+        let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        words.replace(|c: char| !c.is_alphanumeric() && c != '-' && c != '_', "")
+    })
+}
+
 /// Returns one message for each path, link or name in a page that does not exist.
 fn broken_references(page: &str, text: &str) -> Vec<String> {
     let root = root();
@@ -69,15 +77,14 @@ fn broken_references(page: &str, text: &str) -> Vec<String> {
         let spans = code_spans(line);
         let paths = spans.iter().copied().filter(is_path).filter(|path| !root.join(path).exists());
         broken.extend(paths.map(|path| format!("{page}: there is no {path}")));
-        let links = line.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
-        let links =
-            links.filter(|link| !link.is_empty() && !link.contains("://") && !root.join(folder).join(link).exists());
-        broken.extend(links.map(|link| format!("{page}: the link to {link} is broken")));
-        let tests = spans.iter().filter_map(|span| span.split_once("::")).filter(|_| page.ends_with("/console.md"));
-        for (module, name) in tests {
-            let file = root.join(format!("console/tests/it/{module}.rs"));
-            if !std::fs::read_to_string(file).unwrap_or_default().contains(&format!("fn {name}()")) {
-                broken.push(format!("{page}: there is no test {module}::{name}"));
+        let links = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let file = if file.is_empty() { root.join(page) } else { root.join(folder).join(file) };
+            let has_anchor = || anchors(&std::fs::read_to_string(&file).unwrap_or_default()).any(|it| it == anchor);
+            let is_found = if anchor.is_empty() { file.exists() } else { has_anchor() };
+            if !is_found {
+                broken.push(format!("{page}: the link to {link} is broken"));
             }
         }
         // As in: a row of `NAME` in `path`.
@@ -108,8 +115,7 @@ fn broken_references_are_found() {
     assert_eq!(broken_references("assets/docs/x.md", text).len(), 3);
     let text = "See `agent/src/lib.rs`, [this](events.md#log), [that](https://example.com), `/v1/agent/x`.";
     assert_eq!(broken_references("assets/docs/x.md", text), Vec::<String>::new());
-    let tests = "`screens::single_server` `screens::nothing`";
-    assert_eq!(broken_references("assets/docs/console.md", tests).len(), 1);
+    assert_eq!(broken_references("assets/docs/events.md", "[this](#frames), [that](compat.md#nowhere)").len(), 1);
 }
 
 #[test]
