@@ -34,3 +34,4 @@ mod stable_views;
 mod tables;
 mod terminal_sizes;
 mod tour;
+mod tutorial;
