@@ -19,7 +19,7 @@ from lab.isolation import isolate
 
 
 def headline(run: Run) -> Samples:
-    """The figures of the README: failover, writes, health, DNS and idle memory."""
+    """The headline figures: failover, writes, health, DNS and idle memory."""
     yield from timing.elect_kill(run)
     with run.servers(3) as servers:
         yield from throughput.measure(run, "key writes on 3 servers", servers, servers[0], "key", [64])
