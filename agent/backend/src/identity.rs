@@ -7,6 +7,7 @@ use agent_acl::{Authorizer, DefaultPolicy};
 use agent_store::Store;
 use agent_store::command::{PreparedQueryFields, Secret};
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use shared_api::prepared_query::ServiceQuery;
 use tokio::sync::watch;
 
@@ -191,8 +192,13 @@ impl Backend {
                 let authorizer = self.access.resolve(&server.store(), &secret)?;
                 Ok(authorizer.unwrap_or_else(|| self.access.unrestricted()))
             }
-            None => self.access.resolve_by_servers(&self.servers, &self.options, &secret).boxed().await,
+            None => self.resolve_by_servers(&secret).await,
         }
+    }
+
+    /// Boxed for the same reason as a [`Call`](crate::calls::Call).
+    fn resolve_by_servers<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<Arc<Authorizer>, Error>> {
+        self.access.resolve_by_servers(&self.servers, &self.options, secret).boxed()
     }
 
     /// The public ID of the token, for the log. Empty if nobody knows the token.

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use agent_rpc::{Priority, Service, payload};
+use agent_rpc::{Priority, Service};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use futures_util::FutureExt;
@@ -234,7 +234,7 @@ impl ServerPool {
             Some(Credentials { secret, execution, .. }) => sent.with_token(&secret, execution, format),
             None => sent,
         };
-        let payload = payload::encode(&Envelope { from_server, request: sent });
+        let payload = Envelope { from_server, request: sent }.encode();
         let (connections, within) = (&self.0.connections, response_time_max(request, options));
         let response = if let Some(_permit) = self.permit(request)? {
             connections.call_long(address, Service::Backend, payload, within).await
@@ -242,7 +242,7 @@ impl ServerPool {
             connections.call(address, Priority::Bulk, Service::Backend, payload, within).await
         };
         let bytes = response.map_err(classify_rpc_error)?;
-        match payload::decode(&bytes) {
+        match Response::decode(&bytes) {
             Ok(Response::Failed { hops, error }) => Err(classify_remote_error(wire::remote_error(hops, error))),
             Ok(response) => Ok(response),
             Err(garbage) => {

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_rpc::payload;
 use agent_store::command::{Command, Outcome, Secret};
 use agent_store::query::Session;
 use bytes::Bytes;
@@ -143,6 +144,19 @@ pub(super) enum WireError {
     Unreachable(String),
     PermissionDenied,
     AclNotFound,
+}
+
+// The codecs are large. In functions of their own they are compiled once, not in each package that awaits a request.
+impl Envelope {
+    pub(super) fn encode(&self) -> Bytes {
+        payload::encode(self)
+    }
+}
+
+impl Response {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, payload::DecodeError> {
+        payload::decode(bytes)
+    }
 }
 
 impl Request {
