@@ -101,7 +101,7 @@ pub enum Error {
     #[error("failed to read snapshot file: unexpected file {0:?} in snapshot")]
     UnexpectedFile(String),
     #[error("failed to read snapshot file: failed checking integrity of snapshot: {0}")]
-    Integrity(String),
+    Integrity(IntegrityError),
     #[error("{0} unread uncompressed bytes remain: repack the archive without padding (tar -b1)")]
     Trailing(u64),
     #[error("the snapshot is too large: {file} has more than {limit} bytes uncompressed")]
@@ -183,27 +183,40 @@ fn read_files<T>(
         return Err(Error::Trailing(rest - BLOCK_BYTES as u64));
     }
     // The sum of nothing may be right: an archive whose files are absent or empty.
-    let missing = |name: &str| Error::Integrity(format!("file missing for {name:?}"));
+    let missing = |name: &str| Error::Integrity(IntegrityError::MissingFile(name.to_owned()));
     let metadata = metadata.ok_or_else(|| missing(METADATA))?;
     Ok((metadata, state.ok_or_else(|| missing(STATE))??))
 }
 
+/// The files of an archive do not match its checksums. The texts are Consul's.
+#[derive(Debug, thiserror::Error)]
+pub enum IntegrityError {
+    #[error("invalid line {0:?}")]
+    Line(String),
+    #[error("list missing hash for {0:?}")]
+    UnknownFile(String),
+    #[error("hash check failed for {0:?}")]
+    Mismatch(String),
+    #[error("file missing for {0:?}")]
+    MissingFile(String),
+}
+
 /// Checks lines of `sha256sum`, which must name exactly these files.
-fn check_sums(lines: &[u8], files: &[(&str, String)]) -> Result<(), String> {
+fn check_sums(lines: &[u8], files: &[(&str, String)]) -> Result<(), IntegrityError> {
     let mut seen = vec![false; files.len()];
     for line in String::from_utf8_lossy(lines).lines().filter(|line| !line.trim().is_empty()) {
-        let (sum, name) = line.split_once(char::is_whitespace).ok_or_else(|| format!("invalid line {line:?}"))?;
+        let (sum, name) = line.split_once(char::is_whitespace).ok_or_else(|| IntegrityError::Line(line.to_owned()))?;
         // sha256sum marks binary files by an asterisk.
         let name = name.trim().trim_start_matches('*');
         let at = files.iter().position(|(file, _)| *file == name);
-        let at = at.ok_or_else(|| format!("list missing hash for {name:?}"))?;
+        let at = at.ok_or_else(|| IntegrityError::UnknownFile(name.to_owned()))?;
         if !files[at].1.eq_ignore_ascii_case(sum) {
-            return Err(format!("hash check failed for {name:?}"));
+            return Err(IntegrityError::Mismatch(name.to_owned()));
         }
         seen[at] = true;
     }
     match seen.iter().position(|seen| !seen) {
-        Some(at) => Err(format!("file missing for {:?}", files[at].0)),
+        Some(at) => Err(IntegrityError::MissingFile(files[at].0.to_owned())),
         None => Ok(()),
     }
 }

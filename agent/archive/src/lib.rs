@@ -14,7 +14,7 @@ mod state_file;
 mod tests;
 
 pub use self::access_control::adoption;
-pub use self::container::{Error, Metadata, Server, read, write};
+pub use self::container::{Error, IntegrityError, Metadata, Server, read, write};
 pub use self::export::Export;
 pub use self::import::{Contents, Unused, convert};
 pub use self::state_file::{Record, RecordError, StateError, StateReader, StateWriter};
