@@ -188,7 +188,7 @@ async fn delete(request: &ApiRequest) -> Result<Response, ErrorResponse> {
 
 /// The query of a body. The inner error says why it is invalid.
 async fn define(request: &ApiRequest, fields: &Fields, id: Uuid) -> Result<Result<PreparedQueryFields, Error>, Error> {
-    let query = fields.to().map_err(|reason| Error::DecodeBody(reason.to_string()))?;
+    let query = fields.clone().deserialize().map_err(|reason| Error::DecodeBody(reason.to_string()))?;
     let defined = agent_prepared_query::define(&request.backend, id, query).await;
     let defined = defined.map_err(|error| request.as_leader_error(error.into()))?;
     Ok(defined.map_err(|reason| Error::RejectedByServer(reason.to_string())))

@@ -87,3 +87,17 @@ fn our_client_stays_when_ours_replace_genuine_servers() {
     eventually("a write", || client.put("/v1/kv/k", "v").body, |body| body.trim() == "true");
     assert_eq!(ours.get("/v1/kv/k?raw").body, "v");
 }
+
+#[test]
+#[ignore = "needs a real Consul"]
+fn a_bootstrap_through_our_client_returns_the_secret_that_the_server_chose() {
+    let acl = "-hcl=acl { enabled = true }";
+    let (server, dir) = (RealConsul::start_with(&program(), &[acl]), scratch());
+    let (data, join) =
+        (format!("-data-dir={}", dir.path().join("data").display()), format!("-retry-join={}", server.ip));
+    let client = Agent::start(dir.path(), &["-node=c1", &data, &join, acl]);
+    let token = eventually("a first token", || json_of(&client.put("/v1/acl/bootstrap", "").body), Value::is_object);
+    assert_eq!(token["ID"], token["SecretID"]);
+    let secret = token["SecretID"].as_str().expect("a secret");
+    assert_eq!(json_of(&server.http(&format!("/v1/acl/token/self?token={secret}")))["AccessorID"], token["AccessorID"]);
+}

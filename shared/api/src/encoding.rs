@@ -20,7 +20,7 @@ impl Default for Time {
 
 impl Time {
     pub fn from_micros(micros: i64) -> Self {
-        Self(shared_go::time::format(micros).unwrap_or_default())
+        Self(shared_go::time::format(micros))
     }
 
     pub fn micros(&self) -> Option<i64> {
@@ -43,7 +43,7 @@ impl<'de> Deserialize<'de> for Time {
             return String::deserialize(input).map(Self);
         }
         let time = shared_go::time::from_binary(&input.deserialize_bytes(AnyBytes)?);
-        time.and_then(shared_go::time::format).map(Self).ok_or_else(|| Error::custom("a time does not decode"))
+        time.map(Self::from_micros).ok_or_else(|| Error::custom("a time does not decode"))
     }
 }
 

@@ -14,6 +14,9 @@ use crate::normal_form::{self, SHOWN_DURATIONS, default_proxy};
 /// The name of open maps, in proxies and in their upstreams.
 const OPEN_MAP: &str = "Config";
 
+/// A float holds every integer below this.
+const EXACT_MAX: f64 = 1e15;
+
 /// `Proxy` of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Proxy(pub String);
@@ -57,10 +60,7 @@ impl Serialize for CheckDefinition {
 impl<'de> Deserialize<'de> for Proxy {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
         let normalize = |mut fields: Map<String, Value>| {
-            for (name, value) in &mut fields {
-                to_floats(value, name == OPEN_MAP);
-                to_integers(value);
-            }
+            fields.values_mut().for_each(to_integers);
             Some(normal_form::proxy(&fields, "")).filter(|proxy| *proxy != default_proxy())
         };
         deserialize(input, normalize).map(Self)
@@ -113,7 +113,8 @@ struct Empty {}
 fn to_integers(value: &mut Value) {
     match value {
         Value::Number(number) => {
-            let float = number.as_f64().filter(|float| number.is_f64() && float.fract() == 0.0 && float.abs() < 1e15);
+            let float =
+                number.as_f64().filter(|float| number.is_f64() && float.fract() == 0.0 && float.abs() < EXACT_MAX);
             if let Some(float) = float {
                 *value = (float as i64).into();
             }
@@ -138,7 +139,7 @@ fn for_msgpack(settings: &mut Value) {
 fn to_floats(value: &mut Value, is_open: bool) {
     match value {
         Value::Number(number) if is_open => {
-            if let Some(float) = number.as_f64() {
+            if let Some(float) = number.as_f64().filter(|float| float.abs() < EXACT_MAX) {
                 *value = float.into();
             }
         }

@@ -12,9 +12,10 @@ pub fn parse(text: &str) -> Option<i64> {
     text.parse().ok().map(Timestamp::as_microsecond)
 }
 
-/// In UTC, without zeros at the end of the fraction. None outside the years -9999 to 9999.
-pub fn format(micros: i64) -> Option<String> {
-    Timestamp::from_microsecond(micros).ok().map(|time| time.to_string())
+/// In UTC, without zeros at the end of the fraction. Times end with the years -9999 and 9999.
+pub fn format(micros: i64) -> String {
+    let micros = micros.clamp(Timestamp::MIN.as_microsecond(), Timestamp::MAX.as_second() * 1_000_000);
+    Timestamp::from_microsecond(micros).unwrap_or_default().to_string()
 }
 
 /// Decodes version 1: seconds, nanoseconds, and the zone, which says nothing about the moment.
@@ -38,10 +39,11 @@ mod tests {
 
     #[test]
     fn both_forms_are_gos() {
-        assert_eq!(format(ZERO).as_deref(), Some("0001-01-01T00:00:00Z"));
+        assert_eq!(format(ZERO), "0001-01-01T00:00:00Z");
         assert_eq!(to_binary(ZERO), [1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff]);
         let micros = parse("2020-01-02T04:04:05.120000999+01:00").expect("a time");
-        assert_eq!(format(micros).as_deref(), Some("2020-01-02T03:04:05.12Z"));
+        assert_eq!(format(micros), "2020-01-02T03:04:05.12Z");
+        assert!(format(i64::MAX).starts_with("9999-") && format(i64::MIN).starts_with("-009999-"));
         assert_eq!(from_binary(&to_binary(micros)), Some(micros));
         assert_eq!([from_binary(&[]), from_binary(&[1; 14]), from_binary(&[2; 15])], [None; 3]);
     }

@@ -71,7 +71,7 @@ async fn read_body<T: DeserializeOwned>(
 ) -> Result<T, Error> {
     let body = request.take_json(BODY_BYTES_MAX).await?;
     let failed = |reason: &dyn Display| Error::BadRequest(format!("{kind} decoding failed: {reason}"));
-    parse(&body, target).map_err(|reason| failed(&reason))?.to().map_err(|reason| failed(&reason))
+    parse(&body, target).map_err(|reason| failed(&reason))?.deserialize().map_err(|reason| failed(&reason))
 }
 
 /// Asks for permission, validates the entry with `define`, and writes it.

@@ -19,7 +19,11 @@ pub(crate) struct RealConsul {
 impl RealConsul {
     /// Starts `consul agent -dev -node=one` and waits until it leads.
     pub(crate) fn start(program: &Path) -> Self {
-        let real = Self::launch(program, &["-dev", "-node=one"]);
+        Self::start_with(program, &[])
+    }
+
+    pub(crate) fn start_with(program: &Path, more: &[&str]) -> Self {
+        let real = Self::launch(program, &[&["-dev", "-node=one"], more].concat());
         let ask = || real.http("/v1/health/node/one");
         eventually("the real consul leads and knows itself", ask, |health| health.contains("\"passing\""));
         real

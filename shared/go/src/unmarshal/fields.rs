@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 /// Decoded fields. Fields that were null count as missing, except for [`Fields::is_null`].
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Fields(Map<String, Value>);
 
 impl From<Value> for Fields {
@@ -29,8 +29,8 @@ impl Fields {
     }
 
     /// Converts to a type with the same fields. Those that are null count as absent.
-    pub fn to<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
-        let mut fields = Value::Object(self.0.clone());
+    pub fn deserialize<T: DeserializeOwned>(self) -> Result<T, serde_json::Error> {
+        let mut fields = Value::Object(self.0);
         remove_nulls(&mut fields);
         serde_json::from_value(fields)
     }
