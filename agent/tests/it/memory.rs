@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, eventually, http_request_with, reserve_core, scratch};
+use crate::support::{Agent, eventually, http_request_with, own_address, reserve_core, scratch};
 
 const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
 /// Limit of resident memory, above that of the idle server.
@@ -81,7 +81,11 @@ fn no_request_takes_a_server_over_its_memory_limit() {
     reserve_core();
     let dir = scratch();
     let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ master = "{MASTER}" }} }}"#);
-    let agent = Agent::start(dir.path(), &["-dev", "-node=one", "-log-level=warn", &acl]);
+    // The allocator would reserve the whole limit at the start, and leave nothing for the stack of a new thread.
+    let arena = vec![("MIMALLOC_ARENA_RESERVE", "64MiB".to_owned())];
+    let agent =
+        Agent::launch_in(arena, own_address(), None, dir.path(), &["-dev", "-node=one", "-log-level=warn", &acl]);
+    agent.wait_for_http();
     let send = |line: &str, body: &str, token: &str| {
         let header = format!("X-Consul-Token: {token}\r\n");
         http_request_with(&agent.http(), line, &header, body, Duration::from_secs(120))
