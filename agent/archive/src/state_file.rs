@@ -50,7 +50,7 @@ pub enum Record {
     Registration(Box<Registration>),
     Key(KvPair<ByteString>),
     Session(Session),
-    /// Of a deleted key. Only key and modify index are set.
+    /// A deleted key: only its name and its modify index are set.
     Tombstone(KvPair<ByteString>),
     PreparedQuery(Box<PreparedQuery>),
     Autopilot(AutopilotConfiguration),

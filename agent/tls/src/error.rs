@@ -57,7 +57,7 @@ pub enum FileError {
     Unusable { path: PathBuf, cause: IdentityError },
 }
 
-/// What a file has instead of the expected PEM block.
+/// The content of a file that lacks the expected PEM block.
 #[derive(Debug, thiserror::Error)]
 pub enum Content {
     #[error("it is empty")]
