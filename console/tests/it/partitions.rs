@@ -215,6 +215,14 @@ fn client_ignores_events_that_were_relayed_late() {
 }
 
 #[test]
+fn progress_of_a_deposed_leader_does_not_bring_it_back() {
+    let mut scenario = through_client();
+    scenario.follow(10_000, "srv-2", 42, 1);
+    scenario.event(23_000, "srv-3", progress(0, 2, 18_204, 13_000));
+    check_first_line(&mut scenario, "★ srv-2 leads term 42");
+}
+
+#[test]
 fn picture_from_before_a_reconnection_is_no_verdict() {
     let mut scenario = cluster(1, 0);
     scenario.lost(10_000, ConnectionError::Refused, 1, 11_000);

@@ -54,6 +54,12 @@ impl Witness {
         self.relayed_until == published
     }
 
+    /// The relayed state that the progress of `server` confirms; `None` if the report is of a later term. A relay that
+    /// begins anew delivers a deposed leader's last progress before its new state.
+    pub fn confirmed_by(&self, server: &str) -> Option<&RaftState> {
+        self.relayed.get(server).filter(|state| self.report.term.is_none_or(|term| term <= state.term))
+    }
+
     pub fn doubt(&mut self, now: WallTime) {
         let from = self.doubted.filter(|_| self.is_doubted(now) || self.was_just_doubted(now)).map(|(from, _)| from);
         self.doubted = Some((from.unwrap_or(now), now));

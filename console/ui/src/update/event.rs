@@ -120,7 +120,7 @@ fn witness(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bo
         }
         Body::Raft(RaftEvent::State(state)) if is_own => state.clone(),
         Body::Replication(_) if is_client => {
-            let Some(state) = from.witness.as_ref().and_then(|it| it.relayed.get(&event.origin.node)) else {
+            let Some(state) = from.witness.as_ref().and_then(|it| it.confirmed_by(&event.origin.node)) else {
                 return false;
             };
             state.clone()
