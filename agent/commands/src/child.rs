@@ -5,9 +5,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use agent_runtime::subprocess::{self, check_exit, shell_words};
-use rustix::process::{
-    Pid, Signal, WaitOptions, kill_process, set_child_subreaper, set_parent_process_death_signal, waitpid,
-};
+use nix::libc;
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tokio::process::Command;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{sleep, timeout};
@@ -22,7 +21,7 @@ const KILL_ROUNDS_MAX: u32 = 100;
 const ZOMBIE: &str = "Z";
 
 /// Signals that do not end a process, or that report a fault of this one.
-const NOT_HANDLED: [Signal; 12] = [
+const NOT_HANDLED: &[Signal] = &[
     Signal::CHILD,
     Signal::CONT,
     Signal::TSTP,
@@ -35,6 +34,10 @@ const NOT_HANDLED: [Signal; 12] = [
     Signal::FPE,
     Signal::ILL,
     Signal::SEGV,
+    #[cfg(target_os = "macos")]
+    Signal::INFO,
+    #[cfg(target_os = "macos")]
+    Signal::IO,
 ];
 /// The last real-time signal of Linux.
 const SIGNAL_MAX: i32 = 64;
@@ -50,12 +53,11 @@ impl Signals {
     pub(super) fn listen() -> Result<Self, Output> {
         let on =
             |kind| unix::signal(kind).map_err(|error| Output::failure(format!("Error listening to signals: {error}")));
-        // An ignored signal, such as SIGHUP under `nohup`, stays ignored, also for the child.
-        let ignored = ignored_signals();
         let mut skipped = NOT_HANDLED.to_vec();
         skipped.extend([Signal::INT, Signal::TERM]);
-        let numbers = (1..=SIGNAL_MAX)
-            .filter(|number| ignored >> (number - 1) & 1 == 0 && !skipped.iter().any(|it| it.as_raw() == *number));
+        // An ignored signal, such as SIGHUP under `nohup`, stays ignored, also for the child.
+        let numbers =
+            (1..=SIGNAL_MAX).filter(|number| !is_ignored(*number) && !skipped.iter().any(|it| it.as_raw() == *number));
         // Fails for those that no process can handle, and for those of the C library.
         let mut others: Vec<_> = numbers.filter_map(|number| unix::signal(SignalKind::from_raw(number)).ok()).collect();
         others.push(on(SignalKind::terminate())?);
@@ -75,11 +77,14 @@ impl Signals {
     }
 }
 
-/// The signals that this process ignores, with signal 1 in the lowest bit.
-fn ignored_signals() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
+/// Whether this process ignores the signal. False for a number that is no signal.
+#[expect(unsafe_code, reason = "no library reads a signal's action without replacing it")]
+fn is_ignored(number: i32) -> bool {
+    // SAFETY: zeroes are a valid `sigaction`. Without a new action, the call only writes the current one into it.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(number, std::ptr::null(), &raw mut action) == 0 && action.sa_sigaction == libc::SIG_IGN
+    }
 }
 
 pub(super) struct Child(tokio::process::Child);
@@ -102,9 +107,10 @@ impl Child {
         let [program, arguments @ ..] = words else { return Err(subprocess::Error::NoName) };
         let mut command = Command::new(program);
         // Consul leaves the child alone if the command itself is killed.
+        #[cfg(target_os = "linux")]
         #[expect(unsafe_code, reason = "one system call between fork and exec, which allocates nothing")]
         unsafe {
-            command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::TERM))?));
+            command.pre_exec(|| Ok(rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?));
         }
         let child = command.args(arguments).env(name, value).stdin(input).spawn();
         child.map(Self).map_err(|cause| subprocess::Error::Start { program: program.clone(), cause })
@@ -136,6 +142,7 @@ impl Child {
 }
 
 /// Finds the processes that a child leaves behind: a shell does not pass signals on.
+/// Only Linux lets a process adopt them. Elsewhere none is found, and they go on, as with Consul.
 pub(super) struct Orphans {
     /// Children of this process that it did not start, as after `exec` in a shell script.
     others: Vec<Pid>,
@@ -145,7 +152,8 @@ impl Orphans {
     /// From now on, processes whose parent ends become children of this one.
     pub(super) fn adopt() -> Self {
         // Where this fails, they go on, as with Consul.
-        let _ = set_child_subreaper(Some(rustix::process::getpid()));
+        #[cfg(target_os = "linux")]
+        let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
         Self { others: children(|state| state != ZOMBIE) }
     }
 

@@ -208,6 +208,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn local_machine_has_memory_a_processor_and_a_disk() {
         let mut machine = Machine { errors: Vec::new() };
         assert!(machine.memory()["total"].as_u64() > Some(0));

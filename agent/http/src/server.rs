@@ -164,8 +164,7 @@ async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener) {
 /// Returns when the client is gone. A client that half-closed the connection still gets its response, but its blocking
 /// queries and streams end early: it cannot be distinguished from a client that closed the connection.
 async fn client_gone(stream: &TcpStream, client: &Client, listener: &Listener) {
-    // Ready when the client has closed its sending side; HTTP does not use priority data.
-    let _ = stream.ready(Interest::PRIORITY).await;
+    let _ = sockets::read_closed(stream).await;
     // Boxed: few connections get here, and all would need the memory.
     Box::pin(async {
         let permit = listener.half_closed.try_acquire();

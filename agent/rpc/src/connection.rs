@@ -337,9 +337,8 @@ async fn connect(
 pub(super) fn set_socket_options(stream: &TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE).with_retries(3);
-    let socket = SockRef::from(stream);
-    socket.set_tcp_keepalive(&keepalive)?;
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))
+    SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
+    sockets::set_user_timeout(stream, UNACKNOWLEDGED_MAX)
 }
 
 /// Reads responses until the peer closes the connection or sends an invalid frame.

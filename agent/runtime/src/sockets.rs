@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use rustix::io::Errno;
 use shared_time::Moment;
 use socket2::{Domain, Socket, TcpKeepalive, Type};
-use tokio::io::Interest;
+use tokio::io::{Interest, Ready};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::time::sleep;
 
@@ -57,6 +57,52 @@ pub async fn connect(to: SocketAddr, source: Option<IpAddr>) -> io::Result<TcpSt
         socket.bind(SocketAddr::new(source, 0))?;
     }
     socket.connect(to).await
+}
+
+/// Ends a connection whose sent data are not acknowledged within `limit`.
+#[cfg(target_os = "linux")]
+pub fn set_user_timeout(stream: &TcpStream, limit: Duration) -> io::Result<()> {
+    socket2::SockRef::from(stream).set_tcp_user_timeout(Some(limit))
+}
+
+/// Ends a connection whose sent data are not acknowledged within `limit`, in whole seconds.
+#[cfg(target_os = "macos")]
+pub fn set_user_timeout(stream: &TcpStream, limit: Duration) -> io::Result<()> {
+    use nix::libc::{IPPROTO_TCP, c_int, setsockopt, socklen_t};
+    /// From `netinet/tcp.h`.
+    const TCP_RXT_CONNDROPTIME: c_int = 0x80;
+    let seconds = c_int::try_from(limit.as_secs()).map_err(io::Error::other)?;
+    let (value, size) = ((&raw const seconds).cast(), size_of::<c_int>() as socklen_t);
+    // SAFETY: `value` points to `size` bytes, which outlive the call.
+    #[expect(unsafe_code, reason = "no library has this option")]
+    let code = unsafe { setsockopt(stream.as_raw_fd(), IPPROTO_TCP, TCP_RXT_CONNDROPTIME, value, size) };
+    if code == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Waits until the peer has closed its sending side, without reading. Not for protocols that use urgent data.
+#[cfg(target_os = "linux")]
+pub fn read_closed(stream: &TcpStream) -> impl Future<Output = io::Result<Ready>> {
+    // This interest includes the close, and excludes ordinary data.
+    stream.ready(Interest::PRIORITY)
+}
+
+/// Waits until the peer has closed its sending side, without reading.
+#[cfg(not(target_os = "linux"))]
+pub fn read_closed(stream: &TcpStream) -> impl Future<Output = io::Result<Ready>> {
+    poll_read_closed(stream)
+}
+
+/// kqueue reports a close only as readability, so a socket with unread data is polled.
+#[cfg(any(test, not(target_os = "linux")))]
+async fn poll_read_closed(stream: &TcpStream) -> io::Result<Ready> {
+    const PAUSE: Duration = Duration::from_millis(250);
+    loop {
+        let ready = stream.ready(Interest::READABLE).await?;
+        if ready.is_read_closed() {
+            return Ok(ready);
+        }
+        sleep(PAUSE).await;
+    }
 }
 
 /// Returns the next connection and its peer. Errors are logged and retried; connections wait in the backlog meanwhile.
@@ -279,6 +325,25 @@ mod tests {
                 assert!(socket2::SockRef::from(&stream).keepalive().expect("an option"));
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_close_is_noticed_behind_unread_data() {
+        use tokio::io::AsyncWriteExt;
+        use tokio::time::timeout;
+
+        let listener = listen("127.0.0.1:0".parse().expect("an address")).expect("a port");
+        let mut client = TcpStream::connect(listener.local_addr().expect("an address")).await.expect("connected");
+        let (stream, _) = accept(&listener).await;
+        client.write_all(b"unread").await.expect("sent");
+        stream.readable().await.expect("readable");
+        let (mut native, mut polled) = (Box::pin(read_closed(&stream)), Box::pin(poll_read_closed(&stream)));
+        let either = futures_util::future::select(&mut native, &mut polled);
+        assert!(timeout(Duration::from_millis(50), either).await.is_err(), "data are not a close");
+        client.shutdown().await.expect("half-closed");
+        let both = timeout(Duration::from_secs(30), futures_util::future::try_join(native, polled)).await;
+        both.expect("both notice the close").expect("no error");
+        assert_eq!(stream.try_read(&mut [0; 16]).expect("the data are still there"), 6);
     }
 
     #[tokio::test]

@@ -195,24 +195,26 @@ fn start_error(program: &str, error: &io::Error) -> String {
 
 /// How a program failed, in the words of Go: `exit status 3`, `signal: killed`. None if it did not.
 fn failure(exit: ExitStatus) -> Option<String> {
-    let name = match exit.signal() {
-        None => return exit.code().filter(|code| *code != 0).map(|code| format!("exit status {code}")),
-        Some(1) => "hangup",
-        Some(2) => "interrupt",
-        Some(3) => "quit",
-        Some(4) => "illegal instruction",
-        Some(5) => "trace/breakpoint trap",
-        Some(6) => "aborted",
-        Some(7) => "bus error",
-        Some(8) => "floating point exception",
-        Some(9) => "killed",
-        Some(10) => "user defined signal 1",
-        Some(11) => "segmentation fault",
-        Some(12) => "user defined signal 2",
-        Some(13) => "broken pipe",
-        Some(14) => "alarm clock",
-        Some(15) => "terminated",
-        Some(other) => return Some(format!("signal: signal {other}")),
+    let Some(number) = exit.signal() else {
+        return exit.code().filter(|code| *code != 0).map(|code| format!("exit status {code}"));
+    };
+    let name = match Signal::from_named_raw(number) {
+        Some(Signal::HUP) => "hangup",
+        Some(Signal::INT) => "interrupt",
+        Some(Signal::QUIT) => "quit",
+        Some(Signal::ILL) => "illegal instruction",
+        Some(Signal::TRAP) => "trace/breakpoint trap",
+        Some(Signal::ABORT) => "aborted",
+        Some(Signal::BUS) => "bus error",
+        Some(Signal::FPE) => "floating point exception",
+        Some(Signal::KILL) => "killed",
+        Some(Signal::USR1) => "user defined signal 1",
+        Some(Signal::SEGV) => "segmentation fault",
+        Some(Signal::USR2) => "user defined signal 2",
+        Some(Signal::PIPE) => "broken pipe",
+        Some(Signal::ALARM) => "alarm clock",
+        Some(Signal::TERM) => "terminated",
+        _ => return Some(format!("signal: signal {number}")),
     };
     Some(format!("signal: {name}{}", if exit.core_dumped() { " (core dumped)" } else { "" }))
 }
@@ -239,7 +241,7 @@ mod tests {
         assert_eq!(run("cat; echo $A", "in\n".into()).await, (None, "in\nb\n".to_owned()));
         assert_eq!(run("cat", Bytes::new()).await, (None, String::new()));
         let large = Bytes::from(vec![b'x'; 1 << 20]);
-        assert_eq!(run("wc -c", large.clone()).await, (None, "1048576\n".to_owned()));
+        assert_eq!(run("echo $(wc -c)", large.clone()).await, (None, "1048576\n".to_owned()));
         // It need not read its input.
         assert_eq!(run("echo no; exit 3", large).await, (Some("exit status 3".to_owned()), "no\n".to_owned()));
         assert_eq!(run("kill -9 $$", Bytes::new()).await, (Some("signal: killed".to_owned()), String::new()));

@@ -2,15 +2,18 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+/// `OPEN_MAX` of macOS, whose hard limit is "none" but which refuses that as a soft limit. Linux always has a hard limit.
+const OPEN_MAX: u64 = 10_240;
+
 /// Raises the limit to the permitted maximum. Returns the old limit, which script checks get, or None if unchanged.
 pub(super) fn raise() -> Option<u64> {
     let was = getrlimit(Resource::Nofile);
-    let Some((low, high)) = was.current.zip(was.maximum).filter(|(low, high)| low < high) else {
+    let Some((low, high)) = was.current.zip(was.maximum.or(Some(OPEN_MAX))).filter(|(low, high)| low < high) else {
         let limit = was.current.map_or_else(|| "none".to_owned(), |limit| limit.to_string());
         tracing::info!(target: "agent", limit = %limit, "The limit of open file descriptors is already at its maximum");
         return None;
     };
-    match setrlimit(Resource::Nofile, Rlimit { current: Some(high), maximum: Some(high) }) {
+    match setrlimit(Resource::Nofile, Rlimit { current: Some(high), ..was }) {
         Ok(()) => {
             tracing::info!(target: "agent", was = low, now = high, "Raised the limit of open file descriptors");
             Some(low)

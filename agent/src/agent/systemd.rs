@@ -1,6 +1,7 @@
 //! Reports the agent's state to systemd (sd_notify(3)): started, reloading, stopping, alive.
 //! Nothing is sent when the environment has no `NOTIFY_SOCKET`.
 
+#[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -150,6 +151,7 @@ impl Inner {
 /// `/path`, or `@name` of an abstract socket.
 fn address(name: &[u8]) -> std::io::Result<SocketAddr> {
     match name {
+        #[cfg(target_os = "linux")]
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name),
         [b'/', ..] => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(name)),
         _ => Err(std::io::Error::new(std::io::ErrorKind::Unsupported, "neither a path nor an abstract socket")),
@@ -171,7 +173,7 @@ async fn wait_for_member(mut members: watch::Receiver<Arc<Vec<MemberState>>>) {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

@@ -2,9 +2,10 @@
 //! and isolate the nodes. `console agent` runs the built-in agent alone. The only module that uses the `agent` crate.
 //!
 //! Each node is a child process of this program, so it can really be killed and paused. Nodes never outlive the demo:
-//! it kills them when it ends, and if it is killed itself, the kernel signals them. A node reads the addresses whose
+//! it kills them when it ends, and if it is killed itself, they get SIGTERM. On Linux, a node reads the addresses whose
 //! traffic it must drop from its standard input; only the demo holds the other end of that pipe.
 
+#[cfg(target_os = "linux")]
 mod partition;
 
 use std::ffi::OsString;
@@ -50,8 +51,8 @@ const LOG_LINES: usize = 12;
 /// Runs the built-in agent: `console agent …`.
 pub(crate) fn run_agent(arguments: Vec<OsString>) -> ExitCode {
     let parent = std::env::var(PARENT).ok().and_then(|pid| pid.parse().ok()).and_then(Pid::from_raw);
-    // Only nodes of a demo take partitions from standard input.
-    if parent.is_some() && (!end_with_parent(parent) || partition::follow_orders(std::io::stdin()).is_err()) {
+    // The demo may have ended before the node was attached to it.
+    if parent.is_some() && (attach_to_demo().is_err() || parent != getppid()) {
         return ExitCode::FAILURE;
     }
     let directory = parent.and_then(|_| std::env::var_os(DIRECTORY)).map(PathBuf::from);
@@ -89,12 +90,21 @@ fn remove_directory(directory: &Path) {
     }
 }
 
-/// Makes the kernel end this process with its parent. False if the parent has already ended.
-fn end_with_parent(parent: Option<Pid>) -> bool {
-    #[cfg(target_os = "linux")]
+/// Makes the kernel end this node with its parent, and takes partitions from standard input.
+#[cfg(target_os = "linux")]
+fn attach_to_demo() -> std::io::Result<()> {
     let _ = rustix::process::set_parent_process_death_signal(Some(Signal::TERM));
-    // The parent may have ended before the call above.
-    parent == getppid()
+    partition::follow_orders(std::io::stdin())
+}
+
+/// Ends this node when its standard input ends, which happens when the demo does.
+#[cfg(not(target_os = "linux"))]
+fn attach_to_demo() -> std::io::Result<()> {
+    let watch = || {
+        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        let _ = kill_process(getpid(), Signal::TERM);
+    };
+    std::thread::Builder::new().name("parent".to_owned()).spawn(watch).map(drop)
 }
 
 /// Runs the demo until the screen is closed. Must be called on the main thread: the kernel ends the nodes with the
@@ -400,7 +410,8 @@ impl Ports {
     /// 127.0.0.1; there the nodes get random ports.
     fn find_free(count: u8) -> Result<Vec<Self>> {
         let mut rng = SmallRng::from_os_rng();
-        for _ in 0..16 {
+        let attempts = if cfg!(target_os = "linux") { 16 } else { 0 };
+        for _ in 0..attempts {
             let (second, third) = (rng.random_range(64..=254), rng.random_range(1..=254));
             let nodes: Vec<Self> =
                 (1..=count).map(|last| Self::default_on(Ipv4Addr::new(127, second, third, last))).collect();

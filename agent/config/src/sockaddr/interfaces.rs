@@ -37,7 +37,8 @@ const RFCS: &[(&str, &str)] = &[
 
 /// Interface flags of `netdevice(7)`, in the order in which `attr "flags"` prints them.
 const FLAGS: &[(&str, u32)] =
-    &[("up", 0x1), ("loopback", 0x8), ("broadcast", 0x2), ("point-to-point", 0x10), ("multicast", 0x1000)];
+    &[("up", 0x1), ("loopback", 0x8), ("broadcast", 0x2), ("point-to-point", 0x10), ("multicast", MULTICAST)];
+const MULTICAST: u32 = if cfg!(target_os = "macos") { 0x8000 } else { 0x1000 };
 
 fn is_in(blocks: &str, addr: IpAddr) -> bool {
     blocks.split(' ').filter_map(Network::parse).any(|block| block.contains(addr))

@@ -55,7 +55,7 @@ fn times() -> Option<Times> {
     Some(Times { used: field(14)? + field(15)?, started: boot + field(22)? })
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

@@ -162,7 +162,7 @@ impl File for RealFile {
         match retry_on_intr(|| rustix::fs::fallocate(&self.file, FallocateFlags::empty(), old, size - old)) {
             Ok(()) => Ok(()),
             // The file system cannot allocate ahead. A sparse file is as correct, only slower to sync.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.file.set_len(size),
+            Err(errno) if [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS].contains(&errno) => self.file.set_len(size),
             Err(errno) => {
                 // Frees what was allocated of it: space is short.
                 let _ = self.file.set_len(old);
