@@ -1,13 +1,10 @@
 //! Runs the operator's editor on a temporary file, while the console's screen is put away.
 
 use std::io;
-use std::path::Path;
-use std::process::{Child, Command};
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use shared_text::encoding;
 
-use crate::terminal;
+use crate::platform;
 
 /// Why nothing was edited.
 #[derive(Debug, thiserror::Error)]
@@ -40,8 +37,8 @@ pub(crate) fn edit(name: &str, text: &str) -> Result<Option<String>, EditError> 
     std::fs::write(&path, text).map_err(EditError::Write)?;
     let editor =
         ["VISUAL", "EDITOR"].iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
-    let editor = editor.unwrap_or_else(|| "vi".to_owned());
-    match run(&editor, &path).map_err(EditError::Start)? {
+    let editor = editor.unwrap_or_else(|| platform::EDITOR_DEFAULT.to_owned());
+    match platform::run_editor(&editor, &path).map_err(EditError::Start)? {
         0 => {}
         127 => return Err(EditError::NoEditor(editor)),
         code => return Err(EditError::Failed { editor, code }),
@@ -59,33 +56,6 @@ fn file_name(name: &str) -> String {
     let name: String = name.chars().rev().collect();
     // Not `.` or `..`, nor a hidden file.
     format!("{}{name}", if name.starts_with('.') || name.is_empty() { "key" } else { "" })
-}
-
-/// Runs the editor as Git does: the variable may contain arguments. Returns its exit code.
-fn run(editor: &str, file: &Path) -> io::Result<i32> {
-    let script = format!("{editor} \"$@\"");
-    let child = Command::new("/bin/sh").args(["-c", &script, editor]).arg(file).spawn()?;
-    wait(&child)
-}
-
-/// Waits for the editor. If it is suspended, this process is suspended too, so that the shell takes over.
-fn wait(child: &Child) -> io::Result<i32> {
-    let pid = Pid::from_child(child);
-    loop {
-        let status = match waitpid(Some(pid), WaitOptions::UNTRACED) {
-            Ok(Some((_, status))) => status,
-            Ok(None) | Err(rustix::io::Errno::INTR) => continue,
-            Err(error) => return Err(error.into()),
-        };
-        if !status.stopped() {
-            return Ok(status.exit_status().unwrap_or(1));
-        }
-        match terminal::is_orphaned() {
-            // No shell could continue this process.
-            true => kill_process(pid, Signal::CONT)?,
-            false => terminal::stop_process_group()?,
-        }
-    }
 }
 
 #[cfg(test)]

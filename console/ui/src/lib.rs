@@ -19,6 +19,7 @@ pub mod model;
 pub mod msg;
 pub mod observe;
 pub mod options;
+mod platform;
 pub mod polled;
 pub mod recording;
 pub mod replay;

@@ -13,7 +13,6 @@ use crossterm::event::{Event as Input, EventStream, KeyEvent, KeyEventKind, Mous
 use futures_util::StreamExt;
 use shared_client::Settings;
 use shared_text::Language;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -26,7 +25,8 @@ use crate::model::history::Chapter;
 use crate::model::{Model, Preferences, Recording, Setup, TerminalCapabilities};
 use crate::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
 use crate::options::Options;
-use crate::terminal::{self, Guard, StarReport};
+use crate::platform::{self, SignalAction, Signals, StarReport};
+use crate::terminal::{self, Guard};
 use crate::{clock, editor, keymap, recording, token_prompt, update, view};
 
 /// Shortest time between two frames while the operator presses keys, and otherwise.
@@ -179,57 +179,14 @@ struct Console<'s> {
     next_context: Option<String>,
 }
 
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
-    quit: Signal,
-    stop: Signal,
-    /// `crossterm` reports a resize too, but misses it when a key arrives at the same moment.
-    size: Signal,
-}
-
-enum SignalAction {
-    End,
-    Suspend,
-    Resize,
-}
-
-impl Signals {
-    fn new() -> Result<Self> {
-        let listen = |kind| signal(kind).wrap_err("listen for signals");
-        // `kill -TSTP` sends SIGTSTP, for which tokio has no name.
-        let stop = rustix::process::Signal::TSTP.as_raw();
-        Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-            hangup: listen(SignalKind::hangup())?,
-            quit: listen(SignalKind::quit())?,
-            stop: listen(SignalKind::from_raw(stop))?,
-            size: listen(SignalKind::window_change())?,
-        })
-    }
-
-    async fn next(&mut self) -> SignalAction {
-        tokio::select! {
-            _ = self.interrupt.recv() => SignalAction::End,
-            _ = self.terminate.recv() => SignalAction::End,
-            _ = self.hangup.recv() => SignalAction::End,
-            _ = self.quit.recv() => SignalAction::End,
-            _ = self.stop.recv() => SignalAction::Suspend,
-            _ = self.size.recv() => SignalAction::Resize,
-        }
-    }
-}
-
 async fn run_screen(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
     let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
     let client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?;
-    let signals = Signals::new()?;
+    let signals = Signals::new().wrap_err("listen for signals")?;
     let guard = Guard::take(launch.preferences.mouse)?;
     let look = launch.look;
     // ASCII needs no star.
-    let star = if look.ascii { None } else { guard.measure_star() };
+    let star = if look.ascii { None } else { StarReport::request() };
     let addresses = launch.agents.iter().map(|agent| agent.address.clone()).collect();
     let mut model = Model::new(Setup {
         addresses,
@@ -300,7 +257,9 @@ impl Console<'_> {
                 (is_wide, keys) = reported(&mut self.star) => self.use_report(is_wide, keys)?,
                 asked = self.signals.next() => match asked {
                     SignalAction::End => self.is_closed = true,
+                    #[cfg(unix)]
                     SignalAction::Suspend => self.suspend()?,
+                    #[cfg(unix)]
                     SignalAction::Resize => self.resize()?,
                 },
                 () = self.client.connector_ended() => bail!("an internal task failed"),
@@ -386,7 +345,7 @@ impl Console<'_> {
                 Poll::Pending => break,
             }
         }
-        let is_more = terminal::has_unread_input() || inputs.len() >= INPUTS_MAX;
+        let is_more = platform::has_unread_input() || inputs.len() >= INPUTS_MAX;
         let is_press = |input: &&Input| matches!(input, Input::Key(key) if key.kind != KeyEventKind::Release);
         let is_burst = self.is_burst || inputs.iter().filter(is_press).count() >= BURST_MIN;
         for input in inputs {
@@ -405,6 +364,8 @@ impl Console<'_> {
         match input {
             // Keys after the one that closed the console are ignored.
             _ if self.is_closed => {}
+            #[cfg(windows)]
+            Input::Resize(..) => self.resize()?,
             Input::Paste(text) => self.handle_key(Msg::Paste(text))?,
             Input::Mouse(event) => {
                 let action = match event.kind {
@@ -500,7 +461,7 @@ impl Console<'_> {
         let result = self.guard.outside(|| editor::edit(name, text)).map_err(|error| error.to_string());
         self.keys = Some(EventStream::new());
         // Signals for the editor reached this process too.
-        self.signals = Signals::new()?;
+        self.signals = Signals::new().wrap_err("listen for signals")?;
         self.handle(Msg::Tick { now: clock::now() })?;
         self.handle(Msg::Edited { at: clock::now(), result })?;
         self.resize()

@@ -1,13 +1,13 @@
 //! Asks for a token at the terminal, while the console's screen is put away. The token is not shown.
 
-use std::io::{self, Write};
+use std::io::{self, BufRead, Write};
 
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
-use rustix::termios::{QueueSelector, tcflush};
 use shared_text::{format, t};
 
 use crate::connection::{ConnectionError, ConnectionState};
 use crate::model::Agent;
+use crate::platform;
 use crate::secret::Secret;
 
 /// Longer input is no token.
@@ -15,9 +15,9 @@ const BYTES_MAX: usize = 4_096;
 
 /// None if the operator gives none. Blocks until then.
 pub(crate) fn ask(agent: &Agent) -> Option<Secret> {
-    let (stdin, mut out) = (io::stdin(), io::stdout());
+    let (mut stdin, mut out) = (io::stdin().lock(), io::stdout());
     // Keys that were meant for the screen are no part of the token.
-    let _ = tcflush(&stdin, QueueSelector::IFlush);
+    platform::discard_input();
     let address = &agent.address;
     let reason = match &agent.connection {
         ConnectionState::Lost { error: error @ ConnectionError::UnknownToken(_), .. } => error.text(),
@@ -29,12 +29,12 @@ pub(crate) fn ask(agent: &Agent) -> Option<Secret> {
     enable_raw_mode().ok()?;
     let _ = write!(out, "{text}").and_then(|()| out.flush());
     let mut line = Line::default();
-    let mut bytes = [0; 256];
     while !line.is_complete {
-        match rustix::io::read(&stdin, &mut bytes) {
-            Ok(0) | Err(_) => break,
-            Ok(count) => bytes[..count].iter().for_each(|byte| line.press(*byte)),
-        }
+        let Ok(bytes @ [_, ..]) = stdin.fill_buf() else { break };
+        bytes.iter().for_each(|byte| line.press(*byte));
+        // All of it, or the rest would begin the next token.
+        let count = bytes.len();
+        stdin.consume(count);
     }
     let _ = disable_raw_mode();
     let _ = writeln!(out);

@@ -89,7 +89,15 @@ impl Client {
         let socket = settings.unix_socket().map(str::to_owned);
         let (mut base, mut shown) = (base.clone(), base);
         if let Some(path) = &socket {
-            builder = builder.unix_socket(path.clone());
+            if cfg!(not(unix)) {
+                return Err(Error::Settings(format!(
+                    "cannot use the Unix socket {path} on this system: give host:port"
+                )));
+            }
+            #[cfg(unix)]
+            {
+                builder = builder.unix_socket(path.clone());
+            }
             (base, shown) = (format!("unix://{path}"), format!("http://{}", url::query(path)));
         }
         let http = builder.build().map_err(|e| Error::Settings(innermost(&e)))?;

@@ -115,7 +115,10 @@ fn works(model: &Model, action: Action) -> bool {
 
 /// The modifiers that matter: a shifted letter already arrives as a capital.
 fn modifiers(key: KeyEvent) -> KeyModifiers {
+    let has_alt_gr = cfg!(windows) && key.modifiers.contains(CONTROL | KeyModifiers::ALT);
     match key.code {
+        // Windows reports AltGr, which types `@` or `[` on many keyboards, as Control and Alt.
+        KeyCode::Char(c) if has_alt_gr && !c.is_ascii_alphanumeric() => NONE,
         KeyCode::Char(_) => key.modifiers - KeyModifiers::SHIFT,
         _ => key.modifiers,
     }

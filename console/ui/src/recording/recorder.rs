@@ -7,7 +7,6 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, WrapErr, eyre};
 use shared_client::Settings;
 use shared_time::WallTime;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -19,6 +18,7 @@ use crate::model::discovery::Discover;
 use crate::model::history::{History, Retention};
 use crate::model::{Model, Setup};
 use crate::msg::{Effect, Msg, Screen};
+use crate::platform::Termination;
 use crate::update::{refresh_derived, update};
 
 /// How often lines are written. A crash of the machine loses no more than this and what the system buffers.
@@ -72,8 +72,7 @@ pub fn record(agents: &[Settings], discover: Discover, directory: &Path, limits:
 async fn run(agents: &[Settings], mut recorder: Recorder) -> Result<()> {
     let (sender, mut messages) = mpsc::channel(QUEUE_CAPACITY);
     let mut client = Client::start(agents, &sender)?;
-    let mut terminate = signal(SignalKind::terminate()).wrap_err("listen for signals")?;
-    let mut interrupt = signal(SignalKind::interrupt()).wrap_err("listen for signals")?;
+    let mut termination = Termination::new().wrap_err("listen for signals")?;
     let mut flush = interval(FLUSH_PERIOD);
     flush.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_stopping = false;
@@ -85,8 +84,7 @@ async fn run(agents: &[Settings], mut recorder: Recorder) -> Result<()> {
                 continue;
             }
             _ = flush.tick() => {}
-            _ = terminate.recv() => is_stopping = true,
-            _ = interrupt.recv() => is_stopping = true,
+            () = termination.requested() => is_stopping = true,
             () = client.connector_ended() => return Err(eyre!("an internal task failed")),
         }
         let (effects, notes) = recorder.flush(clock::now());

@@ -6,10 +6,9 @@
 //! written less often, so that a large cluster does not shorten the recording to hours.
 
 use std::collections::{HashMap, VecDeque};
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -25,6 +24,7 @@ use super::{
 };
 use crate::model::history::{History, Step};
 use crate::msg::{Msg, Source};
+use crate::platform::{create_private_directory, private_file};
 
 const SECOND_US: u64 = 1_000_000;
 /// A segment is finished after this time, or when it is this large and several times its picture.
@@ -102,7 +102,7 @@ struct Segment {
 impl Writer {
     /// Opens the directory, and creates it if it does not exist. Fails if another recorder uses it.
     pub fn open(directory: &Path, limits: Limits, agents: &[Settings], now: WallTime) -> io::Result<Self> {
-        DirBuilder::new().recursive(true).mode(0o750).create(directory)?;
+        create_private_directory(directory)?;
         let lock = lock(directory)?;
         let redactor = Redactor::new(agents);
         let addresses = agents.iter().map(public_address).collect();
@@ -273,7 +273,8 @@ impl Writer {
             text.extend_from_slice(line.as_bytes());
             text.push(b'\n');
         }
-        let file = OpenOptions::new().append(true).create_new(true).mode(0o640).open(&path)?;
+        // Not in append mode, in which Windows cannot truncate.
+        let file = private_file().write(true).create_new(true).open(&path)?;
         let mut segment = Segment { file, path, start, bytes: 0, picture_bytes: 0 };
         if let Err(error) = segment.append(&text) {
             // Without its picture a segment is useless.
@@ -327,7 +328,7 @@ impl Segment {
     /// Appends complete lines, or nothing.
     fn append(&mut self, lines: &[u8]) -> io::Result<()> {
         if let Err(error) = self.file.write_all(lines) {
-            let _ = self.file.set_len(self.bytes);
+            let _ = self.file.set_len(self.bytes).and_then(|()| self.file.seek(SeekFrom::Start(self.bytes)));
             return Err(error);
         }
         self.bytes += u64::try_from(lines.len()).unwrap_or(0);
@@ -355,7 +356,7 @@ fn pack(path: &Path, index: Option<&Index>) -> io::Result<()> {
 
 fn pack_to(path: &Path, temporary: &Path, index: Option<&Index>) -> io::Result<()> {
     let mut from = BufReader::new(File::open(path)?);
-    let to = OpenOptions::new().write(true).create(true).truncate(true).mode(0o640).open(temporary)?;
+    let to = private_file().write(true).create(true).truncate(true).open(temporary)?;
     let mut head = GzEncoder::new(BufWriter::new(to), Compression::default());
     let mut header = Vec::new();
     io::BufRead::read_until(&mut from, b'\n', &mut header)?;
@@ -373,7 +374,7 @@ fn pack_to(path: &Path, temporary: &Path, index: Option<&Index>) -> io::Result<(
 /// Takes the lock. The file also holds the process ID, for the error message of a second recorder.
 fn lock(directory: &Path) -> io::Result<File> {
     let path = directory.join("lock");
-    let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o640).open(path)?;
+    let mut file = private_file().read(true).write(true).create(true).truncate(false).open(path)?;
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {

@@ -25,8 +25,11 @@ const PURE: &[&str] = &[
 ];
 const SIDE_EFFECTS: &[&str] = &["hyper", "metrics", "nix", "reqwest", "rustix", "socket2", "tokio", "tracing"];
 
+/// The names in a section, including those for single targets.
 fn names(manifest: &Table, section: &str) -> Vec<String> {
-    manifest.get(section).and_then(|table| table.as_table()).into_iter().flat_map(Table::keys).cloned().collect()
+    let targets = manifest.get("target").and_then(|all| all.as_table()).into_iter().flat_map(Table::values);
+    let sections = manifest.get(section).into_iter().chain(targets.filter_map(|target| target.get(section)));
+    sections.filter_map(|table| table.as_table()).flat_map(Table::keys).cloned().collect()
 }
 
 /// Returns one message for each dependency that is unused, or that a pure package must not have.
@@ -75,9 +78,11 @@ fn unused_and_impure_dependencies_are_found() {
         ("Cargo.toml", "[workspace.dependencies]\ntokio = \"1\"\nrand = \"0.9\"\nold = \"1\""),
         ("agent/store/Cargo.toml", "[dependencies]\ntokio.workspace = true\n[dev-dependencies]\nrand.workspace = true"),
         ("agent/store/src/lib.rs", "use tokio::net;"),
+        ("agent/dns/Cargo.toml", "[target.'cfg(unix)'.dependencies]\nnix.workspace = true"),
         ("agent/src/lib.rs", "use rand::Rng;"),
     ];
     let expected = [
+        "agent/dns/Cargo.toml: no source file uses `nix`",
         "agent/store/Cargo.toml: no source file uses `rand`",
         "agent/store/Cargo.toml: a pure package depends on `tokio`",
         "Cargo.toml: no member uses `old`",

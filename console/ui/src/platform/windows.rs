@@ -1,0 +1,110 @@
+//! Windows: control events, console input and the editor. There is no job control, and files inherit their ACL.
+
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::os::windows::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use crossterm::cursor::{self, MoveTo};
+use crossterm::event::{self, DisableMouseCapture, EnableMouseCapture, KeyEvent};
+use crossterm::execute;
+use crossterm::style::Print;
+use crossterm::terminal::{Clear, ClearType};
+use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
+
+use super::SignalAction;
+
+pub(crate) const EDITOR_DEFAULT: &str = "notepad";
+pub(crate) const MOUSE_ON: EnableMouseCapture = EnableMouseCapture;
+pub(crate) const MOUSE_OFF: DisableMouseCapture = DisableMouseCapture;
+
+/// Receives Control-C, Control-Break and the closing of the window.
+pub(crate) struct Termination {
+    interrupt: CtrlC,
+    quit: CtrlBreak,
+    close: CtrlClose,
+}
+
+impl Termination {
+    pub(crate) fn new() -> io::Result<Self> {
+        Ok(Self { interrupt: ctrl_c()?, quit: ctrl_break()?, close: ctrl_close()? })
+    }
+
+    /// Cancel-safe.
+    pub(crate) async fn requested(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.quit.recv() => {}
+            _ = self.close.recv() => {}
+        }
+    }
+}
+
+/// Receives the control events that concern the screen.
+pub(crate) struct Signals(Termination);
+
+impl Signals {
+    pub(crate) fn new() -> io::Result<Self> {
+        Termination::new().map(Self)
+    }
+
+    /// Cancel-safe.
+    pub(crate) async fn next(&mut self) -> SignalAction {
+        self.0.requested().await;
+        SignalAction::End
+    }
+}
+
+/// The width of ★. The console's API reports the cursor position at once, so no key arrives meanwhile.
+pub(crate) struct StarReport {
+    columns: u16,
+}
+
+impl StarReport {
+    /// `None` if the console cannot be asked.
+    pub(crate) fn request() -> Option<Self> {
+        execute!(io::stdout(), MoveTo(0, 0), Print("★")).ok()?;
+        let position = cursor::position();
+        execute!(io::stdout(), Clear(ClearType::All), MoveTo(0, 0)).ok()?;
+        Some(Self { columns: position.ok()?.0 })
+    }
+
+    /// Returns whether ★ takes two columns, and no keys.
+    pub(crate) async fn receive(&mut self) -> (bool, Vec<KeyEvent>) {
+        (self.columns > 1, Vec::new())
+    }
+}
+
+/// Switches escape sequences on, and returns the type of the terminal if `TERM` is not set.
+pub(crate) fn implied_terminal_type() -> Option<&'static str> {
+    Some(if crossterm::ansi_support::supports_ansi() { "xterm-256color" } else { "dumb" })
+}
+
+/// Never: `crossterm` takes events from the console's queue until that is empty.
+pub(crate) fn has_unread_input() -> bool {
+    false
+}
+
+/// Drops the keys that were typed and not read.
+pub(crate) fn discard_input() {
+    while event::poll(Duration::ZERO).is_ok_and(|is_ready| is_ready) && event::read().is_ok() {}
+}
+
+/// Runs the editor with `cmd`, so that the variable may contain arguments. Returns its exit code.
+pub(crate) fn run_editor(editor: &str, file: &Path) -> io::Result<i32> {
+    // `/s` removes the outer quotes and keeps all others.
+    let line = format!(r#"/d /s /c "{editor} "{}"""#, file.display());
+    Ok(Command::new("cmd").raw_arg(line).status()?.code().unwrap_or(1))
+}
+
+/// Creates a directory and its parents. They inherit their permissions.
+pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
+    fs::create_dir_all(path)
+}
+
+/// Options for a file that inherits the permissions of its directory.
+pub(crate) fn private_file() -> OpenOptions {
+    OpenOptions::new()
+}
