@@ -34,7 +34,10 @@ class LabError(Exception):
 
 def ip(*words: str, batch: Sequence[str] = ()) -> str:
     command = ["ip", *words, *(["-batch", "-"] if batch else [])]
-    done = subprocess.run(command, input="\n".join(batch), capture_output=True, text=True, check=False)
+    # In a session of its own, so that Ctrl-C does not end the removal of a lab.
+    done = subprocess.run(
+        command, input="\n".join(batch), capture_output=True, text=True, check=False, start_new_session=True
+    )
     if done.returncode:
         raise LabError(f"{' '.join(command)}: {done.stderr.strip()}")
     return done.stdout
@@ -76,7 +79,16 @@ class Lab:
         if not 1 <= count <= 200:
             raise LabError("a lab has 1 to 200 hosts")
         hosts = [f"n{number}" for number in range(1, count + 1)]
-        ip(batch=[f"netns add {self.namespace(host)}" for host in [SWITCH, *hosts]])
+        # Fails if the lab exists, which must then stay.
+        ip("netns", "add", self.switch)
+        try:
+            self.add_hosts(hosts)
+        except BaseException:
+            self.down()
+            raise
+
+    def add_hosts(self, hosts: Sequence[str]) -> None:
+        ip(batch=[f"netns add {self.namespace(host)}" for host in hosts])
         lines = ["link add br0 up type bridge"]
         for host in hosts:
             peer = f"peer name eth0 address {mac(host)} netns {self.namespace(host)}"
@@ -90,7 +102,7 @@ class Lab:
             lines += [f"neigh add {address(other)} lladdr {mac(other)} dev eth0 nud permanent" for other in others]
             ip("-n", self.namespace(host), batch=lines)
         deadline = time.monotonic() + 10
-        while ip("-n", self.switch, "-o", "link", "show", "master", "br0").count("state UP") < count:
+        while ip("-n", self.switch, "-o", "link", "show", "master", "br0").count("state UP") < len(hosts):
             if time.monotonic() > deadline:
                 raise LabError(f"the links of {self.name} have no carrier")
             time.sleep(0.02)
