@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-from conformance import compare, steps
+from conformance import compare, side, steps
 from conformance.compare import Result, Verdict
 from lab import hosts, programs
 
@@ -32,11 +32,14 @@ def parse() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def interrupted(number: int, _: object) -> None:
-    for name in {name.split(".")[1] for name in hosts.namespaces() if f".{compare.LAB_PREFIX}" in name}:
-        with contextlib.suppress(hosts.LabError):
-            hosts.Lab(name).down()
-    os._exit(128 + number)
+def interrupt(_number: int, _frame: object) -> None:
+    """Kills the processes that steps wait for. Each scenario then ends, and removes its own labs."""
+    side.INTERRUPTED.set()
+    for namespace in hosts.namespaces():
+        if namespace.startswith(f"lab.{compare.LAB_PREFIX}"):
+            _, name, host = namespace.split(".")
+            with contextlib.suppress(hosts.LabError):
+                hosts.send(hosts.Lab(name).pids(host), signal.SIGKILL)
 
 
 def report(scenario: steps.Scenario, results: Sequence[Result], seconds: float, is_verbose: bool) -> str:
@@ -70,11 +73,13 @@ def main() -> int:
         sys.exit("network namespaces need root")
     programs.require("ip", "dig", "curl", "jq", "openssl")
     agent, consul = args.agent or programs.built("agent"), programs.real_consul()
-    signal.signal(signal.SIGINT, interrupted)
-    signal.signal(signal.SIGTERM, interrupted)
+    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+        if signal.getsignal(number) != signal.SIG_IGN:  # As under `nohup`.
+            signal.signal(number, interrupt)
 
     def run(scenario: steps.Scenario, directory: Path) -> list[Result]:
         for attempt in range(1, ATTEMPTS_MAX + 1):
+            side.end_if_interrupted()
             shutil.rmtree(directory, ignore_errors=True)
             began = time.monotonic()
             results = compare.run(scenario, consul, agent, known, directory)
@@ -100,4 +105,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(130)

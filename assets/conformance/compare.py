@@ -118,12 +118,14 @@ def run(scenario: Scenario, consul: str, quorate: str, known: dict[Step, Known],
     """Stops early where the list says so, where Consul fails, and after too many differences."""
     results: list[Result] = []
     with contextlib.ExitStack() as stack:
-        pool, sides = stack.enter_context(ThreadPoolExecutor(2)), []
+        sides = []
         for role, program in ("consul", consul), ("quorate", quorate):
             lab = Lab(f"{LAB_PREFIX}{os.urandom(4).hex()}")
             lab.up(scenario.hosts)
             stack.callback(lab.down)
             sides.append(Side(program, consul, lab, scenario.hosts, directory / role))
+        # Entered last, so that no step starts a process while the labs are removed.
+        pool = stack.enter_context(ThreadPoolExecutor(2))
         for step in scenario.steps:
             deadline = time.monotonic() + retry_s(step)
             while True:

@@ -13,6 +13,7 @@ import signal
 import socket
 import ssl
 import subprocess
+import threading
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -29,6 +30,8 @@ CLONE_NEWNET = 0x40000000
 LIBC = ctypes.CDLL(None, use_errno=True)
 # CHECKPOINT_DISABLE: Consul does not look for updates.
 ENVIRONMENT = {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8", "CHECKPOINT_DISABLE": "1"}
+# Once set, the next step of every scenario raises KeyboardInterrupt.
+INTERRUPTED = threading.Event()
 
 Process = subprocess.Popen[bytes]
 
@@ -53,11 +56,13 @@ class Side:
             (directory / host).mkdir(parents=True)
 
     def do(self, step: Step) -> Answer:
+        end_if_interrupted()
         began = time.monotonic()
         try:
             answer: Answer = getattr(self, "do_" + step.kind)(dataclasses.replace(step, host=self.fill(step.host)))
         except Exception as error:  # A step that fails is an observation too.
             answer = Answer({"error": f"{type(error).__name__}: {self.plain(str(error))}"})
+        end_if_interrupted()
         answer.elapsed = time.monotonic() - began
         return answer
 
@@ -367,6 +372,11 @@ class Side:
         roles |= {f"f{n}": host for n, host in enumerate((host for host in servers if host != wanted[named]), 1)}
         self.saved |= roles | {f"{role}_ip": address(host) for role, host in roles.items()}
         return Answer({})
+
+
+def end_if_interrupted() -> None:
+    if INTERRUPTED.is_set():
+        raise KeyboardInterrupt
 
 
 def kill_group(process: Process) -> None:
