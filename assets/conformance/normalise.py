@@ -27,6 +27,7 @@ HEADERS = (
     "allow",
     "location",
     "x-consul-index",
+    "x-consul-contenthash",
     "x-consul-knownleader",
     "x-consul-lastcontact",
     "x-consul-effective-consistency",
