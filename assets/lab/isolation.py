@@ -1,6 +1,7 @@
 """A private loopback for programs that start agents on Consul's default ports."""
 
 import os
+import re
 import subprocess
 import sys
 
@@ -10,7 +11,8 @@ MARK = "QUORATE_ISOLATED"
 def isolate() -> None:
     """Runs this program again in a network namespace with nothing but loopback. Without root, in a user namespace."""
     if not os.environ.get(MARK):
-        env = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_")}
+        # Python would send requests for loopback addresses to a proxy, which cannot be reached from there.
+        env = {name: value for name, value in os.environ.items() if not re.match("CONSUL_|(?i:.*_proxy$)", name)}
         # CHECKPOINT_DISABLE: Consul does not look for updates.
         env |= {MARK: "1", "CHECKPOINT_DISABLE": "1"}
         flags = ["--net"] if os.geteuid() == 0 else ["--net", "--map-root-user"]
