@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import signal
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -36,6 +37,7 @@ def main() -> int:
     args = parser.parse_args()
     programs.require("ip", "tar", "xz")
     isolate()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     agent = args.agent or programs.built("agent")
     if args.rolling_from:
         results = list(storage.rolling(args.rolling_from, agent, args.first_release))
@@ -58,4 +60,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(130)

@@ -97,9 +97,9 @@ class Cluster:
             self.running[name] = subprocess.Popen(command, stdout=log, stderr=log)
 
     def stop(self, name: str, how: int = signal.SIGKILL) -> None:
-        process = self.running.pop(name)
-        process.send_signal(how)
-        process.wait(30)
+        self.running[name].send_signal(how)
+        self.running[name].wait(30)
+        del self.running[name]
 
     def ask(self, name: str, path: str, method: str = "GET", body: object = None, timeout: float = 10) -> bytes:
         data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()

@@ -86,10 +86,12 @@ def replay(console: str, recording: Path) -> str | None:
         argv, stdin=terminal, stdout=terminal, stderr=terminal, env=env, start_new_session=True
     ) as process:
         deadline = time.monotonic() + SETTLE_S
-        while b"QUORUM OK" not in shown and time.monotonic() < deadline:
-            if select.select([screen], [], [], 0.1)[0]:
-                shown += os.read(screen, 1 << 16)
-        process.kill()
+        try:
+            while b"QUORUM OK" not in shown and time.monotonic() < deadline:
+                if select.select([screen], [], [], 0.1)[0]:
+                    shown += os.read(screen, 1 << 16)
+        finally:
+            process.kill()
     os.close(screen)
     os.close(terminal)
     return None if b"QUORUM OK" in shown else f"{recording}: the console shows {shown[-300:]!r}"
