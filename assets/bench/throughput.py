@@ -141,8 +141,8 @@ def dns_load(run: Run, case: str, server: Agent, name: str, kind: str) -> Sample
     with tempfile.NamedTemporaryFile("w") as queries:
         print(name, kind, file=queries, flush=True)
         flags = ["-s", server.address, "-p8600", "-d", queries.name, "-c8", "-T1", "-q100", "-t2"]
-        before = server.cpu_s()
-        out = subprocess.check_output(["dnsperf", *flags, f"-l{run.options.secs}"], text=True)
+        seconds, before = run.options.secs, server.cpu_s()
+        out = subprocess.check_output(["dnsperf", *flags, f"-l{seconds}"], text=True, timeout=seconds + 60)
     figures = dict(re.findall(r"(Queries [a-z ]+|NOERROR):? +([\d.]+)", out))
     if figures.get("NOERROR") != figures["Queries completed"]:
         raise BenchError(f"dnsperf saw errors: {figures}")
