@@ -100,6 +100,8 @@ def judge(step: Step, consul: Answer, quorate: Answer, known: Known | None) -> R
     lines = [f"Consul: {line}" for line in theirs] + [f"Quorate: {line}" for line in ours]
     if step.may_fail or not ("error" in consul.seen or "error" in quorate.seen):
         lines += normalise.differences(consul.seen, quorate.seen)
+    if consul.seen.get("exit") == quorate.seen.get("exit") == "timeout":
+        lines.append("the command timed out on both sides")
     if not lines:
         return Result(step, Verdict.STALE if known else Verdict.PASS, lines)
     if known and known.explains(lines):

@@ -102,6 +102,10 @@ class Judging(unittest.TestCase):
             self.assertEqual(result.verdict, verdict, result)
             self.assertEqual(result.has_failed(), verdict not in (Verdict.PASS, Verdict.KNOWN))
 
+    def test_command_that_times_out_on_both_sides_fails(self) -> None:
+        late = Answer({"exit": "timeout"})
+        self.assertEqual(judge(Step("cli"), late, late, None).verdict, Verdict.DIFF)
+
     def test_entry_must_name_exactly_one_step(self) -> None:
         text = 'difference = [{ scenario = "kv", section = "", step = "cli n1 info", reason = "r", shows = ["s"] }]'
         step = Step("cli", "n1", "info")
