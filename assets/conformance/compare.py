@@ -8,7 +8,7 @@ import time
 import tomllib
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from conformance import normalise
@@ -93,6 +93,9 @@ def unmet(step: Step, answer: Answer) -> Iterator[str]:
         yield f"the condition fails with {error!r} for {answer.text[:300]!r}"
     if step.kind == "blocking" and step.inner:
         yield from unmet(step.inner, answer)
+    if step.trigger and answer.trigger:
+        success = replace(step.trigger, status=200) if step.trigger.kind == "http" else replace(step.trigger, exit=0)
+        yield from (f"trigger: {line}" for line in unmet(success, answer.trigger))
 
 
 def judge(step: Step, consul: Answer, quorate: Answer, known: Known | None) -> Result:

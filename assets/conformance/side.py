@@ -349,15 +349,18 @@ class Side:
         assert step.inner
         with ThreadPoolExecutor(1) as pool:
             query = pool.submit(self.do, step.inner)
+            trigger = None
             if wait_for_futures([query], 0.5).done:
                 when = "at once"
-            elif step.trigger and self.do(step.trigger) and wait_for_futures([query], step.slack).done:
+            elif step.trigger and (trigger := self.do(step.trigger)) and wait_for_futures([query], step.slack).done:
                 when = "on the change"
             else:
                 when = "when the wait was over"
             answer = query.result()
         seconds = {"seconds": int(answer.elapsed)} if step.show_seconds else {}
         answer.seen = {"answered": when, **seconds, **answer.seen}
+        if trigger:
+            answer.trigger, answer.seen["trigger"] = trigger, trigger.seen
         return answer
 
     def do_leader(self, step: Step) -> Answer:

@@ -19,6 +19,7 @@ class Answer:
     json: Any = None
     status: int | None = None
     elapsed: float = 0
+    trigger: Answer | None = None  # Of a `blocking` step, if its trigger ran.
 
 
 Condition = Callable[[Answer], object]
@@ -234,7 +235,7 @@ def leader(via: str, **options: Any) -> None:
 
 
 def blocking(step: Step, **options: Any) -> None:
-    """Sends a blocking query, then runs `trigger`, and compares the answer and when it came."""
+    """Sends a blocking query, then runs `trigger`, which must succeed. Compares both answers and the timing."""
     _add("blocking", inner=step, **options)
 
 

@@ -106,6 +106,17 @@ class Judging(unittest.TestCase):
         late = Answer({"exit": "timeout"})
         self.assertEqual(judge(Step("cli"), late, late, None).verdict, Verdict.DIFF)
 
+    def test_trigger_must_succeed(self) -> None:
+        for kind, trigger, verdict in [
+            ("http", answer(200), Verdict.PASS),
+            ("http", answer(500), Verdict.DIFF),
+            ("http", Answer({"error": "timed out"}), Verdict.DIFF),
+            ("cli", Answer({"exit": 0}), Verdict.PASS),
+            ("cli", Answer({"exit": 1}), Verdict.DIFF),
+        ]:
+            step, both = Step("blocking", inner=Step("http"), trigger=Step(kind)), Answer({}, trigger=trigger)
+            self.assertEqual(judge(step, both, both, None).verdict, verdict, trigger)
+
     def test_entry_must_name_exactly_one_step(self) -> None:
         text = 'difference = [{ scenario = "kv", section = "", step = "cli n1 info", reason = "r", shows = ["s"] }]'
         step = Step("cli", "n1", "info")
