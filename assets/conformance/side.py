@@ -139,8 +139,13 @@ class Side:
                 seen["stdout"] = normalise.body(step.see(value) if step.see else value, step.ignore, step.unordered)
         for name, pattern in step.save.items():
             match = re.search(pattern, out)
-            self.saved[name] = match[1] if match else ""
+            self.save(name, match and match[1], seen)
         return Answer(seen, out, value)
+
+    def save(self, name: str, value: Any, seen: Mapping[str, Any]) -> None:
+        if value in (None, ""):
+            raise LookupError(f"nothing to save as {name} in {normalise.brief(seen)}")
+        self.saved[name] = value
 
     def choose(self, step: Step, lines: list[str]) -> list[str]:
         """Applies the step's options for lines."""
@@ -306,7 +311,7 @@ class Side:
             seen["body"] = self.body(step, text, value)
         found = {f"header:{name}".lower(): header for name, header in headers}
         for name, path in step.save.items():
-            self.saved[name] = found.get(path.lower(), "") if path.startswith("header:") else at_path(value, path)
+            self.save(name, found.get(path.lower()) if path.startswith("header:") else at_path(value, path), seen)
         return Answer(seen, text, value, status)
 
     def body(self, step: Step, text: str, value: Any) -> Any:
@@ -431,10 +436,10 @@ def json_values(text: str) -> list[Any]:
 
 
 def at_path(value: Any, path: str) -> Any:
-    """Returns the value at a dotted path, or an empty string."""
+    """Returns the value at a dotted path, or None."""
     try:
         for key in path.split("."):
             value = value[int(key) if isinstance(value, list) else key]
     except (LookupError, TypeError, ValueError):
-        return ""
-    return "" if value is None else value
+        return None
+    return value

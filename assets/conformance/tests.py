@@ -1,10 +1,14 @@
 """Tests of the comparison itself: it must see differences, and its list of known ones must not rot."""
 
+import tempfile
 import unittest
+from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from conformance import normalise
 from conformance.compare import Known, StaleEntryError, Verdict, judge, known_steps
+from conformance.side import Side
 from conformance.steps import Answer, Scenario, Step
 
 ONE, TWO = "0b1d3c80-8c3f-4d2e-9d21-6a3f6f2e1a01", "ffffffff-0000-1111-2222-333333333333"
@@ -123,3 +127,19 @@ class Judging(unittest.TestCase):
         self.assertEqual(list(known_steps(text, [Scenario("kv", "", 1, [step])])), [step])
         for steps in [Step("cli", "n1", "members")], [step, step]:
             self.assertRaises(StaleEntryError, known_steps, text, [Scenario("kv", "", 1, steps)])
+
+
+class Running(unittest.TestCase):
+    def setUp(self) -> None:
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.side = Side("agent", "consul", mock.Mock(), 1, self.directory)
+        self.enterContext(mock.patch.object(self.side, "spawn")).return_value.poll.return_value = None
+        self.request = self.enterContext(mock.patch.object(self.side, "request"))
+
+    def test_save_must_find_a_value(self) -> None:
+        self.request.return_value = 200, [], b'{"Zero": 0, "Empty": "", "Null": null}'
+        self.side.do(Step("http", "n1", save={"x": "Zero"}))
+        self.assertEqual(self.side.saved["x"], 0)
+        for path in "Empty", "Null", "Missing", "header:Missing":
+            self.assertIn("nothing to save", self.side.do(Step("http", "n1", save={"x": path})).seen["error"])
+        self.assertRaises(LookupError, self.side.output, Step("cli", save={"x": "ID: (.+)"}), "cli", 0, "other", "")

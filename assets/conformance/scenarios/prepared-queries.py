@@ -46,7 +46,14 @@ def names(v: Any) -> list[Any]:
 
 
 def query(save: str, status: int = 200, **body: Any) -> None:
-    http("n1", "POST /v1/query", body=body, status=status, save={save: "ID"}, title=f"query {body}")
+    http(
+        "n1",
+        "POST /v1/query",
+        body=body,
+        status=status,
+        save={save: "ID"} if status == 200 else {},
+        title=f"query {body}",
+    )
 
 
 section("made, read, changed, removed")
