@@ -193,9 +193,11 @@ class Side:
             process = self.spawn(step, [self.program, "agent", *flags], log)
         self.agents[step.host] = Agent(process, flags, client, path)
         deadline = time.monotonic() + step.timeout
-        while step.wait and time.monotonic() < deadline and process.poll() is None:
+        while step.wait and process.poll() is None:
             if self.do(Step("http", step.host, "GET /v1/agent/self", timeout=2)).status in (200, 403):
                 break
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"the agent does not answer on its HTTP port: {self.log(step.host)[-600:]}")
             time.sleep(0.05)
         if process.poll() is not None:
             raise RuntimeError(f"the agent exited with {process.returncode}: {self.log(step.host)[-600:]}")

@@ -143,3 +143,7 @@ class Running(unittest.TestCase):
         for path in "Empty", "Null", "Missing", "header:Missing":
             self.assertIn("nothing to save", self.side.do(Step("http", "n1", save={"x": path})).seen["error"])
         self.assertRaises(LookupError, self.side.output, Step("cli", save={"x": "ID: (.+)"}), "cli", 0, "other", "")
+
+    def test_start_fails_if_the_http_port_never_answers(self) -> None:
+        self.request.side_effect = ConnectionRefusedError
+        self.assertIn("does not answer", self.side.do(Step("start", "n1", timeout=0)).seen["error"])
