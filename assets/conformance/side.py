@@ -247,7 +247,10 @@ class Side:
             time.sleep(0.1)
 
     def do_nolog(self, step: Step) -> Answer:
-        return Answer({"lines": sum(bool(re.search(step.what, line)) for line in self.log(step.host).split("\n"))})
+        for line in self.log(step.host).split("\n"):
+            if re.search(step.what, line):
+                raise RuntimeError(f"unexpected line in the log: {line}")
+        return Answer({})
 
     def do_banner(self, step: Step) -> Answer:
         text = re.split(r"(?m)^[ \t]+\d{4}-\d\d-\d\dT", self.log(step.host))[0]

@@ -255,7 +255,7 @@ def log(host: str, patterns: Sequence[str], **options: Any) -> None:
 
 
 def nolog(host: str, pattern: str) -> None:
-    """Compares the number of log lines that match."""
+    """Requires that no log line matches the regex."""
     _add("nolog", host, pattern)
 
 

@@ -147,3 +147,9 @@ class Running(unittest.TestCase):
     def test_start_fails_if_the_http_port_never_answers(self) -> None:
         self.request.side_effect = ConnectionRefusedError
         self.assertIn("does not answer", self.side.do(Step("start", "n1", timeout=0)).seen["error"])
+
+    def test_nolog_fails_on_a_matching_line(self) -> None:
+        self.side.do(Step("start", "n1", wait=False))
+        self.side.agents["n1"].log.write_text("started replication\n")
+        self.assertEqual(self.side.do(Step("nolog", "n1", "stopped")).seen, {})
+        self.assertIn("unexpected line", self.side.do(Step("nolog", "n1", "started")).seen["error"])
