@@ -99,7 +99,9 @@ def main() -> int:
         results = [result for done in as_completed(runs) for result in done.result()]
     failed = sum(result.has_failed() for result in results)
     listed = sum(result.verdict is Verdict.KNOWN for result in results)
+    not_run = sum(len(one.steps) for one in scenarios) - len(results)
     print(f"{listed} steps differ as listed in differences.toml")
+    print(f"{not_run} steps were not run, because their scenarios ended early")
     print(f"{len(results) - failed - listed} passed, {failed} failed")
     return 1 if failed else 0
 
