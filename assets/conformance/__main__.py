@@ -19,6 +19,8 @@ from lab import hosts, programs
 HERE = Path(__file__).resolve().parent
 # Consul has races of its own. A scenario starts again if nothing failed but Consul, at an expectation that Quorate met.
 ATTEMPTS_MAX = 3
+# Marks the directory of a scenario as one that a later run may delete.
+MARK = ".conformance"
 
 
 def parse() -> argparse.Namespace:
@@ -69,6 +71,9 @@ def main() -> int:
     if args.list:
         print("\n".join(f"{one.name:<18} {len(one.steps):>3} steps  {one.about}" for one in scenarios))
         return 0
+    for directory in (args.out / one.name for one in scenarios if args.out):
+        if os.path.lexists(directory) and not (directory / MARK).exists():
+            sys.exit(f"{directory} is not from an earlier run: move it, or choose another --out")
     if os.geteuid() != 0:
         sys.exit("network namespaces need root")
     programs.require("ip", "dig", "curl", "jq", "openssl")
@@ -81,6 +86,8 @@ def main() -> int:
         for attempt in range(1, ATTEMPTS_MAX + 1):
             side.end_if_interrupted()
             shutil.rmtree(directory, ignore_errors=True)
+            directory.mkdir(parents=True, exist_ok=True)
+            (directory / MARK).touch()
             began = time.monotonic()
             results = compare.run(scenario, consul, agent, known, directory)
             repeats = attempt < ATTEMPTS_MAX and {one.verdict for one in results if one.has_failed()} == {

@@ -1,5 +1,6 @@
 """Tests of the comparison itself: it must see differences, and its list of known ones must not rot."""
 
+import subprocess
 import tempfile
 import unittest
 from pathlib import Path
@@ -153,3 +154,9 @@ class Running(unittest.TestCase):
         self.side.agents["n1"].log.write_text("started replication\n")
         self.assertEqual(self.side.do(Step("nolog", "n1", "stopped")).seen, {})
         self.assertIn("unexpected line", self.side.do(Step("nolog", "n1", "started")).seen["error"])
+
+    def test_out_refuses_a_directory_that_no_run_made(self) -> None:
+        (self.directory / "tls").mkdir()
+        argv = [str(Path(__file__).with_name("run")), "--agent", "false", "--out", str(self.directory), "tls"]
+        done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=60)
+        self.assertIn("is not from an earlier run", done.stderr)
