@@ -45,8 +45,24 @@ def is_kept(was: Any, now: Any) -> bool:
     if isinstance(was, dict) and isinstance(now, dict):
         return all(key in now and is_kept(value, now[key]) for key, value in was.items())
     if isinstance(was, list) and isinstance(now, list) and was != now:
-        return len(was) == len(now) and all(any(is_kept(one, other) for other in now) for one in was)
+        return len(was) == len(now) and has_matching(was, now)
     return bool(was == now)
+
+
+def has_matching(was: list[Any], now: list[Any]) -> bool:
+    """Each old item is kept in a new item of its own: bipartite matching, since a new item may fit several."""
+    owners: dict[int, Any] = {}
+
+    def place(item: Any, tried: set[int]) -> bool:
+        for index, other in enumerate(now):
+            if index not in tried and is_kept(item, other):
+                tried.add(index)
+                if index not in owners or place(owners[index], tried):
+                    owners[index] = item
+                    return True
+        return False
+
+    return all(place(item, set()) for item in was)
 
 
 def differences(before: dict[str, Any], after: dict[str, Any]) -> Iterator[str | None]:

@@ -13,6 +13,12 @@ class Comparing(unittest.TestCase):
         for now in [{"Key": "a", "Flags": 2}], [{"Key": "a"}], [], was * 2, None:
             self.assertFalse(is_kept(was, now), now)
 
+    def test_list_items_match_one_to_one_in_any_order(self) -> None:
+        self.assertFalse(is_kept(["a", "a"], ["a", "b"]))
+        self.assertFalse(is_kept(["a", "a", "b"], ["a", "b", "b"]))
+        self.assertTrue(is_kept(["a", "a", "b"], ["b", "a", "a"]))
+        self.assertTrue(is_kept([{"A": 1}, {"A": 1, "B": 2}], [{"A": 1, "B": 2}, {"A": 1, "C": 3}]))
+
     def test_interfaces_may_only_grow(self) -> None:
         was = {"flags": ["-a"], "path": [200, "json", [".A"]]}
         self.assertEqual(list(lost(was, {"flags": ["-a", "-b"], "path": [200, "json", [".A", ".B"]]}, "")), [])
