@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import shutil
 import signal
 import sys
 from collections.abc import Iterator
@@ -26,6 +27,17 @@ def check(agent: str, console: str) -> Iterator[str | None]:
             yield storage.replay(console, release / "recording")
 
 
+def record(agent: str, console: str, out: Path) -> None:
+    out.mkdir()
+    try:
+        storage.record(agent, console, out)
+        (out / "interfaces.json").write_text(json.dumps(interfaces(agent, console), indent=1, sort_keys=True) + "\n")
+    except BaseException:
+        # Every directory in `data` counts as a release.
+        shutil.rmtree(out)
+        raise
+
+
 def main() -> int:
     parser = argparse.ArgumentParser("assets/upgrade/run", description=__doc__)
     parser.add_argument("--agent", type=programs.executable, help="default: the release build")
@@ -45,9 +57,7 @@ def main() -> int:
         console, out = args.console or programs.built("console"), DATA / args.record
         if out.exists():
             sys.exit(f"{out} exists")
-        out.mkdir()
-        storage.record(agent, console, out)
-        (out / "interfaces.json").write_text(json.dumps(interfaces(agent, console), indent=1, sort_keys=True) + "\n")
+        record(agent, console, out)
         print(f"recorded {out}")
         return 0
     else:

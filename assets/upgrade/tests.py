@@ -1,7 +1,11 @@
 """Tests of the comparisons: additions pass, losses and changes do not."""
 
+import tempfile
 import unittest
+from pathlib import Path
+from unittest import mock
 
+from upgrade.__main__ import record
 from upgrade.interfaces import lost
 from upgrade.storage import is_kept
 
@@ -25,3 +29,11 @@ class Comparing(unittest.TestCase):
         changes: list[dict[str, object]] = [{"flags": []}, {"path": [200, "json", []]}, {"path": [404, None, [".A"]]}]
         for change in changes:
             self.assertEqual(len(list(lost(was, {**was, **change}, ""))), 1, change)
+
+
+class Recording(unittest.TestCase):
+    def test_failed_recording_leaves_no_directory(self) -> None:
+        for error in OSError, KeyboardInterrupt:
+            with tempfile.TemporaryDirectory() as data, mock.patch("upgrade.storage.record", side_effect=error):
+                self.assertRaises(error, record, "agent", "console", Path(data, "release"))
+                self.assertEqual(list(Path(data).iterdir()), [])
