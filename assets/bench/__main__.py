@@ -102,6 +102,8 @@ def print_table(title: str, names: list[str], table: Table) -> None:
 def main() -> int:
     options = parse()
     programs.require("ip", *{tool for name in options.benches for tool in TOOLS.get(name, [])})
+    if "big_catalog" in options.benches:
+        options.console = options.console or programs.built("console")
     if not options.program:
         # The private network has no way to Debian.
         os.environ["QUORATE_REAL_CONSUL"] = programs.real_consul()

@@ -16,7 +16,6 @@ from typing import Any
 from bench.cluster import Agent, BenchError, Http, Run, Samples, now, proc_number, wait_for
 from bench.throughput import HEALTH, register, register_web
 from bench.timing import TIMINGS
-from lab import programs
 
 
 def read_index(sock: socket.socket) -> int:
@@ -139,7 +138,7 @@ def console_peak_mib(console: str, server: Agent) -> float:
 def big_catalog(run: Run) -> Samples:
     """Memory, large responses, restart and the console with 10,000 nodes and 50,000 checked instances."""
     nodes = 1000 if run.options.quick else 10_000
-    case, console = f"{nodes} nodes", run.options.console or programs.built("console")
+    case, console = f"{nodes} nodes", run.options.console
 
     def fill(part: int) -> None:
         client = Http(server.address)
