@@ -9,7 +9,6 @@ use shared_client::{Client, Settings};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
-use tracing_subscriber::layer::SubscriberExt;
 
 use super::test_server::TestServer;
 use crate::Https;
@@ -99,8 +98,7 @@ async fn connections_of_an_address_are_limited() {
 async fn monitor_streams_the_log_until_shutdown() {
     let server = TestServer::new().await;
     let address = serve(&server).await;
-    let logs = tracing_subscriber::registry().with(server.context.logs.layer());
-    let _default = tracing::subscriber::set_default(logs);
+    let _captured = server.context.logs.capture();
     let request = "GET /v1/agent/monitor?loglevel=warn HTTP/1.1\r\nHost: x\r\n\r\n";
     let mut stream = connect(address, request).await;
     let head = read_until(&mut stream, "\r\n\r\n").await;

@@ -197,8 +197,15 @@ impl Logs {
         self.inner.opened.get().is_some_and(|opened| opened.json)
     }
 
+    /// Logs the events of this thread until the result is dropped, for tests.
+    pub fn capture(&self) -> impl Sized + use<> {
+        // With only one dispatcher, tracing asks that of whichever thread updates its cache, and may silence this one.
+        let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
+        (tracing::subscriber::set_default(Registry::default().with(self.layer())), second)
+    }
+
     /// The `tracing` layer that writes to this log.
-    pub fn layer<S: Subscriber>(&self) -> impl Layer<S> + use<S> {
+    fn layer<S: Subscriber>(&self) -> impl Layer<S> + use<S> {
         LogLayer { logs: self.clone() }
     }
 
@@ -453,8 +460,9 @@ mod tests {
 
     fn lines(level: Level, log: impl FnOnce()) -> Vec<String> {
         let logs = Logs::detached(Level::Error);
+        let _captured = logs.capture();
         let mut tail = logs.subscribe(level);
-        tracing::subscriber::with_default(Registry::default().with(logs.layer()), log);
+        log();
         let mut seen = Vec::new();
         while let Ok(line) = tail.queue.try_recv() {
             seen.push(line.to_string().split_once(' ').expect("a time").1.to_owned());
@@ -480,10 +488,9 @@ mod tests {
     #[test]
     fn json_lines_have_the_fields_apart_and_sorted() {
         let logs = Logs::detached(Level::Error);
+        let _captured = logs.capture();
         let mut tail = logs.subscribe(Level::Info);
-        tracing::subscriber::with_default(Registry::default().with(logs.layer()), || {
-            tracing::info!(target: "agent", term = 2, leader = "a <b>", "New leader");
-        });
+        tracing::info!(target: "agent", term = 2, leader = "a <b>", "New leader");
         let json = tail.queue.try_recv().expect("a line").to_json();
         let (start, end) = json.split_once("\"@timestamp\":\"").expect("a time");
         assert_eq!(start, r#"{"@level":"info","@message":"New leader","@module":"agent","#);
@@ -512,12 +519,11 @@ mod tests {
     #[test]
     fn a_slow_subscriber_loses_lines_which_are_counted() {
         let logs = Logs::detached(Level::Error);
+        let _captured = logs.capture();
         let tail = logs.subscribe(Level::Info);
-        tracing::subscriber::with_default(Registry::default().with(logs.layer()), || {
-            for _ in 0..SUBSCRIBER_QUEUE + 3 {
-                tracing::info!(target: "agent", "again");
-            }
-        });
+        for _ in 0..SUBSCRIBER_QUEUE + 3 {
+            tracing::info!(target: "agent", "again");
+        }
         assert_eq!((tail.dropped(), tail.dropped()), (3, 0));
     }
 }
