@@ -2,12 +2,12 @@
 
 use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Identity};
 use console_ui::model::discovery::Discover;
-use console_ui::model::network::Culprit;
 use console_ui::model::timeline::Phase;
 use console_ui::msg::{DiscoveredServer, Effect, Msg, RaftPort, StreamFrame};
 use console_ui::polled::Polled;
 use console_ui::update::refresh_derived;
 use serde_json::json;
+use shared_cluster::diagnosis::Culprit;
 use shared_cluster::impact::CrashResult;
 use shared_events::*;
 

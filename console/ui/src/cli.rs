@@ -11,7 +11,7 @@ use crate::observe::Target;
 use crate::options::Options;
 use crate::runtime::{self, Closed, Launch};
 use crate::tables::{self, Table};
-use crate::{completion, discover, impact, replay, status};
+use crate::{completion, discover, doctor, impact, replay, status, wait};
 
 /// A row of [`VERBS`].
 pub struct Verb {
@@ -42,6 +42,23 @@ pub const VERBS: &[Verb] = &[
         help: "print quorum, leader and members; exit code 0 if healthy,\n\
                1 on an error, 2 if degraded, 3 without a quorum or a leader",
         run: |options| Ok(print_report(status::report(&target(options)?, options.json)?)),
+    },
+    Verb {
+        name: "doctor",
+        arguments: "[flags]",
+        help: "find what is wrong, and print the evidence and the fix; only reads;\n\
+               exit code 0 with advice at most, 2 with a warning,\n\
+               3 with a critical finding, 1 on an error",
+        run: |options| {
+            Ok(print_report(doctor::report(&target(options)?, &replay::directories(options), options.json)?))
+        },
+    },
+    Verb {
+        name: "wait",
+        arguments: "[flags]",
+        help: "wait for --can-lose N, --leader or --service NAME;\n\
+               exit code 0 when it holds, 2 at the --timeout, 1 on an error",
+        run: |options| Ok(print_report(wait::report(&target(options)?, options)?)),
     },
     Verb {
         name: "impact",
@@ -195,6 +212,7 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
     if let Some(argument) = options.arguments.first().filter(|_| matches!(verb.arguments, "" | "[flags]")) {
         bail!("unexpected argument {argument:?}; see console --help");
     }
+    options.check_verb(verb.name)?;
     if options.help {
         print(&help());
         return Ok(ExitCode::SUCCESS);

@@ -7,6 +7,7 @@ use color_eyre::eyre::{Result, WrapErr, bail};
 use shared_client::Settings;
 use shared_cluster::raft::Leader;
 use shared_cluster::server::ServerRow;
+use shared_time::WallTime;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
@@ -23,6 +24,8 @@ use crate::update::{refresh_derived, update};
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Servers that have not answered this long after the first agent are out of reach.
 const REACH_DEADLINE: Duration = Duration::from_secs(2);
+/// Conditions of time are checked this often while nothing arrives.
+const TICK: Duration = Duration::from_millis(100);
 /// Size of the screen that the model believes in: the instances of as many services are requested.
 const SCREEN: (u16, u16) = (200, 1_000);
 
@@ -45,15 +48,28 @@ pub struct Observer {
 impl Observer {
     /// Connects, and returns when the data of this screen are complete. Fails if no agent can be reached.
     pub fn connect(target: &Target, screen: Screen) -> Result<Self> {
-        Self::start(target, screen, true)
+        Self::start(target, screen, true, DEADLINE)
     }
 
     /// The same for servers, verdict and members, without services and checks.
     pub fn quorum(target: &Target) -> Result<Self> {
-        Self::start(target, Screen::Raft, false)
+        Self::start(target, Screen::Raft, false, DEADLINE)
     }
 
-    fn start(Target { agents, discover }: &Target, screen: Screen, with_catalog: bool) -> Result<Self> {
+    /// The same with the data of the Overview, as far as they arrive within `patience` of the first answer.
+    pub fn within(target: &Target, patience: Duration) -> Result<Self> {
+        let mut observer = Self::start(target, Screen::Raft, true, patience)?;
+        observer.model.screen = Screen::Overview;
+        observer.refresh();
+        Ok(observer)
+    }
+
+    /// Begins to connect, and does not wait. The agents may be down.
+    pub fn unconnected(target: &Target) -> Result<Self> {
+        Self::new(target, Screen::Raft, false)
+    }
+
+    fn new(Target { agents, discover }: &Target, screen: Screen, with_catalog: bool) -> Result<Self> {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
@@ -64,14 +80,18 @@ impl Observer {
         let mut model = Model::new(setup);
         (model.width, model.height) = SCREEN;
         (model.screen, model.catalog_watch.is_without_catalog) = (screen, !with_catalog);
-        let mut observer = Self { runtime, client, messages, model, seen: BTreeSet::new() };
+        Ok(Self { runtime, client, messages, model, seen: BTreeSet::new() })
+    }
+
+    fn start(target: &Target, screen: Screen, with_catalog: bool, patience: Duration) -> Result<Self> {
+        let mut observer = Self::new(target, screen, with_catalog)?;
         // The other agents are tried when the first one has timed out.
-        let limit = REQUEST_TIMEOUT * if agents.len() > 1 { 2 } else { 1 };
+        let limit = REQUEST_TIMEOUT * if target.agents.len() > 1 { 2 } else { 1 };
         observer.wait(Instant::now() + limit, |observer| observer.model.is_live())?;
         let began = Instant::now();
         if observer.model.is_live() {
             observer.wait(began + REACH_DEADLINE, |observer| observer.is_complete() && observer.has_all_reports())?;
-            observer.wait(began + DEADLINE, Self::is_complete)?;
+            observer.wait(began + patience, Self::is_complete)?;
         }
         if !observer.model.has_data() {
             bail!("{}: no answer within {} seconds", observer.addresses(), limit.as_secs());
@@ -105,6 +125,30 @@ impl Observer {
         if !self.next(tick) {
             self.refresh();
         }
+    }
+
+    /// Follows the cluster until it is done or the deadline has passed, and returns whether it is done.
+    pub fn follow_until(&mut self, deadline: WallTime, mut is_done: impl FnMut(&Self) -> bool) -> bool {
+        while !is_done(self) {
+            let left = Duration::from_micros(deadline.micros_since(clock::now()));
+            if left.is_zero() {
+                return false;
+            }
+            if !self.next(Instant::now() + left.min(TICK)) {
+                self.refresh();
+            }
+        }
+        true
+    }
+
+    /// Whether this endpoint has answered, or refused to.
+    pub fn has_seen(&self, source: Source) -> bool {
+        self.seen.contains(&source)
+    }
+
+    /// Runs a request of the caller.
+    pub fn block_on<T>(&self, request: impl Future<Output = T>) -> T {
+        self.runtime.block_on(request)
     }
 
     fn apply(&mut self, msg: Msg) {

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use color_eyre::eyre::{Report, Result, bail, eyre};
 use shared_client::{ADDRESS_DEFAULT, Settings};
@@ -40,6 +41,18 @@ pub struct Options {
     pub size: Option<String>,
     /// Where a replay starts.
     pub at: Option<String>,
+    /// The conditions of `console wait`.
+    pub can_lose: Option<usize>,
+    pub leader: bool,
+    pub service: Option<String>,
+    pub instances: Option<usize>,
+    pub timeout: Option<Duration>,
+    /// The command that restarts a server.
+    pub exec: Option<String>,
+    /// How far a report reaches back.
+    pub since: Option<Duration>,
+    /// The given flags that only some verbs obey, each with these verbs.
+    pub restricted: Vec<(&'static str, &'static [&'static str])>,
     /// The configuration file.
     pub config: Option<PathBuf>,
     /// Name of a cluster in the configuration.
@@ -58,6 +71,8 @@ pub struct Flag {
     pub value: Option<&'static str>,
     /// One or two lines.
     pub help: &'static str,
+    /// The verbs that obey it; empty for a flag that all accept.
+    verbs: &'static [&'static str],
     /// Stores a value. Switches get one of Go's booleans.
     set: fn(&mut Options, &str) -> Result<()>,
 }
@@ -68,11 +83,17 @@ const fn flag(
     help: &'static str,
     set: fn(&mut Options, &str) -> Result<()>,
 ) -> Flag {
-    Flag { name, value: Some(value), help, set }
+    Flag { name, value: Some(value), help, verbs: &[], set }
 }
 
 const fn switch(name: &'static str, help: &'static str, set: fn(&mut Options, &str) -> Result<()>) -> Flag {
-    Flag { name, value: None, help, set }
+    Flag { name, value: None, help, verbs: &[], set }
+}
+
+impl Flag {
+    const fn only(self, verbs: &'static [&'static str]) -> Self {
+        Self { verbs, ..self }
+    }
 }
 
 /// Stores the value of a switch.
@@ -193,6 +214,50 @@ pub const FLAGS: &[Flag] = &[
             Ok(())
         },
     ),
+    flag("can-lose", "N", "wait: until this many servers may fail", |options, value| {
+        options.can_lose = Some(parse_count(value)?);
+        Ok(())
+    })
+    .only(&["wait"]),
+    switch("leader", "wait: until there is a leader", sets!(leader)).only(&["wait"]),
+    flag("service", "NAME", "wait: until this service has a passing instance", |options, value| {
+        options.service = Some(value.to_owned());
+        Ok(())
+    })
+    .only(&["wait"]),
+    flag("instances", "N", "wait: the number of passing instances  [1]", |options, value| {
+        options.instances = Some(parse_count(value)?);
+        Ok(())
+    })
+    .only(&["wait"]),
+    flag(
+        "timeout",
+        "AGE",
+        "wait: give up after 90s or 10m; restart: the same for each step  [5m]",
+        |options, value| {
+            options.timeout = Some(parse_duration(value)?);
+            Ok(())
+        },
+    )
+    .only(&["wait", "restart", ""]),
+    flag(
+        "exec",
+        "COMMAND",
+        "restart: the shell command that restarts the server {node} at {address}",
+        |options, value| {
+            if value.trim().is_empty() {
+                bail!("needs a command, such as \"ssh {{node}} sudo systemctl restart consul\"");
+            }
+            options.exec = Some(value.to_owned());
+            Ok(())
+        },
+    )
+    .only(&["restart", ""]),
+    flag("since", "AGE", "report: begin this long ago, such as 30m or 2d  [1h]", |options, value| {
+        options.since = Some(parse_duration(value)?);
+        Ok(())
+    })
+    .only(&["report"]),
     switch("version", "print the version", sets!(version)),
     switch("help", "print this help", sets!(help)),
 ];
@@ -232,6 +297,7 @@ impl Options {
                 let flag =
                     FLAGS.iter().find(|flag| flag.name == known).expect("the parser's table is made from this one");
                 (flag.set)(&mut options, value).map_err(|why| eyre!("--{name} {why}"))?;
+                options.restricted.extend(Some((flag.name, flag.verbs)).filter(|_| !flag.verbs.is_empty()));
             }
             options.arguments.extend(parsed.rest().first().cloned());
             rest = parsed.rest().iter().skip(1).cloned().collect();
@@ -240,6 +306,19 @@ impl Options {
             bail!("--send-token is for the servers that --no-discover leaves out; remove one of the two");
         }
         Ok(options)
+    }
+
+    /// Fails if the verb would ignore a flag.
+    pub fn check_verb(&self, verb: &str) -> Result<()> {
+        match self.restricted.iter().find(|(_, verbs)| !verbs.contains(&verb)) {
+            Some((flag, verbs)) => bail!("--{flag} is for console {}; see console --help", verbs[0]),
+            None => Ok(()),
+        }
+    }
+
+    /// The limit of a wait, or of a step of a restart.
+    pub fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(Duration::from_secs(300))
     }
 
     pub fn discover(&self) -> Discover {
@@ -319,6 +398,16 @@ fn parse_address(value: &str) -> Result<String> {
     Ok(value.to_owned())
 }
 
+fn parse_count(value: &str) -> Result<usize> {
+    value.parse().map_err(|_| eyre!("must be a number from 0 on, not {value:?}"))
+}
+
+/// Go's notation, and days.
+fn parse_duration(value: &str) -> Result<Duration> {
+    let parsed = shared_go::duration::parse(value).ok().or_else(|| crate::recording::parse_age(value).ok());
+    parsed.ok_or_else(|| eyre!("must be a time with its unit, such as 90s, 10m or 2d, not {value:?}"))
+}
+
 fn parse_colors(value: &str) -> Result<Option<Colors>> {
     Ok(match value {
         "auto" => None,
@@ -356,6 +445,8 @@ mod tests {
         check("--addr", Err("--addr needs a value"));
         check("--addr=", Err("--addr needs the HTTP address of an agent, such as 127.0.0.1:8500, not \"\""));
         check("--addr=http://", Err("not \"http://\""));
+        check("--timeout 30", Err("--timeout must be a time with its unit"));
+        check("--can-lose -1", Err("--can-lose must be a number"));
         check("--colour x", Err("unknown flag --colour"));
         check(
             "srv-1 --json srv-2",

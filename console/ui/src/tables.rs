@@ -152,7 +152,7 @@ fn write_new_events(out: &mut impl Write, model: &mut Model, is_json: bool) -> i
 }
 
 /// The state at the end of the recording of the same cluster.
-fn recorded(model: &Model, recordings: &[PathBuf]) -> Option<Model> {
+pub(crate) fn recorded(model: &Model, recordings: &[PathBuf]) -> Option<Model> {
     let recorded = recordings.iter().find_map(|path| Recording::open(path).ok()?.last_model().ok())?;
     (!model.raft.is_other_cluster(&recorded.raft.peers)).then_some(recorded)
 }

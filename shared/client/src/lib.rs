@@ -72,6 +72,7 @@ impl Client {
         let port = url.port_or_known_default().unwrap_or(80);
         let mut builder = reqwest::Client::builder()
             .redirect(reqwest::redirect::Policy::none())
+            .tls_info(true)
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_keepalive(Duration::from_secs(30))
             .default_headers(headers(token.as_deref())?);
@@ -107,6 +108,11 @@ impl Client {
     /// The base URL: `http://127.0.0.1:8500`, or `unix:///path`.
     pub fn base(&self) -> &str {
         &self.base
+    }
+
+    /// The host of the agent's address, without brackets.
+    pub fn host(&self) -> &str {
+        &self.host
     }
 
     pub fn get(&self, path: &str) -> Request<'_> {
@@ -390,6 +396,11 @@ impl Answer {
     /// The value of a header. Names are in [`shared_api::query`].
     pub fn header(&self, name: &str) -> Option<&str> {
         self.response.headers().get(name)?.to_str().ok()
+    }
+
+    /// The agent's certificate in DER, with HTTPS.
+    pub fn peer_certificate(&self) -> Option<&[u8]> {
+        self.response.extensions().get::<reqwest::tls::TlsInfo>()?.peer_certificate()
     }
 
     /// `X-Consul-Index`.

@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 use shared_events::{ElectionEvent, ElectionRecord, ElectionResult, VoteAnswer};
 use shared_time::WallTime;
 
+/// The cause of an election whose candidate had no timeout.
+pub const TRANSFER: &str = "leadership transfer";
+
 const ELECTIONS_MAX: usize = 100;
 /// Rows of pre-votes among them, so that a server with a bad link does not displace the elections.
 const PRE_VOTES_MAX: usize = 20;
@@ -120,6 +123,11 @@ impl Election {
 
     pub fn is_pre_vote(&self) -> bool {
         self.outcome == Outcome::PreVote
+    }
+
+    /// The leader handed over, by the cause that our servers report or the console derives from a log.
+    pub fn is_transfer(&self) -> bool {
+        self.cause.ends_with("handed its leadership over") || self.cause == TRANSFER
     }
 
     /// Appends a step unless it is known.

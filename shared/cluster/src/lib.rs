@@ -2,8 +2,8 @@
 //!
 //! Reading order: [`raft`] has what the agents in reach observe, [`leadership`] decides from it who leads, and [`server`]
 //! has the row of each server. From the rows follow [`quorum`] (the verdict) and [`impact`] (the effect of losing or
-//! removing servers). [`election`] is the log of elections, [`attention`] the list of current problems, [`operation`]
-//! the confirmation that a change needs.
+//! removing servers). [`election`] is the log of elections, [`diagnosis`] has the rules that find problems,
+//! [`attention`] their list for a screen, [`operation`] the confirmation that a change needs.
 //! [`locks`] tells who holds a lock or lost it, [`registration`] which agents have not registered with the servers.
 //! [`wording`] has the words, [`verdict_line`] the verdict as a sentence. All of them are pure: time and data are
 //! arguments.
@@ -11,6 +11,7 @@
 pub mod attention;
 pub mod change_request;
 pub mod consequences;
+pub mod diagnosis;
 pub mod election;
 pub mod election_text;
 pub mod event_text;

@@ -8,7 +8,8 @@ use agent_store::list::{ListOf, ListPage, ListQuery};
 use agent_store::query::Check;
 use agent_stream::snapshot::Key;
 use maud::{Markup, html};
-use shared_cluster::attention::{CheckReport, Concern, Concerns};
+use shared_cluster::attention::{self, Concern};
+use shared_cluster::diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
 use shared_cluster::health::{Health, is_flapping};
 use shared_cluster::impact::{CrashResult, impacts};
 use shared_cluster::mark::Mark;
@@ -225,42 +226,51 @@ fn concerns(
     members: &[(String, WallTime, Option<String>)],
     unregistered: &Unregistered,
 ) -> Vec<Concern> {
-    let mut concerns = Concerns::default();
     let cluster = scene.cluster;
-    let is_partial = cluster.raft.is_view_partial();
-    if is_partial {
-        let unreachable = cluster.count(MemberStatus::Failed) + cluster.count(MemberStatus::Suspect);
-        concerns.partial_view(&cluster.node_name, unreachable);
-    }
-    for member in cluster.members.iter().filter(|_| !is_partial) {
-        let report = members.iter().find(|(name, ..)| *name == member.name);
-        let note = report.and_then(|(_, _, by)| by.as_ref().map(|by| t!("by {from}", from = by)));
-        concerns.member(member, report.map(|(_, at, _)| *at), note.as_deref());
-    }
-    concerns.registrations(unregistered);
-    concerns.servers(&scene.cluster.servers, &scene.cluster.raft);
-    if let Some(page) = checks {
-        for check in page.rows.problems() {
-            let fields = &check.fields;
-            let history = history(&page.histories, check);
-            concerns.check(&CheckReport {
-                node: &check.node,
-                id: &fields.id,
-                service: &check.service_name,
-                health: Health::parse(fields.status.as_str()),
-                output: &first_line(&fields.output),
-                since: history.map(|history| WallTime::from_micros(history.changed_at)),
-                flaps: Some(recent_changes(scene, history)).filter(|count| is_flapping(*count)),
-                member: scene.cluster.member(&check.node).map(|member| member.status),
-            });
+    let changes: HashMap<&str, (WallTime, Option<String>)> = members
+        .iter()
+        .map(|(name, at, by)| (name.as_str(), (*at, by.as_ref().map(|from| t!("by {from}", from)))))
+        .collect();
+    let members = cluster.members.iter().map(|state| {
+        let change = changes.get(state.name.as_str());
+        MemberReport { state, since: change.map(|it| it.0), note: change.and_then(|it| it.1.as_deref()) }
+    });
+    let problems = checks.map(|page| page.rows.problems()).unwrap_or_default();
+    let outputs: Vec<String> = problems.iter().map(|check| first_line(&check.fields.output)).collect();
+    let checks = problems.iter().zip(&outputs).map(|(check, output)| {
+        let history = checks.and_then(|page| history(&page.histories, check));
+        CheckReport {
+            node: &check.node,
+            id: &check.fields.id,
+            service: &check.service_name,
+            health: Health::parse(check.fields.status.as_str()),
+            output,
+            since: history.map(|history| WallTime::from_micros(history.changed_at)),
+            flaps: Some(recent_changes(scene, history)).filter(|count| is_flapping(*count)),
+            member: cluster.member(&check.node).map(|member| member.status),
         }
-    }
-    if let (Some(protection), cluster) = (&scene.cluster.protection, scene.cluster) {
-        let address = cluster.member(&cluster.node_name).map_or("", |member| &member.address);
-        concerns.protection(protection, address);
-    }
-    concerns.certificates(&scene.cluster.certificates, scene.cluster.now);
-    concerns.into_rows()
+    });
+    let agent = AgentFacts {
+        node: cluster.node_name.clone(),
+        address: cluster.member(&cluster.node_name).map_or(String::new(), |member| member.address.clone()),
+        protection: cluster.protection,
+        certificates: cluster.certificates.clone(),
+        ..AgentFacts::default()
+    };
+    let facts = Facts {
+        now: cluster.now,
+        here: &cluster.node_name,
+        verdict: cluster.verdict(),
+        raft: &cluster.raft,
+        servers: &cluster.servers,
+        elections: &cluster.elections,
+        members: members.collect(),
+        checks: checks.collect(),
+        unregistered,
+        culprit: None,
+        survey: &Survey { agents: vec![agent], ..Survey::default() },
+    };
+    attention::concerns(&facts, Vec::new())
 }
 
 fn concern(scene: &Scene<'_>, row: &Concern) -> Markup {
@@ -273,7 +283,7 @@ fn concern(scene: &Scene<'_>, row: &Concern) -> Markup {
                     None => (text(&row.subject)),
                 }
             }
-            td .wide { (text(&row.text)) }
+            td .wide { (text(&row.text)) @if !row.fix.is_empty() { div .faint { (text(&row.fix)) } } }
             td .number .tight { @if let Some(since) = row.since { (Age { since, now: scene.cluster.now }) } }
         }
     }

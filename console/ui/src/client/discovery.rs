@@ -71,7 +71,7 @@ async fn ask(settings: &Settings, node: &str) -> Result<(), ConnectionError> {
 }
 
 /// Replaces the host of an agent's address, and keeps scheme and port. A Unix socket has neither.
-fn at_host(address: &str, host: &str) -> String {
+pub(super) fn at_host(address: &str, host: &str) -> String {
     let address = if address.starts_with("unix://") { ADDRESS_DEFAULT } else { address };
     let (scheme, authority) = match address.split_once("://") {
         Some((scheme, authority)) => (format!("{scheme}://"), authority),

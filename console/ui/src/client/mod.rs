@@ -25,6 +25,7 @@ mod request_error;
 mod requests;
 mod selection;
 mod services;
+pub mod survey;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

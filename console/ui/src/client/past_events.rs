@@ -1,5 +1,6 @@
 //! Reads the events that a Quorate agent has buffered from before this console connected.
 
+use shared_client::Request;
 use shared_client::sse::{Item, Parser};
 use shared_events::{Event, KINDS, SNAPSHOT_END};
 
@@ -10,22 +11,24 @@ use crate::polled::Polled;
 
 /// Events that are requested.
 const COUNT: usize = 1_000;
+pub(super) const PATH: &str = "/v1/agent/events";
 
 /// Reports them once. Completes only if the connection is lost.
 pub(super) async fn report(session: &AgentSession) -> ConnectionError {
-    match session.report_polled(Polled::PastEvents(read(session).await)).await {
+    // The progress of replication is frequent, and has no line in the event log.
+    let kinds: Vec<&str> = KINDS.into_iter().filter(|kind| *kind != "replication").collect();
+    let permit = session.shared_connection().await;
+    let events = read(session.get(PATH).within(REQUEST_TIMEOUT), &kinds.join(",")).await;
+    drop(permit);
+    match session.report_polled(Polled::PastEvents(events)).await {
         Ok(()) => std::future::pending().await,
         Err(reason) => reason,
     }
 }
 
-/// None if the agent does not provide them.
-async fn read(session: &AgentSession) -> Option<Vec<Event>> {
-    // The progress of replication is frequent, and has no line in the event log.
-    let kinds: Vec<&str> = KINDS.into_iter().filter(|kind| *kind != "replication").collect();
-    let request = session.get("/v1/agent/events").query("past", COUNT).query("kind", kinds.join(","));
-    let _permit = session.shared_connection().await;
-    let mut answer = request.within(REQUEST_TIMEOUT).send_any().await.ok().filter(is_event_stream)?;
+/// Completes a request for [`PATH`]. None if the agent does not provide them.
+pub(super) async fn read(request: Request<'_>, kinds: &str) -> Option<Vec<Event>> {
+    let mut answer = request.query("past", COUNT).query("kind", kinds).send_any().await.ok().filter(is_event_stream)?;
     let (mut parser, mut items, mut events) = (Parser::new(EVENT_BYTES_MAX), Vec::new(), Vec::new());
     while let Some(chunk) = answer.chunk().await.ok()? {
         parser.feed(&chunk, &mut items);

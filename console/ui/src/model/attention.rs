@@ -1,9 +1,9 @@
 //! Collects current problems for the "Needs attention" pane, worst first.
 
 use serde::{Deserialize, Serialize};
-use shared_cluster::attention::{CheckReport, Concern, Concerns};
+use shared_cluster::attention::{Concern, concerns};
+use shared_cluster::diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
 use shared_cluster::health::Health;
-use shared_cluster::mark::Mark;
 use shared_cluster::quorum::Quorum;
 use shared_cluster::wording;
 use shared_events::Pool;
@@ -28,54 +28,69 @@ impl Attention {
 
 /// All problems, the same ones at every size of the terminal.
 pub fn gather(model: &Model) -> Vec<Concern> {
-    let mut concerns = Concerns::default();
-    if model.raft.is_view_partial() {
-        concerns.partial_view(model.agent_node(), model.members.counts.failed + model.members.counts.suspect);
-    } else {
-        for member in model.members.lan() {
-            concerns.member(&member.state, member.since, member.note.as_deref());
-        }
-    }
+    let mut own = Vec::new();
     if let Some(lost) = &model.raft.lost_voters {
         let (before, now) = (wording::servers(lost.before), Quorum::of(&model.servers).voters);
         let text = t!("was {before}, is {now}; A: dismiss", before, now);
-        concerns.push(Concern::new(Mark::Warning, "removed", &lost.node, text, Some(lost.since)));
+        own.push(Concern::warning("removed", &lost.node, text, Some(lost.since)));
     }
-    concerns.registrations(&model.members.late);
-    concerns.servers(&model.servers, &model.raft);
-    // Checks are sorted worst first.
-    for check in model.checks.rows().iter().take_while(|check| check.health <= Health::Warning) {
-        concerns.check(&CheckReport {
+    if model.is_live() {
+        denials(model, &mut own);
+    }
+    if model.event_log.missed > 0 {
+        let count = model.event_log.missed;
+        let text = t!("the agent dropped {count} events because this console read too slowly", count);
+        own.push(Concern::warning("events", "lost", text, None));
+    }
+    concerns(&facts(model, &survey(model)), own)
+}
+
+/// What the agent in use reports about itself.
+pub fn survey(model: &Model) -> Survey {
+    let agent = model.agent().map(|agent| AgentFacts {
+        node: model.agent_node().to_owned(),
+        address: agent.identity.as_ref().map_or(String::new(), |identity| identity.address.clone()),
+        protection: agent.protection,
+        certificates: agent.certificates.clone(),
+        ..AgentFacts::default()
+    });
+    Survey { agents: agent.into_iter().collect(), ..Survey::default() }
+}
+
+/// The model as the input of the rules.
+pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
+    let members = model.members.lan();
+    let checks = model.checks.rows().iter().filter_map(|check| {
+        let flaps = check.since.and_then(|_| check.flaps(model.now));
+        (check.health <= Health::Warning || flaps.is_some()).then(|| CheckReport {
             node: &check.node,
             id: &check.id,
             service: &check.service,
             health: check.health,
             output: &check.output,
             since: check.since,
-            flaps: check.flaps(model.now),
+            flaps,
             member: model.members.find(Pool::Lan, &check.node).map(|member| member.state.status),
-        });
-        if concerns.is_full() {
-            break;
-        }
+        })
+    });
+    Facts {
+        now: model.now,
+        here: model.agent_node(),
+        verdict: model.verdict(),
+        raft: &model.raft,
+        servers: &model.servers,
+        elections: &model.raft.elections,
+        members: members
+            .map(|it| MemberReport { state: &it.state, since: it.since, note: it.note.as_deref() })
+            .collect(),
+        checks: checks.collect(),
+        unregistered: &model.members.late,
+        culprit: model.network.culprit(),
+        survey,
     }
-    if model.is_live() {
-        denials(model, &mut concerns);
-    }
-    if let Some(agent) = model.agent() {
-        let address = agent.identity.as_ref().map_or("", |identity| &identity.address);
-        agent.protection.iter().for_each(|protection| concerns.protection(protection, address));
-        concerns.certificates(&agent.certificates, model.now);
-    }
-    if model.event_log.missed > 0 {
-        let count = model.event_log.missed;
-        let text = t!("the agent dropped {count} events because this console read too slowly", count);
-        concerns.push(Concern::new(Mark::Warning, "events", "lost", text, None));
-    }
-    concerns.into_rows()
 }
 
-fn denials(model: &Model, concerns: &mut Concerns) {
+fn denials(model: &Model, concerns: &mut Vec<Concern>) {
     let is_ours = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
     for (source, denial) in &model.poll_errors {
         let (subject, loss) = match source {
@@ -113,8 +128,8 @@ fn denials(model: &Model, concerns: &mut Concerns) {
             PollError::NotOffered => continue,
         };
         // Two endpoints can have the same subject.
-        if !concerns.rows().iter().any(|row| row.what == what && row.subject == subject) {
-            concerns.push(Concern::new(Mark::Warning, what, subject, format!("{why}: {loss}"), None));
+        if !concerns.iter().any(|row| row.what == what && row.subject == subject) {
+            concerns.push(Concern::warning(what, subject, format!("{why}: {loss}"), None));
         }
     }
 }

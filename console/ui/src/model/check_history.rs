@@ -43,6 +43,11 @@ impl CheckHistory {
         self.changes.push_back(StatusChange { at, to });
     }
 
+    /// Nothing is known about the time before this.
+    pub fn start(&self) -> WallTime {
+        self.from
+    }
+
     /// Number of changes since a time.
     pub fn count(&self, since: WallTime) -> usize {
         self.changes.iter().filter(|change| change.at >= since).count()

@@ -176,6 +176,24 @@ impl Checks {
         changed
     }
 
+    /// Adds an event of a check from before this console connected. They come oldest first.
+    pub fn backdate(&mut self, node: &str, id: &str, at: WallTime, health: Health, is_change: bool) {
+        let Some(check) = self.index.get(node).and_then(|ids| self.rows.get_mut(*ids.get(id)?)) else { return };
+        if is_change {
+            check.history.record(at, health);
+        }
+        check.since = check.since.filter(|_| !is_change).or(Some(at)).filter(|_| check.health == health);
+    }
+
+    /// Takes over the past of the checks that a recording has with the same status.
+    pub fn backdate_from(&mut self, recorded: &Self) {
+        for check in &mut self.rows {
+            if let Some(past) = recorded.find(&check.node, &check.id).filter(|past| past.health == check.health) {
+                (check.since, check.history) = (past.since.or(Some(past.history.start())), past.history.clone());
+            }
+        }
+    }
+
     fn enter(&mut self) {
         self.index.clear();
         self.worst.clear();

@@ -366,12 +366,15 @@ impl Model {
     /// Whether the agent in use refuses what every token of an operator may read.
     pub fn is_refused(&self) -> bool {
         match self.agent().map(|agent| &agent.connection) {
-            Some(ConnectionState::Live { .. }) => {
-                self.poll_errors.get(&Source::Identity) == Some(&PollError::Forbidden)
-            }
+            Some(ConnectionState::Live { .. }) => self.is_forbidden(Source::Identity),
             Some(ConnectionState::Lost { error, .. }) => error.needs_token(),
             _ => false,
         }
+    }
+
+    /// The last request to this endpoint got a 403.
+    pub fn is_forbidden(&self, source: Source) -> bool {
+        self.poll_errors.get(&source) == Some(&PollError::Forbidden)
     }
 
     /// Whether the cluster has access control, so that lists lack what the token may not read. Servers say so in gossip.

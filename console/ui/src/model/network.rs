@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use shared_api::coordinate::Coordinate;
-use shared_events::MemberStatus;
+use shared_cluster::diagnosis::Culprit;
+use shared_cluster::member::is_up;
+use shared_events::{MemberState, MemberStatus, Provenance};
 use shared_time::WallTime;
 
 use super::list::ListState;
@@ -55,15 +57,6 @@ impl Suspicions {
     }
 }
 
-/// The node that explains most of the refuted suspicions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Culprit {
-    /// Suspects several nodes that are alive, or one again and again.
-    Accuser { node: String, refuted: u32, total: u32, targets: usize },
-    /// Several nodes suspect it, and it is alive.
-    Target { node: String, refuted: u32, accusers: usize },
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Network {
     /// By accuser and target.
@@ -80,6 +73,17 @@ pub struct Network {
 }
 
 impl Network {
+    /// Records who suspects a member after one of its events, and the result.
+    pub fn observe(&mut self, at: WallTime, state: &MemberState, provenance: &Provenance, is_refuted: bool) {
+        if is_refuted || state.status == MemberStatus::Suspect {
+            let accusers = provenance.suspected_by.iter().chain(provenance.from.as_ref());
+            accusers.for_each(|accuser| self.suspect(accuser, &state.name, at));
+        }
+        if is_refuted || !is_up(state.status) {
+            self.settle(&state.name, is_refuted);
+        }
+    }
+
     /// Records a suspicion. Repeated reports of the same one count once.
     pub fn suspect(&mut self, accuser: &str, target: &str, at: WallTime) {
         let pairs: usize = self.suspicions.values().map(BTreeMap::len).sum();

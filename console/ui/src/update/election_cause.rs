@@ -16,7 +16,6 @@ use crate::model::elections::{Elections, Fate, LeaderLoss};
 /// The causes that a log shows.
 pub(super) const HEARTBEAT_TIMEOUT: &str = "heartbeat timeout";
 pub(super) const ELECTION_TIMEOUT: &str = "election timeout";
-pub(super) const TRANSFER: &str = "leadership transfer";
 
 /// The console asks a stopped server again within 2 seconds. A leader that refuses it later than this died after its loss.
 const REFUSED_WITHIN_US: u64 = 3_000_000;

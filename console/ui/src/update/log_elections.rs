@@ -1,14 +1,14 @@
 //! Follows elections in the logs of HashiCorp's servers. Each server logs only its own part: a candidate the votes that
 //! it gets, a voter its refusals. Together they give the whole election.
 
-use shared_cluster::election::{Election, Vote};
+use shared_cluster::election::{Election, TRANSFER, Vote};
 use shared_cluster::election_text;
 use shared_cluster::raft::LeaderInfo;
 use shared_events::{ElectionResult, VoteAnswer};
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::election_cause::{self, ELECTION_TIMEOUT, HEARTBEAT_TIMEOUT, TRANSFER};
+use super::election_cause::{self, ELECTION_TIMEOUT, HEARTBEAT_TIMEOUT};
 use super::leadership;
 use super::log_parser::Fact;
 use crate::connection::AgentId;

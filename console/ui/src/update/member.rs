@@ -39,7 +39,7 @@ pub(super) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
     }
     if pool == Pool::Lan {
         let is_refuted = matches!(event, MemberEvent::Refuted(_));
-        network(model, time, &state, &provenance, is_refuted);
+        model.network.observe(time, &state, &provenance, is_refuted);
     }
     let suspicion = suspicion(time, &state, &provenance);
     model.members.put(state, Some(time));
@@ -50,21 +50,6 @@ pub(super) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
         let note = (!change.text.is_empty()).then(|| change.sentence());
         model.members.set_note(pool, &name, note);
         model.members.record_change(pool, &name, change);
-    }
-}
-
-/// Records who suspects whom, and the results.
-fn network(model: &mut Model, time: WallTime, state: &MemberState, provenance: &Provenance, is_refuted: bool) {
-    let name = state.name.as_str();
-    if is_refuted || state.status == MemberStatus::Suspect {
-        let accusers = provenance.suspected_by.iter().chain(provenance.from.as_ref());
-        accusers.for_each(|accuser| model.network.suspect(accuser, name, time));
-    }
-    match state.status {
-        _ if is_refuted => model.network.settle(name, true),
-        MemberStatus::Suspect => {}
-        MemberStatus::Alive => {}
-        MemberStatus::Leaving | MemberStatus::Left | MemberStatus::Failed => model.network.settle(name, false),
     }
 }
 

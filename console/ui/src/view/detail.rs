@@ -189,6 +189,9 @@ fn problem(scene: Scene<'_>) -> (String, Details) {
         detail("", problem.text.clone()),
         detail(t!("for"), labels::age(scene, problem.since)),
     ];
+    if !problem.fix.is_empty() {
+        details.push(detail(t!("fix"), problem.fix.clone()));
+    }
     let member = problem.member.as_ref().and_then(|name| model.members.find(shared_events::Pool::Lan, name));
     if let Some(member) = member {
         details.push(detail("", ""));

@@ -4,11 +4,12 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared_cluster::diagnosis::Culprit;
 use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
 use super::{Scene, labels, placeholder};
-use crate::model::network::{Culprit, Network};
+use crate::model::network::Network;
 use crate::model::panes::{self, Pane};
 use crate::msg::Source;
 use crate::text_width;

@@ -1,0 +1,40 @@
+//! The requests about the whole cluster, through the agent in use: gossip keys, tokens and values.
+
+use shared_api::acl::Token;
+use shared_api::operator::KeyringResponse;
+use shared_cluster::diagnosis::{ExpiringToken, Keyring, Survey};
+use shared_time::WallTime;
+
+use super::agent::Contact;
+use super::{Depth, values};
+
+pub(super) async fn examine(here: &Contact<'_>, survey: &mut Survey) {
+    if here.asked.run.depth == Depth::Whole {
+        (survey.keyring, survey.tokens, survey.values) =
+            tokio::join!(keyring(here), tokens(here), values::sizes(&here.asked));
+    }
+}
+
+async fn keyring(Contact { asked, itself, .. }: &Contact<'_>) -> Option<Keyring> {
+    if itself["Stats"]["serf_lan"]["encrypted"] == "false" {
+        return None;
+    }
+    let pools = asked.get("/v1/operator/keyring").query("local-only", true).json::<Vec<KeyringResponse>>().await;
+    let lan = asked.or_gap("gossip keys", "keyring:read", pools)?.into_iter().find(|pool| !pool.wan)?;
+    let (installed, primary) = (lan.keys.into_values().collect(), lan.primary_keys.into_values().collect());
+    Some(Keyring { members: lan.num_nodes, installed, primary })
+}
+
+async fn tokens(Contact { asked, itself, .. }: &Contact<'_>) -> Vec<ExpiringToken> {
+    if itself["DebugConfig"]["ACLsEnabled"] == false {
+        return Vec::new();
+    }
+    let tokens = asked.get("/v1/acl/tokens").query("stale", "").json::<Vec<Token>>().await;
+    let tokens = asked.or_gap("tokens", "acl:read", tokens).unwrap_or_default();
+    // Programs that log in renew their tokens themselves.
+    let expiring = tokens.into_iter().filter(|token| token.auth_method.is_empty()).filter_map(|token| {
+        let until = WallTime::from_micros(token.expiration_time?.micros()?);
+        Some(ExpiringToken { accessor: token.accessor_id, description: token.description, until })
+    });
+    expiring.collect()
+}

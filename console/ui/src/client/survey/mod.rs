@@ -1,0 +1,210 @@
+//! The requests of `console doctor`: reads from the given agents, from all servers and from a sample of the clients.
+//!
+//! Addresses of the member list get the token only if the operator agreed. What cannot be read becomes a gap.
+
+mod agent;
+mod cluster;
+mod gaps;
+mod values;
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::time::Duration;
+
+use color_eyre::eyre::{Result, WrapErr, bail};
+use futures_util::future::join_all;
+pub use gaps::{Gaps, NOT_CHECKED};
+use shared_api::agent::AgentMember;
+use shared_api::catalog::Node;
+use shared_client::{Client, Error, Request};
+use shared_cluster::diagnosis::{CatalogNode, Survey};
+use shared_events::{Event, consul_server};
+use tokio::time::Instant;
+
+use self::agent::Contact;
+use super::discovery::{at_host, settings_for};
+use super::request_error::classify;
+use crate::model::discovery::Discover;
+use crate::observe::Target;
+
+const SERVERS_MAX: usize = 32;
+const CLIENTS_MAX: usize = 32;
+/// For each request. An agent that is slower than this is a finding or a gap.
+const REQUEST_LIMIT: Duration = Duration::from_millis(1_500);
+/// For all requests after the first response.
+const SURVEY_LIMIT: Duration = Duration::from_millis(2_500);
+/// Serf's status codes.
+const ALIVE: u8 = 1;
+const LEFT: u8 = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Depth {
+    Whole,
+    /// Only the facts of the rules that need a second look.
+    Transient,
+}
+
+#[derive(Debug, Default)]
+pub struct Surveyed {
+    pub survey: Survey,
+    /// Buffered events of checks and members; `None` if the agent in use keeps none.
+    pub events: Option<Vec<Event>>,
+    pub gaps: Gaps,
+}
+
+/// What all requests of a survey share.
+struct Run {
+    depth: Depth,
+    deadline: Instant,
+    gaps: RefCell<Gaps>,
+}
+
+/// An agent that is asked.
+struct Asked<'a> {
+    run: &'a Run,
+    client: Client,
+    /// Its name in the member list, or its address until it has named itself.
+    node: String,
+    /// It is from the member list, and gets no token.
+    is_anonymous: bool,
+}
+
+impl Asked<'_> {
+    fn get(&self, path: &str) -> Request<'_> {
+        self.client.get(path).within(REQUEST_LIMIT.min(self.run.deadline.saturating_duration_since(Instant::now())))
+    }
+
+    /// The response, or else a gap in `what`, which needs this permission.
+    fn or_gap<T>(&self, what: &'static str, permission: &str, response: Result<T, Error>) -> Option<T> {
+        let error = match response {
+            Ok(value) => return Some(value),
+            Err(error) => error,
+        };
+        let (why, fix) = match error.status() {
+            Some(401 | 403) if self.is_anonymous => ("no token was sent to".to_owned(), "add `--send-token`"),
+            Some(401 | 403) => (format!("the token lacks {permission} at"), "give a token that has it"),
+            _ => (format!("no usable answer ({}) from", classify(&error)), "run it again"),
+        };
+        self.run.gaps.borrow_mut().add(what, why, &self.node, fix);
+        None
+    }
+}
+
+/// Fails if none of the given agents answers.
+pub fn take(target: &Target, depth: Depth) -> Result<Surveyed> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+    runtime.block_on(async {
+        let run = Run { depth, deadline: Instant::now() + SURVEY_LIMIT, gaps: RefCell::default() };
+        let (survey, events) = survey(&run, target).await?;
+        Ok(Surveyed { survey, events, gaps: run.gaps.into_inner() })
+    })
+}
+
+async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>>)> {
+    let given = target.agents.iter().map(|settings| async move {
+        let asked = Asked { run, client: Client::new(settings)?, node: settings.address.clone(), is_anonymous: false };
+        Ok::<_, Error>((settings, agent::contact(asked).await?))
+    });
+    let (mut contacts, mut errors) = (Vec::new(), Vec::new());
+    for (settings, result) in target.agents.iter().zip(join_all(given).await) {
+        match result {
+            Ok(contact) => contacts.push(contact),
+            Err(error) => errors.push((&settings.address, classify(&error))),
+        }
+    }
+    let Some((settings, here)) = contacts.first() else {
+        bail!("{}", errors.iter().map(|(address, error)| format!("{address} {error}")).collect::<Vec<_>>().join("\n"));
+    };
+    errors.iter().for_each(|(address, error)| run.gaps.borrow_mut().add_unreachable(address, error));
+    let nodes: Option<Vec<Node>> = here.asked.get("/v1/catalog/nodes").query("stale", "").json().await.ok();
+    let known: HashSet<&str> = contacts.iter().map(|(_, contact)| contact.asked.node.as_str()).collect();
+    let chosen = choose(run, target.discover, here, &known, nodes.as_deref().unwrap_or_default());
+    let others = chosen.into_iter().map(|member| async move {
+        let with_token = target.discover == Discover::WithToken;
+        let settings = settings_for(settings, &at_host(&settings.address, &member.addr), with_token);
+        let contact = agent::contact_member(run, &settings, member, !with_token).await?;
+        Some(agent::examine(&contact, here).await)
+    });
+    let given = contacts.iter().map(|(_, contact)| agent::examine(contact, here));
+    let mut survey =
+        Survey { catalog: nodes.as_ref().map(|all| all.iter().map(catalog_node).collect()), ..Survey::default() };
+    let (given, others, ()) = tokio::join!(join_all(given), join_all(others), cluster::examine(here, &mut survey));
+    let mut events = given.first().and_then(|(_, events)| events.as_ref()).map(|_| Vec::new());
+    for (facts, own) in given.into_iter().chain(others.into_iter().flatten()) {
+        survey.agents.push(facts);
+        events.iter_mut().zip(own).for_each(|(all, own)| all.extend(own));
+    }
+    Ok((survey, events))
+}
+
+fn catalog_node(node: &Node) -> CatalogNode {
+    let is_external = node.meta.as_ref().and_then(|meta| meta.get("external-node")).is_some_and(|it| it == "true");
+    CatalogNode { name: node.node.clone(), id: node.id.clone(), is_external, serf_health: None }
+}
+
+/// The members to ask besides the `known` agents: the servers, and a sample of the clients.
+fn choose<'a>(
+    run: &Run,
+    discover: Discover,
+    here: &'a Contact<'_>,
+    known: &HashSet<&str>,
+    nodes: &[Node],
+) -> Vec<&'a AgentMember> {
+    let others = here.members.iter().flatten().filter(|member| !known.contains(member.name.as_str()));
+    // Autopilot turns a server that is cut off into one that left.
+    let (mut servers, clients): (Vec<_>, Vec<_>) =
+        others.partition(|it| it.tags.get("role").is_some_and(|role| role == "consul"));
+    servers.sort_by_key(|server| server.status == LEFT);
+    let clients = clients.into_iter().filter(|it| it.status == ALIVE && consul_server::is_client(&it.tags)).collect();
+    let registered: HashSet<&str> = nodes
+        .iter()
+        .filter(|it| it.meta.as_ref().is_some_and(|meta| !meta.is_empty()))
+        .map(|it| it.node.as_str())
+        .collect();
+    let (sample, rest) = sample(clients, |client| !registered.contains(client.name.as_str()));
+    let mut gaps = run.gaps.borrow_mut();
+    if discover == Discover::Off {
+        for member in servers.iter().chain(&sample).chain(&rest).filter(|member| member.status != LEFT) {
+            gaps.add("other agents", "`--no-discover` leaves out", &member.name, "add `--addr` for each");
+        }
+        return Vec::new();
+    }
+    for client in rest {
+        gaps.add("other agents", "the sample leaves out", &client.name, "add `--addr` for each");
+    }
+    servers.into_iter().take(SERVERS_MAX).chain(sample).collect()
+}
+
+/// Up to [`CLIENTS_MAX`] clients, and the others. Suspect ones come first; the rest is spread evenly over the names.
+fn sample(
+    mut clients: Vec<&AgentMember>,
+    is_suspect: impl Fn(&AgentMember) -> bool,
+) -> (Vec<&AgentMember>, Vec<&AgentMember>) {
+    clients.sort_by_key(|client| &client.name);
+    let stride = clients.len().div_ceil(CLIENTS_MAX).max(1);
+    let mut ranked: Vec<_> = clients.into_iter().enumerate().collect();
+    ranked.sort_by_key(|(at, client)| (!is_suspect(client), at % stride));
+    let mut sample: Vec<&AgentMember> = ranked.into_iter().map(|(_, client)| client).collect();
+    let rest = sample.split_off(CLIENTS_MAX.min(sample.len()));
+    (sample, rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_sample_is_bounded_and_has_the_suspect_clients() {
+        let member = |at: usize| {
+            let member = json!({"Name": format!("web-{at:03}"), "Addr": "", "Port": 0, "Tags": {}, "Status": 1,
+                "ProtocolMin": 0, "ProtocolMax": 0, "ProtocolCur": 0, "DelegateMin": 0, "DelegateMax": 0, "DelegateCur": 0});
+            serde_json::from_value(member).expect("a member")
+        };
+        let members: Vec<AgentMember> = (0..128).map(member).collect();
+        let (sample, rest) = sample(members.iter().collect(), |client| client.name == "web-077");
+        let names: Vec<&str> = sample.iter().map(|client| client.name.as_str()).collect();
+        assert_eq!((&names[..3], names[31], rest.len()), (&["web-077", "web-000", "web-004"][..], "web-120", 96));
+    }
+}

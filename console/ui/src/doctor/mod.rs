@@ -1,0 +1,168 @@
+//! `console doctor`: observes the cluster as the screen does, surveys its agents, and prints the findings of the rules.
+
+mod history;
+mod output;
+
+use std::path::PathBuf;
+use std::thread;
+use std::time::Duration;
+
+use color_eyre::eyre::{Result, eyre};
+use shared_cluster::diagnosis::{FINDINGS_MAX, Finding, Severity, diagnose, is_transient};
+use shared_cluster::health::SERF_HEALTH;
+use shared_cluster::server::ServerRole;
+use shared_time::WallTime;
+
+use crate::client::survey::{self, Depth, Gaps, Surveyed};
+use crate::clock;
+use crate::model::panes::Pane;
+use crate::model::{Model, Setup, attention};
+use crate::msg::Source;
+use crate::observe::{Observer, Target};
+use crate::status::{Report, are_votes_known};
+
+/// The first look uses what has arrived after this time.
+const FIRST_LOOK: Duration = Duration::from_millis(2_500);
+/// The second look begins this long after the start: autopilot renews its figures every two seconds.
+const SECOND_LOOK: Duration = Duration::from_millis(2_200);
+
+/// Exit codes: 0 with advice at most, 2 with a warning, 3 with a critical finding. Fails if no agent answers.
+pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<Report> {
+    let second_look = clock::after(SECOND_LOOK);
+    let (observer, first) = thread::scope(|scope| {
+        let survey = scope.spawn(|| survey::take(target, Depth::Whole));
+        (observe(target), survey.join())
+    });
+    let mut first = first.map_err(|_| eyre!("an internal task failed"))??;
+    let mut unobserved = Model::new(Setup::default());
+    let mut observer = match observer {
+        Ok(observer) => Some(observer),
+        Err(error) if first.survey.agents.iter().any(|agent| agent.named_leader().is_some()) => return Err(error),
+        // Without a leader, no token may be known yet.
+        Err(error) => {
+            first.gaps.add_serious("members and servers", format!("{error:#}"), "run it again with a leader");
+            None
+        }
+    };
+    let model = observer.as_mut().map_or(&mut unobserved, |observer| &mut observer.model);
+    history::add(model, &mut first, recordings);
+    add_gaps(model, &mut first.gaps);
+    let mut findings = findings_of(model, &mut first);
+    if findings.iter().any(is_transient) {
+        let mut second = look_again(target, observer.as_mut(), second_look)?;
+        let model = observer.as_ref().map_or(&unobserved, |observer| &observer.model);
+        findings = confirmed(findings, findings_of(model, &mut second));
+    }
+    if findings.chunk_by(|a, b| a.id == b.id).any(|of_rule| of_rule.len() >= FINDINGS_MAX) {
+        let why = format!("a rule lists at most {} findings", FINDINGS_MAX);
+        first.gaps.add("further findings", why, "", "run it again when these are fixed");
+    }
+    findings.extend(first.gaps.into_findings());
+    findings.sort_by_key(|finding| finding.severity);
+    let code = match findings.first().map(|finding| finding.severity) {
+        Some(Severity::Critical) => 3,
+        Some(Severity::Warning) => 2,
+        Some(Severity::Advice) | None => 0,
+    };
+    let text = match is_json {
+        true => format!("{}\n", serde_json::to_string_pretty(&findings)?),
+        false => output::text(&findings, first.survey.agents.len()),
+    };
+    Ok(Report { text, code })
+}
+
+fn observe(target: &Target) -> Result<Observer> {
+    let deadline = clock::after(FIRST_LOOK);
+    let mut observer = Observer::within(target, FIRST_LOOK)?;
+    observer.follow_until(deadline, |observer| {
+        let is_unknown = observer.model.servers.iter().any(|row| row.role == ServerRole::Unknown);
+        observer.has_seen(Source::Checks) && observer.has_seen(Source::Registrations) && !is_unknown
+    });
+    Ok(observer)
+}
+
+fn look_again(target: &Target, mut observer: Option<&mut Observer>, earliest: WallTime) -> Result<Surveyed> {
+    let pause = Duration::from_micros(earliest.micros_since(clock::now()));
+    thread::scope(|scope| {
+        let survey = scope.spawn(|| {
+            thread::sleep(pause);
+            survey::take(target, Depth::Transient)
+        });
+        while let Some(observer) = observer.as_mut().filter(|_| !survey.is_finished()) {
+            observer.follow_until(clock::after(Duration::from_millis(20)), |_| false);
+        }
+        survey.join().map_err(|_| eyre!("an internal task failed"))?
+    })
+}
+
+fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Finding> {
+    // The catalog is compared with members and checks.
+    survey.catalog = survey.catalog.take().filter(|_| model.checks.known && model.members.known);
+    for node in survey.catalog.iter_mut().flatten() {
+        node.serf_health = model.checks.find(&node.name, SERF_HEALTH).map(|check| check.health);
+    }
+    // Our agents name the files.
+    let own = survey.agents.iter_mut().find(|agent| agent.node == model.agent_node());
+    if let Some((agent, reported)) = own.zip(model.agent().filter(|agent| !agent.certificates.is_empty())) {
+        agent.certificates.clone_from(&reported.certificates);
+    }
+    diagnose(&attention::facts(model, survey))
+}
+
+/// The lasting findings of the first look, and the transient ones that both have.
+fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
+    let newer = |old: Finding| match is_transient(&old) {
+        true => second.iter().find(|new| (new.id, &new.subject) == (old.id, &old.subject)).cloned(),
+        false => Some(old),
+    };
+    first.into_iter().filter_map(newer).collect()
+}
+
+/// Adds what the observer could not see.
+fn add_gaps(model: &Model, gaps: &mut Gaps) {
+    let lacks = |permission: &str| format!("the token lacks {permission}");
+    let other_token = "give a token with read permissions for agents, nodes, services and operators";
+    if !model.has_data() {
+        return;
+    }
+    if model.sees_no_members() {
+        gaps.add_serious("members and catalog", lacks("node:read"), other_token);
+    } else if model.is_filtered_by_acls(Pane::Members) || model.is_filtered_by_acls(Pane::Checks) {
+        gaps.add("some members or checks", "ACLs hide them", "", other_token);
+    } else if !model.checks.known {
+        gaps.add("checks and catalog", "no answer", "", "run it again with a leader");
+    }
+    let unseen = model.servers.iter().filter(|row| row.in_raft && row.up.is_none());
+    if !are_votes_known(model) {
+        gaps.add("quorum and replication", lacks("operator:read"), "", other_token);
+    } else {
+        for row in unseen {
+            gaps.add("quorum and replication", "nothing is known of", row.name(), "add `--addr` for each");
+        }
+    }
+    if model.raft.is_view_partial() {
+        let fix = "ask an agent that has contact with the leader";
+        gaps.add("members and catalog", "no contact with the leader at", model.agent_node(), fix);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transient_finding_counts_only_if_both_looks_have_it() {
+        let finding =
+            |id, subject, evidence: &str| Finding { id, ..Finding::new(Severity::Warning, subject, evidence, "") };
+        let first = vec![
+            finding("service-not-synced", "a", "old"),
+            finding("service-not-synced", "b", "old"),
+            finding("clock-skew", "a", "old"),
+        ];
+        let second = vec![finding("service-not-synced", "b", "new"), finding("service-not-synced", "c", "new")];
+        assert_eq!(
+            confirmed(first, second),
+            [finding("service-not-synced", "b", "new"), finding("clock-skew", "a", "old")]
+        );
+    }
+}

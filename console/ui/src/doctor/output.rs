@@ -1,0 +1,61 @@
+//! The findings as text.
+
+use std::fmt::Write;
+
+use shared_cluster::diagnosis::{Finding, Severity};
+use shared_text::format::{self, clean};
+
+use crate::client::survey::NOT_CHECKED;
+use crate::clock;
+
+/// Findings of one rule that are printed. `--json` has all.
+const PRINTED_MAX: usize = 10;
+
+/// `agents` have answered.
+pub(super) fn text(findings: &[Finding], agents: usize) -> String {
+    let (gaps, found): (Vec<&Finding>, Vec<&Finding>) = findings.iter().partition(|it| it.id == NOT_CHECKED);
+    let mut text = String::new();
+    for of_rule in found.chunk_by(|a, b| (a.severity, a.id) == (b.severity, b.id)) {
+        for finding in of_rule.iter().take(PRINTED_MAX) {
+            let Finding { severity, id, subject, evidence, fix, since, .. } = finding;
+            let age = since.map(|at| format!(" (for {})", format::age_whole(clock::now().micros_since(at))));
+            let _ = writeln!(text, "{:8}  {id}: {}", severity.word(), clean(subject));
+            let _ = writeln!(text, "          {}{}", clean(evidence), age.unwrap_or_default());
+            let _ = writeln!(text, "          fix: {}\n", clean(fix));
+        }
+        if let Some(count) = of_rule.len().checked_sub(PRINTED_MAX).filter(|count| *count > 0) {
+            let _ = writeln!(text, "          {count} more of this kind: --json lists them\n");
+        }
+    }
+    if !gaps.is_empty() {
+        let _ = writeln!(text, "not checked");
+        for Finding { subject, evidence, fix, .. } in &gaps {
+            let _ = writeln!(text, "  {subject}: {}\n    {fix}", clean(evidence));
+        }
+        text.push('\n');
+    }
+    let count = |severity| found.iter().filter(|finding| finding.severity == severity).count();
+    let (critical, warning, advice) = (count(Severity::Critical), count(Severity::Warning), count(Severity::Advice));
+    let summary = format!(
+        "critical {critical}, warning {warning}, advice {advice}, not checked {}; agents that answered: {agents}",
+        gaps.len()
+    );
+    text + &summary + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_lists_are_cut_and_control_characters_escaped() {
+        let finding = |id, subject: &str| Finding { id, ..Finding::new(Severity::Warning, subject, "why", "how") };
+        let mut findings = vec![finding("member-failed", "web\x1b[2J"); 12];
+        findings.push(finding(NOT_CHECKED, "tokens"));
+        let text = text(&findings, 3);
+        assert_eq!((text.matches("member-failed").count(), text.contains('\x1b')), (PRINTED_MAX, false));
+        let end = "2 more of this kind: --json lists them\n\nnot checked\n  tokens: why\n    how\n\n\
+                   critical 0, warning 12, advice 0, not checked 1; agents that answered: 3\n";
+        assert!(text.ends_with(end), "{text}");
+    }
+}

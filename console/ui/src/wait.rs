@@ -1,0 +1,106 @@
+//! `console wait`: waits for a spare server, a leader or a healthy service, also while the agent restarts.
+
+use std::time::Duration;
+
+use color_eyre::eyre::{Result, bail};
+use serde::de::IgnoredAny;
+use serde_json::json;
+use shared_client::Client;
+use shared_cluster::quorum::{Quorum, Verdict};
+use shared_cluster::server::settling_us;
+use shared_text::format::{self, clean};
+
+use crate::client::REQUEST_TIMEOUT;
+use crate::clock;
+use crate::connection::{ConnectionError, ConnectionState};
+use crate::model::Model;
+use crate::msg::Source;
+use crate::observe::{Observer, Target};
+use crate::options::Options;
+use crate::status::{Report, are_votes_known};
+
+const PERIOD: Duration = Duration::from_millis(200);
+
+/// Whether a condition holds, and the state in words.
+type State = (bool, String);
+
+/// Exit codes: 0 when all conditions hold, 2 at the time-out. Fails if the token can never tell.
+pub fn report(target: &Target, options: &Options) -> Result<Report> {
+    if options.can_lose.is_none() && !options.leader && options.service.is_none() {
+        bail!("wait needs a condition: --can-lose N, --leader or --service NAME");
+    }
+    if options.service.as_deref().map_or(options.instances.is_some(), str::is_empty) {
+        bail!("--service needs the name of a service");
+    }
+    let (began, deadline) = (clock::now(), clock::after(options.timeout()));
+    let clients = target.agents.iter().map(Client::new).collect::<Result<Vec<_>, _>>()?;
+    let mut observer = Observer::unconnected(target)?;
+    let mut held_since = None;
+    loop {
+        observer.follow_until(clock::after(PERIOD), |_| false);
+        let mut states = Vec::new();
+        if options.leader || options.can_lose.is_some() {
+            states.push(servers(&observer.model, options.can_lose)?);
+        }
+        if let Some(name) = &options.service {
+            let limit = Duration::from_micros(deadline.micros_since(clock::now())).clamp(PERIOD * 5, REQUEST_TIMEOUT);
+            states.push(observer.block_on(service(&clients, name, options.instances.unwrap_or(1), limit))?);
+        }
+        let (now, holds) = (clock::now(), states.iter().all(|(holds, _)| *holds));
+        held_since = held_since.or(Some(now)).filter(|_| holds);
+        // The first reports may be from before a server stopped.
+        let settling = options.can_lose.map_or(0, |_| settling_us(&observer.model.servers));
+        if now >= deadline || held_since.is_some_and(|since| now.micros_since(since) >= settling) {
+            let state = states.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("; ");
+            let waited_ms = now.micros_since(began) / 1_000;
+            let text = match (options.json, holds) {
+                (true, _) => format!("{:#}\n", json!({ "Met": holds, "State": state, "WaitedMs": waited_ms })),
+                (false, true) => format!("{}\n", clean(&state)),
+                (false, false) => format!("timed out after {}: {}\n", format::millis(waited_ms), clean(&state)),
+            };
+            return Ok(Report { text, code: if holds { 0 } else { 2 } });
+        }
+    }
+}
+
+fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
+    if !model.is_live() {
+        return match model.agent().map(|agent| (&agent.address, &agent.connection)) {
+            Some((address, ConnectionState::Lost { error: error @ ConnectionError::UnknownToken(_), .. })) => {
+                bail!("{address} {error}")
+            }
+            Some((address, ConnectionState::Lost { error, .. })) => Ok((false, format!("{address} {error}"))),
+            _ => Ok((false, "no agent has answered".to_owned())),
+        };
+    }
+    let verdict = model.verdict();
+    let leader = model.raft.leader_name().filter(|_| model.raft.has_leader() && verdict != Verdict::Waiting);
+    let Some(leader) = leader else { return Ok((false, "no leader".to_owned())) };
+    let Some(wanted) = can_lose else { return Ok((true, format!("{leader} leads"))) };
+    if model.is_forbidden(Source::RaftConfiguration) && !are_votes_known(model) {
+        bail!("the voters are unknown: the token needs operator:read");
+    }
+    let quorum = Quorum::of(&model.servers);
+    let (healthy, voters, spare) = (quorum.healthy(), format::counted(quorum.voters, "voter"), quorum.spare());
+    let holds = verdict.has_writes() == Some(true) && spare >= wanted;
+    Ok((holds, format!("{leader} leads, {healthy} of {voters} healthy, can lose {spare}")))
+}
+
+/// Asks the first agent that answers.
+async fn service(clients: &[Client], name: &str, wanted: usize, limit: Duration) -> Result<State> {
+    let mut state = String::new();
+    for client in clients {
+        let request = client.get(&format!("/v1/health/service/{name}")).query("passing", "").within(limit);
+        match request.json::<Vec<IgnoredAny>>().await {
+            Ok(passing) => {
+                let count = format::counted(passing.len(), "passing instance");
+                return Ok((passing.len() >= wanted, format!("{name} has {count}")));
+            }
+            Err(error @ (shared_client::Error::Status { code: 400..500, .. } | shared_client::Error::Path(_))) => {
+                bail!("read the service {name:?}: {error}")
+            }
+            Err(error) => state = error.to_string(),
+        }
+    }
+    Ok((false, state))
+}

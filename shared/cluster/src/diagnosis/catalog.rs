@@ -1,0 +1,184 @@
+//! Rules about nodes, services, checks and keys.
+
+use std::collections::HashMap;
+
+use shared_events::MemberStatus;
+use shared_text::{format, t};
+
+use super::Severity::{Advice, Warning};
+use super::{AgentFacts, CheckReport, FINDINGS_MAX, Facts, Finding, Severity, names};
+use crate::change_request::quoted;
+use crate::health::{Health, SERF_HEALTH, is_maintenance};
+use crate::mark::Mark;
+use crate::wording;
+
+/// A check that is critical for this long is no passing disturbance.
+const LONG_CRITICAL_US: u64 = 600_000_000;
+/// The default of `kv_max_value_size`.
+const VALUE_BYTES_MAX: usize = 512 << 10;
+/// The service that the leader registers for each server.
+const SERVER_SERVICE: &str = "consul";
+
+/// Why an agent does not write its registrations, and the fix.
+fn sync_obstacle(facts: &Facts<'_>, agent: &AgentFacts) -> (&'static str, String) {
+    let program = facts.program();
+    let is_reserved = facts.survey.catalog.iter().flatten().any(|node| {
+        node.name == agent.node
+            && !node.id.is_empty()
+            && !agent.id.is_empty()
+            && !node.id.eq_ignore_ascii_case(&agent.id)
+    });
+    if agent.named_leader().is_none() || agent.is_forwarding_stuck {
+        (t!("the agent does not reach the leader"), t!("restore its contact with the servers, at port 8300").to_owned())
+    } else if is_reserved {
+        (t!("the catalog has its name with another node ID"), t!("deregister the old node").to_owned())
+    } else if agent.has_acls {
+        let fix = t!(
+            "register with a token that has service:write (`token` in the definition), and give the agent one with node:write: `{program} acl set-agent-token agent TOKEN`",
+            program
+        );
+        (t!("ACLs block the registration"), fix)
+    } else {
+        (t!("the servers refuse it"), t!("the agent's log has the reason: `{program} monitor`", program))
+    }
+}
+
+pub(super) fn service_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for agent in &facts.survey.agents {
+        let Some(services) = &agent.registrations else { continue };
+        for id in services.at_agent.difference(&services.in_catalog).take(FINDINGS_MAX) {
+            let (node, (cause, fix)) = (&agent.node, sync_obstacle(facts, agent));
+            let evidence =
+                t!("registered at the agent of {node}, missing in the catalog; likely cause: {cause}", node, cause);
+            found.push(Finding::new(Warning, &format!("{node}/{id}"), evidence, fix));
+        }
+    }
+    found
+}
+
+pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
+    let unregistered = facts.unregistered;
+    if unregistered.count == 0 {
+        return Vec::new();
+    }
+    let program = facts.program();
+    let has_acls = facts.members.iter().any(|it| it.state.tags.get("acls").is_some_and(|mode| mode != "0"));
+    let fix = match has_acls {
+        true => t!(
+            "ACLs probably block them and their services; on each: `{program} acl set-agent-token agent TOKEN`, with node:write",
+            program
+        ),
+        false => t!("open port 8300 from them to the servers, and compare their TLS settings").to_owned(),
+    };
+    let only = unregistered.names.first().filter(|_| unregistered.count == 1);
+    let finding = Finding::new(Warning, "clients", unregistered.sentence(), fix).listed("catalog");
+    vec![finding.about(only.map_or("", String::as_str))]
+}
+
+pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(catalog) = facts.survey.catalog.as_ref().filter(|_| facts.is_view_current()) else { return Vec::new() };
+    let deregister = |body: serde_json::Value| {
+        format!("`curl -X PUT -d {} http://127.0.0.1:8500/v1/catalog/deregister`", quoted(&body.to_string()))
+    };
+    let status: HashMap<&str, MemberStatus> =
+        facts.members.iter().map(|it| (it.state.name.as_str(), it.state.status)).collect();
+    let is_agentless = |name: &str| status.get(name).is_none_or(|status| *status == MemberStatus::Left);
+    let nodes = catalog.iter().filter(|node| !status.is_empty() && !node.is_external && is_agentless(&node.name));
+    let of_node = nodes.map(|node| {
+        let remove = deregister(serde_json::json!({ "Node": node.name }));
+        match node.serf_health {
+            Some(_) => {
+                Finding::new(Warning, &node.name, t!("its agent is gone, and the catalog still has the node"), remove)
+            }
+            None => Finding::new(
+                Advice,
+                &node.name,
+                t!("this node of the catalog has no agent, so nothing checks or removes its services"),
+                t!("if that is intended, give it the metadata `external-node=true`; else {remove}", remove),
+            ),
+        }
+    });
+    let mut found: Vec<Finding> = of_node.take(FINDINGS_MAX).collect();
+    for AgentFacts { node, registrations, .. } in &facts.survey.agents {
+        let ids = registrations.iter().flat_map(|services| services.in_catalog.difference(&services.at_agent));
+        found.extend(ids.filter(|id| *id != SERVER_SERVICE).take(FINDINGS_MAX).map(|id| {
+            let remove = deregister(serde_json::json!({ "Node": node, "ServiceID": id }));
+            let evidence = t!("in the catalog, and unknown to the agent of {node}", node);
+            let fix = t!("register it at that agent, which otherwise removes it if its token may; or {remove}", remove);
+            Finding::new(Warning, &format!("{node}/{id}"), evidence, fix)
+        }));
+    }
+    found
+}
+
+fn of_check(check: &CheckReport<'_>, severity: Severity, remark: &str, fix: String) -> Finding {
+    let subject = match check.service {
+        "" if is_maintenance(check.id) => check.node,
+        "" => check.id,
+        service => service,
+    };
+    let evidence =
+        format!("{}  {}{remark}", check.node, if check.output.is_empty() { check.health.word() } else { check.output });
+    let finding = Finding::new(severity, subject, evidence, fix).since(check.since);
+    let finding = match wording::check_mark(check.id, check.health) {
+        mark if is_maintenance(check.id) => finding.marked(mark, "maint"),
+        Mark::Good => finding.listed("check"),
+        mark => finding.marked(mark, "check"),
+    };
+    if check.member.is_some() { finding.about(check.node) } else { finding }
+}
+
+/// A failed member implies its critical `serfHealth` check.
+fn own_checks<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a CheckReport<'a>> {
+    facts.checks.iter().filter(|check| check.id != SERF_HEALTH || check.member != Some(MemberStatus::Failed))
+}
+
+pub(super) fn flapping(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |check: &CheckReport<'_>| {
+        let remark = t!(", flapped {count}x in 10m", count = check.flaps?);
+        let fix = t!("raise the `timeout` of the check {id}, or set `failures_before_critical`", id = check.id);
+        Some(of_check(check, Warning, &remark, fix))
+    };
+    own_checks(facts).filter_map(finding).take(FINDINGS_MAX).collect()
+}
+
+pub(super) fn failing(facts: &Facts<'_>) -> Vec<Finding> {
+    let program = facts.program();
+    let finding = |check: &CheckReport<'_>| {
+        let is_long = check.since.is_some_and(|since| facts.now.micros_since(since) >= LONG_CRITICAL_US);
+        let (id, node, status) = (check.id, check.node, check.health.word());
+        if is_maintenance(id) {
+            let service = id.split_once(':').map_or(String::new(), |(_, id)| format!(" -service={}", quoted(id)));
+            return of_check(
+                check,
+                Advice,
+                "",
+                t!("on {node}: `{program} maint -disable{service}`", node, program, service),
+            );
+        }
+        let fix = t!(
+            "the check {id} is {status}: repair or deregister what it checks; `deregister_critical_service_after` removes dead instances",
+            id,
+            status
+        );
+        of_check(check, if is_long && check.health == Health::Critical { Warning } else { Advice }, "", fix)
+    };
+    let is_failing = |check: &&CheckReport<'_>| check.health <= Health::Warning && check.flaps.is_none();
+    own_checks(facts).filter(is_failing).map(finding).take(FINDINGS_MAX).collect()
+}
+
+pub(super) fn large_values(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut large: Vec<_> = facts.survey.values.iter().filter(|value| value.bytes >= VALUE_BYTES_MAX / 2).collect();
+    large.sort_by_key(|value| std::cmp::Reverse(value.bytes));
+    let Some(largest) = large.first() else { return Vec::new() };
+    let severity = if largest.bytes >= VALUE_BYTES_MAX * 9 / 10 { Warning } else { Advice };
+    let (key, size) = (&largest.key, format::count(largest.bytes as u64 >> 10));
+    let evidence = t!(
+        "{key} has {size} KiB; writes above 512 KiB are refused by default, and large ones delay heartbeats",
+        key,
+        size
+    );
+    let fix = t!("split or compress such values, or keep them elsewhere");
+    vec![Finding::new(severity, &names(large.iter().map(|value| value.key.as_str())), evidence, fix)]
+}

@@ -1,0 +1,208 @@
+//! The input of the rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use shared_events::consul_server::is_quorate;
+use shared_events::{CertificateExpiry, MemberState, MemberStatus, Protection};
+use shared_time::WallTime;
+
+use crate::election::ElectionLog;
+use crate::health::Health;
+use crate::quorum::Verdict;
+use crate::raft::ObservedRaft;
+use crate::registration::Unregistered;
+use crate::server::ServerRow;
+
+/// What a front end knows about a cluster.
+#[derive(Clone, Debug)]
+pub struct Facts<'a> {
+    pub now: WallTime,
+    /// The agent whose members and catalog these are.
+    pub here: &'a str,
+    pub verdict: Verdict,
+    pub raft: &'a ObservedRaft,
+    pub servers: &'a [ServerRow],
+    pub elections: &'a ElectionLog,
+    /// The LAN pool.
+    pub members: Vec<MemberReport<'a>>,
+    /// The checks that do not pass or that flap, worst first.
+    pub checks: Vec<CheckReport<'a>>,
+    pub unregistered: &'a Unregistered,
+    pub culprit: Option<Culprit>,
+    pub survey: &'a Survey,
+}
+
+impl Facts<'_> {
+    pub(super) fn member(&self, name: &str) -> Option<&MemberState> {
+        self.members.iter().map(|member| member.state).find(|state| state.name == name)
+    }
+
+    pub(super) fn agent(&self, node: &str) -> Option<&AgentFacts> {
+        self.survey.agents.iter().find(|agent| agent.node == node)
+    }
+
+    /// The program that has Consul's commands on these hosts.
+    pub(super) fn program(&self) -> &'static str {
+        if self.member(self.here).is_some_and(|member| is_quorate(&member.tags)) { "agent" } else { "consul" }
+    }
+
+    /// Members and catalog are those of an agent that has contact with the leader.
+    pub(super) fn is_view_current(&self) -> bool {
+        self.raft.has_leader() && !self.raft.is_view_partial()
+    }
+
+    /// The agents that name a leader, with its Raft address.
+    pub(super) fn followers(&self) -> impl Iterator<Item = (&AgentFacts, &str)> {
+        self.survey.agents.iter().filter_map(|agent| Some((agent, agent.named_leader()?)))
+    }
+
+    /// The name of the server at a Raft address, or else the address.
+    pub(super) fn server_at<'b>(&'b self, address: &'b str) -> &'b str {
+        self.servers.iter().find(|row| row.address == address).map_or(address, ServerRow::name)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct MemberReport<'a> {
+    pub state: &'a MemberState,
+    /// Time of its last status change, if observed.
+    pub since: Option<WallTime>,
+    /// The latest gossip report about it, such as its accuser.
+    pub note: Option<&'a str>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct CheckReport<'a> {
+    pub node: &'a str,
+    pub id: &'a str,
+    /// Service name; empty for a node check.
+    pub service: &'a str,
+    pub health: Health,
+    pub output: &'a str,
+    pub since: Option<WallTime>,
+    /// Number of recent status changes, if there are enough to report flapping.
+    pub flaps: Option<usize>,
+    /// Status of the node in the LAN pool, if it is a member.
+    pub member: Option<MemberStatus>,
+}
+
+/// The node that explains most of the refuted suspicions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Culprit {
+    /// Suspects several nodes that are alive, or one again and again.
+    Accuser { node: String, refuted: u32, total: u32, targets: usize },
+    /// Several nodes suspect it, and it is alive.
+    Target { node: String, refuted: u32, accusers: usize },
+}
+
+/// Facts that take requests of their own. The screens have few of them.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// The agents that answered, the one in use first.
+    pub agents: Vec<AgentFacts>,
+    pub catalog: Option<Vec<CatalogNode>>,
+    pub keyring: Option<Keyring>,
+    pub tokens: Vec<ExpiringToken>,
+    pub values: Vec<ValueSize>,
+    pub conflicts: Vec<NameConflict>,
+}
+
+/// The answers of one agent. `None` is unknown.
+#[derive(Clone, Debug, Default)]
+pub struct AgentFacts {
+    pub node: String,
+    pub id: String,
+    /// The IP address that it advertises.
+    pub address: String,
+    pub is_server: Option<bool>,
+    /// The Raft address of its leader, which is empty without one; or why it could not tell.
+    pub leader: Option<Result<String, String>>,
+    /// The number of servers in the Raft configuration that it reports.
+    pub peers: Option<usize>,
+    pub bootstrap_expect: Option<usize>,
+    /// A read that only the leader answers got no response through this agent.
+    pub is_forwarding_stuck: bool,
+    /// The status of each member, as this agent sees it.
+    pub members: Option<BTreeMap<String, MemberStatus>>,
+    pub registrations: Option<Registrations>,
+    pub has_acls: bool,
+    pub protection: Option<Protection>,
+    /// Its HTTP API takes script checks from other hosts, without a token.
+    pub has_open_script_checks: bool,
+    pub certificates: Vec<CertificateExpiry>,
+    /// Its clock minus that of the console.
+    pub clock_offset_ms: Option<i64>,
+    /// Lifeguard's local health: 0 is healthy, and each probe without an answer adds to it.
+    pub health_score: Option<u64>,
+    /// The mean time of recent syncs of the Raft log.
+    pub sync_ms: Option<f64>,
+    /// Open file descriptors, and their limit.
+    pub descriptors: Option<(u64, u64)>,
+    pub disk: Option<Disk>,
+}
+
+impl AgentFacts {
+    pub fn named_leader(&self) -> Option<&str> {
+        self.leader.as_ref()?.as_deref().ok().filter(|address| !address.is_empty())
+    }
+
+    /// It answers, and names no leader.
+    pub(super) fn has_no_leader(&self) -> bool {
+        matches!(&self.leader, Some(Ok(address)) if address.is_empty())
+    }
+}
+
+/// The IDs of a node's services in the two places that hold them.
+#[derive(Clone, Debug, Default)]
+pub struct Registrations {
+    pub at_agent: BTreeSet<String>,
+    pub in_catalog: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Disk {
+    pub path: String,
+    pub used_percent: f64,
+    pub free_bytes: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct CatalogNode {
+    pub name: String,
+    pub id: String,
+    /// Its metadata say that it has no agent.
+    pub is_external: bool,
+    /// The status of its `serfHealth` check, if it has one.
+    pub serf_health: Option<Health>,
+}
+
+/// The keys of the LAN pool, without the keys themselves.
+#[derive(Clone, Debug, Default)]
+pub struct Keyring {
+    pub members: usize,
+    /// For each key, the number of members that have it.
+    pub installed: Vec<usize>,
+    /// For each primary key, the number of members that encrypt with it. Empty if the agent does not report it.
+    pub primary: Vec<usize>,
+}
+
+#[derive(Clone, Debug)]
+pub struct ExpiringToken {
+    pub accessor: String,
+    pub description: String,
+    pub until: WallTime,
+}
+
+#[derive(Clone, Debug)]
+pub struct ValueSize {
+    pub key: String,
+    pub bytes: usize,
+}
+
+/// An agent that claimed the name of a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NameConflict {
+    pub name: String,
+    pub claimant: String,
+    pub holder: String,
+}

@@ -1,0 +1,225 @@
+//! Rules about the members of the gossip pool.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+
+use shared_events::consul_server::{is_quorate, program};
+use shared_events::{MemberState, MemberStatus};
+use shared_text::t;
+
+use super::Severity::{Advice, Warning};
+use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, joined, names};
+use crate::change_request::quoted;
+use crate::health::Health;
+use crate::mark::Mark;
+use crate::member::{is_server, is_up, kind, status_word};
+use crate::server::ServerRole;
+
+/// The local health score from which on an agent is named. A single lost member raises it by 1 or 2 for a moment.
+const HEALTH_SCORE_MIN: u64 = 4;
+
+/// The members that the pool counts on.
+fn running<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a MemberState> {
+    facts.members.iter().map(|member| member.state).filter(|state| is_up(state.status))
+}
+
+pub(super) fn failed(facts: &Facts<'_>) -> Vec<Finding> {
+    if facts.raft.is_view_partial() {
+        let is_lost = |it: &&MemberReport<'_>| matches!(it.state.status, MemberStatus::Failed | MemberStatus::Suspect);
+        let unreachable = facts.members.iter().filter(is_lost).count();
+        let evidence = t!("members that it cannot reach: {unreachable}; they may be running", unreachable);
+        let finding = Finding::new(Warning, facts.here, evidence, t!("ask an agent that has contact with the leader"));
+        return (unreachable > 0).then(|| finding.listed("view").about(facts.here)).into_iter().collect();
+    }
+    let program = facts.program();
+    let finding = |member: &MemberReport<'_>| {
+        let MemberState { name, address, status, .. } = member.state;
+        let (severity, mark) = match status {
+            MemberStatus::Failed => (Warning, Mark::Failed),
+            MemberStatus::Suspect | MemberStatus::Leaving => (Advice, Mark::Suspect),
+            MemberStatus::Alive | MemberStatus::Left => return None,
+        };
+        let word = status_word(*status);
+        let evidence = match member.note {
+            Some(note) if note.starts_with(word) => note.to_owned(),
+            Some(note) => format!("{word}, {note}"),
+            None => format!("{word}, {} {address}", kind(member.state)),
+        };
+        let fix = t!(
+            "start it, or open port 8301 for TCP and UDP; if it is gone for good: `{program} force-leave {name}`",
+            program,
+            name = quoted(name)
+        );
+        Some(Finding::new(severity, name, evidence, fix).marked(mark, word).since(member.since).about(name))
+    };
+    facts.members.iter().filter_map(finding).take(FINDINGS_MAX).collect()
+}
+
+/// Gossip against Raft, against the catalog, and against the gossip of other servers.
+pub(super) fn mismatch(facts: &Facts<'_>) -> Vec<Finding> {
+    let is_outside = |role| role == ServerRole::NotInRaft && facts.raft.leader_info().is_some();
+    let outside = facts.servers.iter().filter(|row| is_outside(row.role)).map(|row| {
+        let fix = t!("open port 8300 from the leader to it; the leader's log says why it is not added");
+        Finding::new(Warning, row.name(), t!("this server is not in the Raft configuration"), fix).listed("raft")
+    });
+    let mut found: Vec<Finding> = outside.collect();
+    if facts.is_view_current() {
+        found.extend(against_catalog(facts));
+        found.extend(facts.survey.agents.iter().filter_map(|agent| against_other_view(facts, agent)));
+    }
+    found
+}
+
+fn against_catalog(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(catalog) = &facts.survey.catalog else { return Vec::new() };
+    let health: HashMap<&str, Option<Health>> = catalog.iter().map(|it| (it.name.as_str(), it.serf_health)).collect();
+    let finding = |state: &MemberState| {
+        let evidence = match (state.status, health.get(state.name.as_str())) {
+            (MemberStatus::Alive, None) => t!("alive in gossip, missing in the catalog"),
+            (MemberStatus::Alive, Some(Some(Health::Critical))) => t!("alive in gossip, failed in the catalog"),
+            (MemberStatus::Failed, Some(Some(Health::Passing))) => t!("failed in gossip, passing in the catalog"),
+            _ => return None,
+        };
+        let fix = t!("the leader reconciles both every minute; if this stays, its log says why it cannot");
+        Some(Finding::new(Warning, &state.name, evidence, fix))
+    };
+    let agents = facts.members.iter().map(|it| it.state).filter(|state| matches!(kind(state), "server" | "client"));
+    agents.filter_map(finding).take(FINDINGS_MAX).collect()
+}
+
+fn against_other_view(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Finding> {
+    // An agent without a leader has a finding of its own.
+    let view = agent.members.as_ref().filter(|view| !view.is_empty() && agent.named_leader().is_some())?;
+    let is_lost = |state: &&MemberState| view.get(&state.name).is_none_or(|status| !is_up(*status));
+    let lost = names(running(facts).filter(is_lost).map(|state| state.name.as_str()));
+    let evidence = t!("it does not list as alive what {here} does: {lost}", here = facts.here, lost);
+    let fix = t!("open port 8301 for TCP and UDP between them, and compare their gossip keys");
+    (!lost.is_empty()).then(|| Finding::new(Warning, &agent.node, evidence, fix))
+}
+
+pub(super) fn duplicates(facts: &Facts<'_>) -> Vec<Finding> {
+    let new_id = t!("on the copy, stop the agent and empty its data directory, which holds `node-id`");
+    let new_name = t!("give one of them another `node_name`");
+    let mut found = Vec::new();
+    // Agents that the pool refused are known only if they were asked.
+    let members =
+        running(facts).map(|it| (it.name.as_str(), it.tags.get("id").map_or("", String::as_str), &it.address));
+    let asked = facts.survey.agents.iter().filter(|agent| !agent.id.is_empty());
+    let (mut by_id, mut by_name) = (HashMap::new(), HashMap::new());
+    for (name, id, address) in members.chain(asked.map(|it| (it.node.as_str(), it.id.as_str(), &it.address))) {
+        if let Some(other) = by_id.insert(id, name).filter(|other| *other != name && !id.is_empty()) {
+            let evidence = t!("it has the node ID of {other}: {id}", other, id);
+            found.push(Finding::new(Warning, name, evidence, new_id).listed("ID"));
+        }
+        if let Some(other) = by_name.insert(name, address).filter(|other| *other != address) {
+            let evidence = t!("two agents have this name: {address} and {other}", address, other);
+            found.push(Finding::new(Warning, name, evidence, new_name));
+        }
+    }
+    for conflict in &facts.survey.conflicts {
+        let evidence = t!(
+            "two agents have this name: {address} and {other}",
+            address = conflict.claimant,
+            other = conflict.holder
+        );
+        found.push(Finding::new(Warning, &conflict.name, evidence, new_name));
+    }
+    found.extend(reserved_names(facts));
+    found.sort_by(|a, b| a.subject.cmp(&b.subject));
+    found.dedup_by(|a, b| a.subject == b.subject);
+    found
+}
+
+/// Members whose name the catalog holds for another node ID.
+fn reserved_names(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(catalog) = &facts.survey.catalog else { return Vec::new() };
+    let ids: HashMap<&str, &str> = catalog.iter().map(|node| (node.name.as_str(), node.id.as_str())).collect();
+    let finding = |state: &MemberState| {
+        let (id, old) = (state.tags.get("id")?, ids.get(state.name.as_str()).filter(|old| !old.is_empty())?);
+        let evidence = t!("its node ID is {id}, and the catalog reserves its name for {old}", id, old);
+        let body = quoted(&serde_json::json!({ "Node": state.name }).to_string());
+        let fix = format!("`curl -X PUT -d {body} http://127.0.0.1:8500/v1/catalog/deregister`");
+        (!id.eq_ignore_ascii_case(old)).then(|| Finding::new(Warning, &state.name, evidence, fix))
+    };
+    running(facts).filter_map(finding).collect()
+}
+
+pub(super) fn wrong_suspicions(facts: &Facts<'_>) -> Vec<Finding> {
+    let fix = t!("check this host for a busy CPU and lost packets, and that UDP port 8301 is open both ways");
+    let culprit = facts.culprit.iter().map(|culprit| match culprit {
+        Culprit::Accuser { node, refuted, total, .. } => (
+            node,
+            t!("it suspects members that are alive: {refuted} of {total} suspicions were refuted", refuted, total),
+        ),
+        Culprit::Target { node, refuted, accusers } => {
+            (node, t!("it answers late: it refuted {refuted} suspicions of {accusers} members", refuted, accusers))
+        }
+    });
+    // An agent that is cut off has a finding of its own.
+    let scores = facts.followers().filter_map(|(agent, _)| {
+        let score = agent.health_score.filter(|score| *score >= HEALTH_SCORE_MIN)?;
+        Some((&agent.node, t!("its own probes fail, so it suspects others: its health score is {score}, not 0", score)))
+    });
+    let by_node: BTreeMap<&String, String> = scores.chain(culprit).collect();
+    let finding =
+        |(node, evidence): (&String, _)| Finding::new(Warning, node, evidence, fix).listed("gossip").about(node);
+    by_node.into_iter().map(finding).collect()
+}
+
+pub(super) fn version_skew(facts: &Facts<'_>) -> Vec<Finding> {
+    // Grouped by the tags first: a large pool has few builds.
+    let mut builds: BTreeMap<_, Vec<&MemberState>> = BTreeMap::new();
+    for state in running(facts) {
+        builds.entry((state.tags.get("build"), state.tags.get("impl"), is_server(state))).or_default().push(state);
+    }
+    let mut versions: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let (mut of_servers, mut of_clients) = (Vec::new(), Vec::new());
+    for states in builds.values() {
+        let Some(version) = program(&states[0].tags) else { continue };
+        let numbers: Vec<u64> = version.split([' ', '.', '+', '-']).filter_map(|part| part.parse().ok()).collect();
+        if is_server(states[0]) { &mut of_servers } else { &mut of_clients }
+            .push((is_quorate(&states[0].tags), numbers));
+        versions.entry(version).or_default().extend(states.iter().map(|state| state.name.as_str()));
+    }
+    // The numbers of the two programs say nothing about each other.
+    let is_ahead =
+        |(is_ours, numbers): &(bool, Vec<u64>)| of_servers.iter().any(|it| it.0 == *is_ours && it.1 < *numbers);
+    let (severity, problem, fix) = if of_servers.iter().any(is_ahead) {
+        (Warning, t!("the servers differ"), t!("finish the upgrade of the servers; `console restart` guides it"))
+    } else if of_clients.iter().any(is_ahead) {
+        (Warning, t!("clients are newer than the servers"), t!("upgrade the servers first"))
+    } else if versions.len() > 1 {
+        (Advice, t!("the clients differ from the servers"), t!("upgrade the clients"))
+    } else {
+        return Vec::new();
+    };
+    let each = versions.into_iter().map(|(version, nodes)| Some(format!("{version}: {}", names(nodes))));
+    let finding = Finding::new(severity, "versions", joined([Some(problem.to_owned())].into_iter().chain(each)), fix);
+    // The column of the members shows older clients.
+    vec![if severity == Warning { finding.listed("version") } else { finding }]
+}
+
+pub(super) fn loopback_advertised(facts: &Facts<'_>) -> Vec<Finding> {
+    let is_loopback = |state: &MemberState| state.address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    if running(facts).all(is_loopback) {
+        return Vec::new();
+    }
+    let finding = |state: &MemberState| {
+        let evidence = t!("it advertises {address}, which other hosts cannot reach", address = state.address);
+        let fix = t!("set `bind_addr` or `advertise_addr` to an address of its network");
+        Finding::new(Warning, &state.name, evidence, fix).listed("address").about(&state.name)
+    };
+    let present = facts.members.iter().map(|member| member.state).filter(|state| state.status != MemberStatus::Left);
+    present.filter(|state| is_loopback(state)).map(finding).take(FINDINGS_MAX).collect()
+}
+
+pub(super) fn invalid_names(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |state: &MemberState| {
+        let bad = state.name.chars().find(|c| !c.is_ascii_alphanumeric() && *c != '-')?;
+        let (evidence, fix) =
+            (t!("'{bad}' is invalid in DNS names", bad), t!("use letters, digits and `-` in `node_name`"));
+        Some(Finding::new(Advice, &state.name, evidence, fix).listed("name").about(&state.name))
+    };
+    let present = facts.members.iter().map(|member| member.state).filter(|state| state.status != MemberStatus::Left);
+    present.filter_map(finding).take(FINDINGS_MAX).collect()
+}

@@ -1,0 +1,77 @@
+//! Rules about the disks, limits and clocks of the agents' hosts.
+
+use std::collections::BTreeMap;
+
+use shared_text::{format, t};
+
+use super::Severity::{Critical, Warning};
+use super::{AgentFacts, Facts, Finding};
+
+/// A mean sync that takes half of autopilot's limit for the contact with a server.
+const SLOW_SYNC_MS: f64 = 100.0;
+const DISK_PERCENT_MAX: f64 = 90.0;
+/// A large disk has room for logs and snapshots also above that share.
+const DISK_BYTES_ENOUGH: u64 = 20 << 30;
+/// Less than a few segments of the Raft log.
+const DISK_BYTES_MIN: u64 = 256 << 20;
+/// `Date` headers have whole seconds.
+const CLOCK_SKEW_MS: i64 = 3_000;
+
+pub(super) fn slow_disk(facts: &Facts<'_>) -> Vec<Finding> {
+    let measured = facts.survey.agents.iter().filter_map(|agent| {
+        let ms = agent.sync_ms.filter(|ms| *ms >= SLOW_SYNC_MS)?;
+        Some((&agent.node, t!("a sync of the Raft log takes {time} on average", time = format::millis(ms as u64))))
+    });
+    let reported = facts.raft.reports.iter().filter(|report| report.is_disk_slow);
+    let reported =
+        reported.map(|it| (&it.node, t!("writes of the Raft log take over a second: check the disk").to_owned()));
+    let fix = t!("give the Raft log a faster disk, or one of its own");
+    let finding =
+        |(node, evidence): (&String, _)| Finding::new(Warning, node, evidence, fix).listed("disk").about(node);
+    reported.chain(measured).collect::<BTreeMap<_, _>>().into_iter().map(finding).collect()
+}
+
+pub(super) fn disk_nearly_full(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |agent: &AgentFacts| {
+        let disk = agent
+            .disk
+            .as_ref()
+            .filter(|it| it.used_percent >= DISK_PERCENT_MAX && it.free_bytes < DISK_BYTES_ENOUGH)?;
+        let is_urgent = disk.free_bytes < DISK_BYTES_MIN && agent.is_server == Some(true);
+        let (path, percent, free) = (&disk.path, disk.used_percent.round(), format::count(disk.free_bytes >> 20));
+        let evidence = t!("the file system {path} is {percent} % full, {free} MiB are free", path, percent, free);
+        let fix = t!("make room: a server that cannot write its Raft log drops out");
+        Some(Finding::new(if is_urgent { Critical } else { Warning }, &agent.node, evidence, fix))
+    };
+    facts.survey.agents.iter().filter_map(finding).collect()
+}
+
+pub(super) fn descriptors_near_limit(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |agent: &AgentFacts| {
+        let (open, limit) = agent.descriptors.filter(|(open, limit)| *open >= limit - limit / 5)?;
+        let evidence = t!("{open} of {limit} file descriptors are open", open, limit);
+        let fix = t!("raise `LimitNOFILE` in its systemd unit, or find the program that keeps so many connections");
+        Some(Finding::new(Warning, &agent.node, evidence, fix))
+    };
+    facts.survey.agents.iter().filter_map(finding).collect()
+}
+
+/// Compares the agents with each other: the console's own clock may be the wrong one.
+pub(super) fn clock_skew(facts: &Facts<'_>) -> Vec<Finding> {
+    let offsets = || facts.survey.agents.iter().filter_map(|agent| Some((&agent.node, agent.clock_offset_ms?)));
+    let mut sorted: Vec<i64> = offsets().map(|(_, offset)| offset).collect();
+    sorted.sort_unstable();
+    // Of the two in the middle, the console's clock chooses.
+    let middle = sorted.iter().skip(sorted.len().saturating_sub(1) / 2).take(2 - sorted.len() % 2);
+    let Some(median) = middle.min_by_key(|offset| offset.abs()) else { return Vec::new() };
+    let finding = |(node, offset): (&String, i64)| {
+        let time = format::age_whole((offset - median).unsigned_abs().saturating_mul(1_000));
+        let evidence = match offset > *median {
+            true => t!("its clock is {time} ahead of the other agents'", time),
+            false => t!("its clock is {time} behind the other agents'", time),
+        };
+        let fix = t!("run NTP on this host (`timedatectl set-ntp true`): certificates and tokens expire by the clock");
+        Finding::new(Warning, node, evidence, fix)
+    };
+    offsets().filter(|(_, offset)| (offset - median).abs() >= CLOCK_SKEW_MS).map(finding).collect()
+}

@@ -1,0 +1,188 @@
+//! The rules that find problems in a cluster, for `console doctor` and the "Needs attention" lists.
+//!
+//! A rule is a pure function of [`Facts`], and a row of [`RULES`]. A front end fills in the facts that it has; a rule
+//! finds nothing in facts that are missing. Each rule has an entry in `troubleshooting.md`.
+
+mod catalog;
+mod facts;
+mod gossip;
+mod hosts;
+mod quorum;
+mod security;
+mod servers;
+#[cfg(test)]
+mod tests;
+
+pub use facts::{
+    AgentFacts, CatalogNode, CheckReport, Culprit, Disk, ExpiringToken, Facts, Keyring, MemberReport, NameConflict,
+    Registrations, Survey, ValueSize,
+};
+use serde::Serialize;
+use shared_text::t;
+use shared_time::WallTime;
+
+use crate::mark::Mark;
+
+/// Findings of one rule. Further ones are not searched for.
+pub const FINDINGS_MAX: usize = 200;
+/// Names in one sentence.
+const NAMES_MAX: usize = 5;
+
+/// Ordered from worst to mildest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    Critical,
+    Warning,
+    Advice,
+}
+
+impl Severity {
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+            Self::Advice => "advice",
+        }
+    }
+
+    pub fn mark(self) -> Mark {
+        match self {
+            Self::Critical => Mark::Failed,
+            Self::Warning => Mark::Warning,
+            Self::Advice => Mark::Quiet,
+        }
+    }
+}
+
+/// One problem. The serialized fields are those of `console doctor --json`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// The ID of its rule.
+    pub id: &'static str,
+    pub severity: Severity,
+    pub subject: String,
+    pub evidence: String,
+    pub fix: String,
+    /// The mark and the word of its row in "Needs attention". `None` if the first line or another row says it.
+    #[serde(skip)]
+    pub row: Option<(Mark, &'static str)>,
+    #[serde(skip)]
+    pub since: Option<WallTime>,
+    /// The affected LAN member, if any.
+    #[serde(skip)]
+    pub member: Option<String>,
+}
+
+impl Finding {
+    /// [`diagnose`] adds the ID.
+    pub fn new(severity: Severity, subject: &str, evidence: impl Into<String>, fix: impl Into<String>) -> Self {
+        let (subject, evidence, fix) = (subject.to_owned(), evidence.into(), fix.into());
+        Self { id: "", severity, subject, evidence, fix, row: None, since: None, member: None }
+    }
+
+    /// Gives it a row in "Needs attention".
+    fn listed(self, word: &'static str) -> Self {
+        let mark = self.severity.mark();
+        self.marked(mark, word)
+    }
+
+    /// The same with the mark of its subject's state, such as that of a failed member.
+    fn marked(self, mark: Mark, word: &'static str) -> Self {
+        Self { row: Some((mark, word)), ..self }
+    }
+
+    fn since(self, since: Option<WallTime>) -> Self {
+        Self { since, ..self }
+    }
+
+    fn about(self, member: &str) -> Self {
+        Self { member: Some(member.to_owned()).filter(|name| !name.is_empty()), ..self }
+    }
+}
+
+/// A row of [`RULES`].
+#[derive(Clone, Copy, Debug)]
+pub struct Rule {
+    /// Scripts compare it: it does not change.
+    pub id: &'static str,
+    /// A healthy cluster passes through this state, so a single look does not prove it.
+    pub is_transient: bool,
+    find: fn(&Facts<'_>) -> Vec<Finding>,
+}
+
+const fn lasting(id: &'static str, find: fn(&Facts<'_>) -> Vec<Finding>) -> Rule {
+    Rule { id, is_transient: false, find }
+}
+
+const fn transient(id: &'static str, find: fn(&Facts<'_>) -> Vec<Finding>) -> Rule {
+    Rule { id, is_transient: true, find }
+}
+
+/// All rules. Among findings of one severity, causes come before their effects.
+pub const RULES: &[Rule] = &[
+    lasting("bootstrap-waiting", quorum::bootstrap_waiting),
+    transient("no-leader", quorum::no_leader),
+    transient("two-leaders", quorum::two_leaders),
+    transient("no-known-servers", servers::no_known_servers),
+    transient("server-unreachable", servers::unreachable),
+    lasting("member-failed", gossip::failed),
+    transient("no-failure-tolerance", quorum::no_failure_tolerance),
+    transient("dead-raft-peer", servers::dead_peer),
+    transient("follower-lagging", servers::lagging),
+    transient("membership-mismatch", gossip::mismatch),
+    lasting("duplicate-identity", gossip::duplicates),
+    transient("service-not-synced", catalog::service_not_synced),
+    transient("node-not-synced", catalog::node_not_synced),
+    transient("orphaned-catalog-entry", catalog::orphans),
+    lasting("slow-disk", hosts::slow_disk),
+    lasting("disk-nearly-full", hosts::disk_nearly_full),
+    lasting("descriptors-near-limit", hosts::descriptors_near_limit),
+    lasting("frequent-elections", quorum::frequent_elections),
+    lasting("wrong-suspicions", gossip::wrong_suspicions),
+    lasting("clock-skew", hosts::clock_skew),
+    lasting("check-flapping", catalog::flapping),
+    lasting("check-failing", catalog::failing),
+    lasting("even-voters", quorum::even_voters),
+    lasting("bootstrap-flag", quorum::bootstrap_flag),
+    lasting("version-skew", gossip::version_skew),
+    lasting("keyring-rotation-unfinished", security::keyring),
+    lasting("certificate-expiring", security::certificates),
+    lasting("token-expiring", security::tokens),
+    lasting("script-checks-open", security::script_checks),
+    lasting("unprotected", security::unprotected),
+    lasting("large-value", catalog::large_values),
+    lasting("loopback-advertised", gossip::loopback_advertised),
+    lasting("node-name-invalid", gossip::invalid_names),
+];
+
+/// The findings of all rules, worst first.
+pub fn diagnose(facts: &Facts<'_>) -> Vec<Finding> {
+    let of_rule = |rule: &Rule| {
+        let id = rule.id;
+        (rule.find)(facts).into_iter().take(FINDINGS_MAX).map(move |finding| Finding { id, ..finding })
+    };
+    let mut findings: Vec<Finding> = RULES.iter().flat_map(of_rule).collect();
+    findings.sort_by_key(|finding| finding.severity);
+    findings
+}
+
+/// Whether the rule of this finding needs a second look.
+pub fn is_transient(finding: &Finding) -> bool {
+    RULES.iter().any(|rule| rule.id == finding.id && rule.is_transient)
+}
+
+/// `a, b, c, d, e and 7 more`
+pub fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let mut names = names.into_iter();
+    let listed = names.by_ref().take(NAMES_MAX).collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => listed,
+        more => t!("{listed} and {more} more", listed, more),
+    }
+}
+
+/// Joins the parts of the evidence that are known.
+fn joined(parts: impl IntoIterator<Item = Option<String>>) -> String {
+    parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}

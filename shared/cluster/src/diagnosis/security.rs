@@ -1,0 +1,113 @@
+//! Rules about keys, certificates, tokens and what is open to the network.
+
+use std::net::IpAddr;
+
+use shared_events::{CertificateExpiry, Protection};
+use shared_text::{format, t};
+
+use super::Severity::{Advice, Critical, Warning};
+use super::{AgentFacts, ExpiringToken, Facts, Finding, joined, names};
+use crate::change_request::quoted;
+
+const DAY_US: u64 = 24 * 3_600 * 1_000_000;
+const CERTIFICATE_NOTICE_US: u64 = 30 * DAY_US;
+const TOKEN_NOTICE_US: u64 = 7 * DAY_US;
+
+pub(super) fn keyring(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(keyring) = facts.survey.keyring.as_ref().filter(|keyring| keyring.installed.len() > 1) else {
+        return Vec::new();
+    };
+    let (program, keys, members) = (facts.program(), keyring.installed.len(), keyring.members);
+    let (state, step) = match keyring.installed.iter().min().filter(|count| **count < members) {
+        Some(count) => (t!("one of them on only {count} of {members} members", count, members), "-install NEW"),
+        None if keyring.primary.len() > 1 => (t!("the members encrypt with different ones").to_owned(), "-use NEW"),
+        None => (t!("each of them still lets an agent in").to_owned(), "-use NEW"),
+    };
+    let evidence = t!("{keys} gossip keys are installed, {state}", keys, state);
+    let fix = t!(
+        "`{program} keyring -list` shows them; go on with `{program} keyring {step}`, and end with `{program} keyring -remove OLD`",
+        program,
+        step
+    );
+    vec![Finding::new(Warning, "gossip", evidence, fix)]
+}
+
+pub(super) fn certificates(facts: &Facts<'_>) -> Vec<Finding> {
+    let program = facts.program();
+    let finding = |agent: &AgentFacts, CertificateExpiry { file, until }: &CertificateExpiry| {
+        let fix = t!("replace it on {node}, then `{program} reload`", node = agent.node, program);
+        let finding = match until.micros_since(facts.now) {
+            0 => Finding::new(Critical, file, t!("it has expired: others refuse this agent"), fix).since(Some(*until)),
+            left if left < CERTIFICATE_NOTICE_US => {
+                Finding::new(Warning, file, t!("it expires in {left}", left = format::age_whole(left)), fix)
+            }
+            _ => return None,
+        };
+        Some(finding.listed("TLS"))
+    };
+    let all = facts.survey.agents.iter().flat_map(|agent| agent.certificates.iter().map(move |it| (agent, it)));
+    all.filter_map(|(agent, certificate)| finding(agent, certificate)).collect()
+}
+
+/// Only advice: a token with a time limit is often meant to end.
+pub(super) fn tokens(facts: &Facts<'_>) -> Vec<Finding> {
+    let program = facts.program();
+    let finding = |token: &ExpiringToken| {
+        let left = Some(token.until.micros_since(facts.now)).filter(|left| *left < TOKEN_NOTICE_US)?;
+        let subject = if token.description.is_empty() { &token.accessor } else { &token.description };
+        let evidence =
+            t!("the token {accessor} expires in {left}", accessor = token.accessor, left = format::age_whole(left));
+        let fix = t!(
+            "if it is still needed, hand out a new one with the policies of `{program} acl token read -id {accessor}`",
+            program,
+            accessor = quoted(&token.accessor)
+        );
+        Some(Finding::new(Advice, subject, evidence, fix))
+    };
+    facts.survey.tokens.iter().filter_map(finding).collect()
+}
+
+fn address(agent: &AgentFacts) -> Option<IpAddr> {
+    agent.address.parse().ok()
+}
+
+/// Whether the agent has an address that is routed on the internet.
+fn is_public(agent: &AgentFacts) -> bool {
+    match address(agent) {
+        // 100.64.0.0/10 is for carriers and VPNs.
+        Some(IpAddr::V4(ip)) => {
+            !(ip.is_private() || ip.is_loopback() || ip.is_link_local() || ip.to_bits() >> 22 == 0x6440_0000 >> 22)
+        }
+        Some(IpAddr::V6(ip)) => !(ip.is_unique_local() || ip.is_loopback() || ip.is_unicast_link_local()),
+        None => false,
+    }
+}
+
+pub(super) fn script_checks(facts: &Facts<'_>) -> Vec<Finding> {
+    let open = || facts.survey.agents.iter().filter(|agent| agent.has_open_script_checks);
+    let nodes = names(open().map(|agent| agent.node.as_str()));
+    let evidence = t!("whoever reaches the HTTP API can register a script check, and so run any command there");
+    let fix = t!("replace `enable_script_checks` by `enable_local_script_checks`");
+    let severity = if open().any(is_public) { Critical } else { Advice };
+    (!nodes.is_empty()).then(|| Finding::new(severity, &nodes, evidence, fix)).into_iter().collect()
+}
+
+pub(super) fn unprotected(facts: &Facts<'_>) -> Vec<Finding> {
+    // Nobody else reaches an agent on a loopback address.
+    let exposed = || facts.survey.agents.iter().filter(|agent| !address(agent).is_some_and(|ip| ip.is_loopback()));
+    let lacks = |has: fn(Protection) -> bool| exposed().any(|agent| agent.protection.is_some_and(|it| !has(it)));
+    let parts = [
+        (lacks(|it| it.access_control), t!("no ACLs"), "`acl { enabled = true, default_policy = \"deny\" }`"),
+        (lacks(|it| it.gossip_key), t!("no gossip key"), "`encrypt`"),
+        (lacks(|it| it.tls), t!("no TLS between agents"), "`verify_outgoing`, `verify_incoming`"),
+    ];
+    let (open, settings): (Vec<&str>, Vec<&str>) = parts.iter().filter(|it| it.0).map(|it| (it.1, it.2)).unzip();
+    if open.is_empty() {
+        return Vec::new();
+    }
+    let public = exposed().find(|agent| is_public(agent) && agent.protection.is_some());
+    let at = public.map(|agent| t!("{address} is a public address", address = agent.address));
+    let fix = t!("set {settings} on all agents", settings = settings.join(", "));
+    let severity = if public.is_some() { Warning } else { Advice };
+    vec![Finding::new(severity, "network", joined([Some(open.join(", ")), at]), fix).listed("open")]
+}

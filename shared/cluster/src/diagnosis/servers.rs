@@ -1,0 +1,164 @@
+//! Rules about single servers, and the way to them.
+
+use shared_events::MemberStatus;
+use shared_text::t;
+
+use super::Severity::{Critical, Warning};
+use super::{AgentFacts, Facts, Finding, joined, names};
+use crate::change_request::quoted;
+use crate::mark::Mark;
+use crate::member::{is_up, status_word};
+use crate::quorum::Verdict;
+use crate::server::{ServerRole, ServerRow};
+
+pub(super) fn no_known_servers(facts: &Facts<'_>) -> Vec<Finding> {
+    let is_led = facts.raft.has_leader() || facts.followers().next().is_some();
+    let finding = |agent: &AgentFacts| {
+        let error = agent.leader.as_ref()?.as_ref().err().filter(|_| agent.is_server != Some(true))?;
+        let has_joined = facts.servers.iter().any(|row| row.status.is_some_and(is_up));
+        let fix = match has_joined {
+            true => t!("open port 8300 from it to the servers, and compare its TLS settings with theirs").to_owned(),
+            false => {
+                let program = facts.program();
+                t!("join it to a server of its datacenter: `{program} join ADDRESS`, or `retry_join`", program)
+            }
+        };
+        let evidence = t!("this client reaches no server: {error}", error);
+        Some(Finding::new(if is_led { Warning } else { Critical }, &agent.node, evidence, fix))
+    };
+    facts.survey.agents.iter().filter_map(finding).collect()
+}
+
+pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut found: Vec<Finding> = facts.servers.iter().filter_map(|row| without_contact(facts, row)).collect();
+    for finding in without_leader(facts).into_iter().chain(without_requests(facts)) {
+        if found.iter().all(|known| known.subject != finding.subject) {
+            found.push(finding);
+        }
+    }
+    found
+}
+
+fn open_ports(name: &str) -> String {
+    t!("check that {name} runs, and open ports 8300 (TCP) and 8301 (TCP, UDP) to it and from it", name)
+}
+
+/// A server that Raft or gossip has lost.
+fn without_contact(facts: &Facts<'_>, row: &ServerRow) -> Option<Finding> {
+    let (word, state) = match row.role {
+        ServerRole::CutOff => (Some("cut off"), t!("it runs, but has no contact with the leader")),
+        ServerRole::Silent if row.status.is_some() => {
+            (Some("silent"), t!("no Raft contact, though gossip lists it as alive"))
+        }
+        ServerRole::Silent => (Some("silent"), t!("no Raft contact")),
+        // As a member it has a row of its own.
+        ServerRole::Down if row.status == Some(MemberStatus::Failed) => (None, t!("gossip lists it as failed")),
+        ServerRole::Down if row.status.is_none_or(is_up) => (None, t!("its host refuses connections")),
+        _ => return None,
+    };
+    let agent = facts.agent(&row.node);
+    let is_raft_only = agent.is_some() && row.role != ServerRole::Down && is_gossip_whole(facts, row);
+    let (path, fix) = match one_way(facts, row) {
+        Some(path) => (Some(path), open_ports(row.name())),
+        None if is_raft_only => (
+            Some(t!("gossip reaches it, so only its Raft port {address} is blocked", address = row.address)),
+            t!("open {address} (TCP) to the other servers, and compare the TLS settings", address = row.address),
+        ),
+        None => (None, open_ports(row.name())),
+    };
+    let finding = Finding::new(Warning, row.name(), joined([Some(state.to_owned()), path]), fix);
+    let finding = finding.since(row.down_since).about(&row.node);
+    Some(match word {
+        Some(word) => finding.marked(Mark::Failed, word),
+        None => finding,
+    })
+}
+
+/// How `observer` lists `member`, if both are known.
+fn status_at(facts: &Facts<'_>, observer: &str, member: &str) -> Option<MemberStatus> {
+    facts.agent(observer)?.members.as_ref()?.get(member).copied()
+}
+
+/// Nobody suspects this server, and its own probes are answered.
+fn is_gossip_whole(facts: &Facts<'_>, row: &ServerRow) -> bool {
+    let leader = facts.raft.leader_name().unwrap_or_default();
+    let status = row.status.or_else(|| status_at(facts, leader, &row.node));
+    status == Some(MemberStatus::Alive) && facts.agent(&row.node).and_then(|it| it.health_score).unwrap_or(0) == 0
+}
+
+/// Evidence that packets between this server and the leader pass in one direction only.
+fn one_way(facts: &Facts<'_>, row: &ServerRow) -> Option<String> {
+    let (name, leader) = (row.name(), facts.raft.leader_name()?);
+    if row.role == ServerRole::Silent && facts.agent(name).and_then(AgentFacts::named_leader).is_some() {
+        return Some(t!("one way only: it hears {leader}, which gets no answers", leader));
+    }
+    let (sees, seen) = (status_at(facts, name, leader)?, status_at(facts, leader, name)?);
+    (is_up(sees) != is_up(seen)).then(|| {
+        let (sees, seen) = (status_word(sees), status_word(seen));
+        t!("possibly one way only: it lists {leader} as {sees}, which lists it as {seen}", leader, sees, seen)
+    })
+}
+
+/// Servers that answer and have no leader, although there may be one. `/v1/status/leader` needs no token.
+fn without_leader(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some((follower, leader)) = facts.followers().next() else {
+        let evidence = t!("it has no leader, and the other servers are out of reach; they may have one");
+        let fix = t!("run the doctor with `--addr` of another server; if none runs, start them");
+        let is_unseen = matches!(facts.verdict, Verdict::Unseen { .. });
+        return is_unseen.then(|| Finding::new(Critical, facts.here, evidence, fix)).into_iter().collect();
+    };
+    // A server without a configuration has never been added.
+    let is_cut_off =
+        |agent: &&AgentFacts| agent.is_server != Some(false) && agent.has_no_leader() && agent.peers != Some(0);
+    let finding = |agent: &AgentFacts| {
+        let (follower, leader) = (&follower.node, facts.server_at(leader));
+        let evidence = t!("it runs and has no leader, while {follower} names {leader}", follower, leader);
+        Finding::new(Warning, &agent.node, evidence, open_ports(&agent.node))
+    };
+    facts.survey.agents.iter().filter(is_cut_off).map(finding).collect()
+}
+
+/// A leader that reaches its followers, and that others cannot connect to.
+fn without_requests(facts: &Facts<'_>) -> Option<Finding> {
+    let stuck: Vec<_> = facts.followers().filter(|(agent, _)| agent.is_forwarding_stuck).collect();
+    let (_, address) = stuck.first()?;
+    let agents = names(stuck.iter().map(|(agent, _)| agent.node.as_str()));
+    let evidence = t!("one way only: it leads, but requests through {agents} get no answer from it", agents);
+    let fix = t!("open {address} (TCP) to the other servers, and compare the TLS settings", address);
+    Some(Finding::new(Warning, facts.server_at(address), evidence, fix))
+}
+
+pub(super) fn dead_peer(facts: &Facts<'_>) -> Vec<Finding> {
+    // With ACLs, a member may be hidden.
+    let is_complete = facts.member(facts.here).is_some_and(|it| it.tags.get("acls").is_none_or(|mode| mode == "0"));
+    let finding = |row: &ServerRow| {
+        let state = match row.status {
+            Some(status @ (MemberStatus::Failed | MemberStatus::Left)) => status_word(status),
+            None if is_complete || row.progress.serf_alive == Some(false) => t!("unknown"),
+            _ => return None,
+        };
+        let (program, id) = (facts.program(), quoted(&row.id));
+        let finding = Finding::new(
+            Warning,
+            row.name(),
+            t!("it counts in the Raft configuration, and in gossip it is {state}", state),
+            t!("if it will not return: `{program} operator raft remove-peer -id={id}`", program, id),
+        );
+        // A failed member has a row of its own.
+        Some(if row.status == Some(MemberStatus::Failed) { finding } else { finding.listed("raft") })
+    };
+    let is_dead = |row: &&ServerRow| row.in_raft && row.up != Some(true) && row.role != ServerRole::CutOff;
+    facts.servers.iter().filter(|_| facts.is_view_current()).filter(is_dead).filter_map(finding).collect()
+}
+
+pub(super) fn lagging(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |row: &ServerRow| {
+        let evidence = match row.behind {
+            Some(behind) if behind > 0 => t!("unhealthy: {behind} entries behind", behind),
+            _ => t!("unhealthy according to autopilot").to_owned(),
+        };
+        let fix = t!("check its disk, its CPU and its link to the leader; `console raft` shows whether it catches up");
+        Finding::new(Warning, row.name(), evidence, fix).listed("raft")
+    };
+    facts.servers.iter().filter(|row| row.is_up_and_unhealthy()).map(finding).collect()
+}
