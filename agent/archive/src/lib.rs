@@ -1,10 +1,9 @@
 //! PURE: Consul's snapshot archive, in which a cluster is backed up and moves from Consul to Quorate and back.
 //!
-//! `container` is the gzipped tar with its checksums, and `state_file` has the records of its file `state.bin`.
+//! `shared/snapshot` is the gzipped tar with its checksums, and `state_file` has the records of its file `state.bin`.
 //! Everything is read and written as a stream, so an archive takes little memory whatever its size.
 
 mod access_control;
-mod container;
 mod export;
 mod import;
 #[cfg(test)]
@@ -14,7 +13,6 @@ mod state_file;
 mod tests;
 
 pub use self::access_control::adoption;
-pub use self::container::{Error, IntegrityError, Metadata, Server, read, write};
 pub use self::export::Export;
 pub use self::import::{Contents, Unused, convert};
 pub use self::state_file::{Record, RecordError, StateError, StateReader, StateWriter};

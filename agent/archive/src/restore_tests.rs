@@ -8,12 +8,13 @@ use shared_api::acl::Token;
 use shared_api::catalog::Registration;
 use shared_api::encoding::Time;
 use shared_api::registration::UNREGISTERED_META;
+use shared_snapshot::{Metadata, read, write};
 use shared_time::WallTime;
 use uuid::Uuid;
 
 use super::state_file::{Record, StateReader, kind};
 use super::tests::{GENUINE, STATE_BYTES_MAX, records};
-use super::{Contents, Export, Metadata, adoption, convert, read, write};
+use super::{Contents, Export, adoption, convert};
 
 struct Server {
     store: Store,
@@ -210,7 +211,7 @@ fn restored_by_an_earlier_version() -> Server {
             };
             pieces.unused(kind, &bytes::Bytes::copy_from_slice(reader.value()));
         }
-        Ok(())
+        Ok::<_, super::StateError>(())
     });
     collected.expect("valid");
     let (id, records) = (Uuid::from_u128(9), pieces.take());

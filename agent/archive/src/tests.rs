@@ -6,23 +6,23 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use proptest::prelude::*;
+use shared_snapshot::Metadata;
 use shared_time::WallTime;
 
-use super::container::{self, Metadata};
 use super::state_file::{Record, StateReader, StateWriter};
 
 /// Has nodes, services of the mesh, checks, a session with a lock, queries, access control and a key that is no text.
 pub(super) const GENUINE: &[u8] = include_bytes!("consul-1.8.7.snap");
 pub(super) const STATE_BYTES_MAX: u64 = 1 << 20;
 
-pub(super) fn records(archive: &[u8]) -> Result<(Metadata, Vec<Record>), container::Error> {
-    container::read(archive, STATE_BYTES_MAX, |input| {
+pub(super) fn records(archive: &[u8]) -> Result<(Metadata, Vec<Record>), shared_snapshot::Error> {
+    shared_snapshot::read(archive, STATE_BYTES_MAX, |input| {
         let mut reader = StateReader::new(input)?;
         let mut records = Vec::new();
         while let Some(record) = reader.next_record()? {
             records.push(record);
         }
-        Ok(records)
+        Ok::<_, super::StateError>(records)
     })
 }
 
@@ -78,7 +78,7 @@ fn an_archive_of_consul_is_read_and_written_back_with_equal_records() {
     let mut archive = Vec::new();
     let state = state_file(&records);
     let at = WallTime::from_micros(1_797_560_689_084_000);
-    container::write(&mut archive, Metadata::new(2, 26, at, Vec::new()), at, |out| out.write_all(&state))
+    shared_snapshot::write(&mut archive, Metadata::new(2, 26, at, Vec::new()), at, |out| out.write_all(&state))
         .expect("memory");
     let (metadata, again) = self::records(&archive).expect("valid");
     assert_eq!((&*metadata.id, metadata.size), ("2-26-1797560689084", state.len() as u64));

@@ -8,7 +8,6 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_acl::{Authorizer, DefaultPolicy, DownPolicy, Rules};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_store::Store;
@@ -17,6 +16,7 @@ use agent_store::query::AclIdentity;
 use lru::LruCache;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use shared_acl::{Authorizer, DefaultPolicy, DownPolicy, Rules};
 use shared_time::{Moment, WallTime};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -171,7 +171,7 @@ impl AccessControl {
 
     /// Access control that is off, for an agent without tokens.
     pub fn off(tasks: &Tasks) -> Self {
-        Self::new(None, AgentTokens::new(&agent_acl::AclTokens::default()), "", "", tasks)
+        Self::new(None, AgentTokens::new(&shared_acl::AclTokens::default()), "", "", tasks)
     }
 
     pub fn settings(&self) -> Option<&AccessSettings> {
@@ -184,7 +184,7 @@ impl AccessControl {
 
     pub(super) fn add_reader_token(&self, secret: &str) {
         self.0.reader_tokens.send_if_modified(|tokens| {
-            let is_new = !tokens.iter().any(|known| agent_acl::is_same_secret(known.as_str(), secret));
+            let is_new = !tokens.iter().any(|known| shared_acl::is_same_secret(known.as_str(), secret));
             if is_new {
                 tokens.push_front(secret.into());
                 tokens.truncate(READER_TOKENS_MAX);
@@ -204,7 +204,7 @@ impl AccessControl {
     /// The permissions of the token that only this agent knows, if `secret` is that one.
     pub(super) fn of_agent(&self, secret: &str) -> Option<Arc<Authorizer>> {
         let known = &self.0.tokens.current().agent_master;
-        (!known.is_empty() && agent_acl::is_same_secret(known, secret)).then(|| Arc::clone(&self.0.of_agent))
+        (!known.is_empty() && shared_acl::is_same_secret(known, secret)).then(|| Arc::clone(&self.0.of_agent))
     }
 
     /// The public ID of a token that was resolved before.
@@ -337,7 +337,7 @@ async fn ask_each(
 
 #[cfg(test)]
 mod tests {
-    use agent_acl::{Access, Resource};
+    use shared_acl::{Access, Resource};
 
     use super::*;
 
@@ -362,7 +362,7 @@ mod tests {
                 needs_list: false,
                 is_secondary: false,
             };
-            let tokens = AgentTokens::new(&agent_acl::AclTokens::default());
+            let tokens = AgentTokens::new(&shared_acl::AclTokens::default());
             let access = AccessControl::new(Some(settings), tokens, "one", "dc1", &Tasks::new());
             let mut state = Store::default();
             assert!(matches!(access.resolve(&state, ""), Err(Error::AclNotFound)), "a server without the state");

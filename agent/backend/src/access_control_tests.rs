@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_acl::{Access, AclTokens, DefaultPolicy, DownPolicy, Resource};
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{
     AclBuiltin, AclCommand, AclDraft, AclPolicyFields, AclReference, AclTokenDraft, Command, NodeFields,
@@ -11,6 +10,7 @@ use agent_store::command::{
 };
 use futures_util::FutureExt;
 use parking_lot::Mutex;
+use shared_acl::{Access, AclTokens, DefaultPolicy, DownPolicy, Resource};
 use shared_events::{MemberState, MemberStatus, Pool};
 use tokio::sync::watch;
 use uuid::Uuid;

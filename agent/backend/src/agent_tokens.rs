@@ -6,10 +6,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use agent_acl::AclTokens;
 use agent_runtime::atomic_file;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use shared_acl::AclTokens;
 use tokio::sync::watch;
 
 const FILE: &str = "acl-tokens.json";

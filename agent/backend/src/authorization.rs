@@ -3,9 +3,9 @@
 //! A server asks before it executes a request, whoever forwarded it. The `match` is exhaustive, so that a new request
 //! does not compile until it is decided here.
 
-use agent_acl::{Access, Authorizer, Scope};
 use agent_store::Store;
 use agent_store::command::{AclCommand, Command, Outcome};
+use shared_acl::{Access, Authorizer, Scope};
 
 use super::wire::Request;
 use super::writes::{change, session};

@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use agent_acl::{Authorizer, DefaultPolicy};
 use agent_store::Store;
 use agent_store::command::{PreparedQueryFields, Secret};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use shared_acl::{Authorizer, DefaultPolicy};
 use shared_api::prepared_query::ServiceQuery;
 use tokio::sync::watch;
 

@@ -6,7 +6,6 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use agent_acl::{Access, Resource};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Gossip;
 use agent_rpc::msgpack::{DecodeError, StructWriter, decode};
@@ -16,6 +15,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use shared_acl::{Access, Resource};
 
 use crate::calls::Call;
 use crate::id::InvalidId;

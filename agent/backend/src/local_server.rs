@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use agent_acl::Authorizer;
 use agent_raft::{ChangeError, Operation, Raft, WriteError};
 use agent_runtime::clock;
 use agent_store::command::{AclCommand, Command, KvCommand, Outcome, SessionCommand};
@@ -19,6 +18,7 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use shared_acl::Authorizer;
 use shared_api::operator::OperatorHealth;
 use shared_events::{RaftPeer, RaftState, Role};
 use shared_go::duration;

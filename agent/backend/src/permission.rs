@@ -1,6 +1,6 @@
 //! PURE: the permissions that reads need, and how much of a reply a token gets by them.
 
-use agent_acl::{Access, Authorizer, Resource, Scope};
+use shared_acl::{Access, Authorizer, Resource, Scope};
 
 /// The permission that a read needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

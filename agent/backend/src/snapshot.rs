@@ -35,7 +35,7 @@ const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     #[error(transparent)]
-    Archive(#[from] agent_archive::Error),
+    Archive(#[from] shared_snapshot::Error),
     #[error(transparent)]
     Backend(#[from] Error),
 }
@@ -222,16 +222,16 @@ fn read(
     mut archive: &File,
     known: &Contents,
     send: impl FnMut(Bytes) -> Result<(), StateError>,
-) -> Result<Contents, agent_archive::Error> {
-    archive.rewind().map_err(agent_archive::Error::Tar)?;
+) -> Result<Contents, shared_snapshot::Error> {
+    archive.rewind().map_err(shared_snapshot::Error::Tar)?;
     let convert = |input: &mut dyn Read| agent_archive::convert(input, known, send);
-    let (metadata, contents) = agent_archive::read(BufReader::new(archive), STATE_BYTES_MAX, convert)?;
+    let (metadata, contents) = shared_snapshot::read(BufReader::new(archive), STATE_BYTES_MAX, convert)?;
     metadata.check_restorable(contents.size)?;
     Ok(contents)
 }
 
 async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, agent_archive::Error> + Send + 'static,
+    work: impl FnOnce() -> Result<T, shared_snapshot::Error> + Send + 'static,
 ) -> Result<T, RestoreError> {
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => Ok(result?),

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use agent_archive::{Export, Metadata, Server};
+use agent_archive::Export;
 use agent_runtime::clock;
 use agent_store::Store;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use shared_events::RaftState;
+use shared_snapshot::{Metadata, Server};
 use shared_time::Moment;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
@@ -91,7 +92,7 @@ impl Exports {
         let metadata = Metadata::new(raft.term, index, at, servers(raft));
         tokio::task::spawn_blocking(move || {
             let mut out = ChunkWriter { sender, handle, buffer: BytesMut::new() };
-            let written = agent_archive::write(&mut out, metadata, at, |out| export.write(out));
+            let written = shared_snapshot::write(&mut out, metadata, at, |out| export.write(out));
             // The reader may be gone, to whom the error would be of no use.
             let _ = out.send(written.map(|()| None).map_err(|error| ExportError::Write(error.to_string())));
         });

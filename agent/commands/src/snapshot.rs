@@ -5,11 +5,12 @@ use std::io::{BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use agent_archive::{Contents, Metadata};
+use agent_archive::Contents;
 use agent_runtime::atomic_file::PRIVATE;
 use shared_api::query;
 use shared_client::Answer;
 use shared_go::os::OpenError;
+use shared_snapshot::Metadata;
 
 use super::{Call, Command, Entry, Group, Output, Target, failure};
 
@@ -75,7 +76,7 @@ fn open(path: &Path) -> Result<File, Output> {
 }
 
 fn verify(file: File) -> Result<(Metadata, Contents), Output> {
-    let read = agent_archive::read(BufReader::new(file), u64::MAX >> 1, |input| {
+    let read = shared_snapshot::read(BufReader::new(file), u64::MAX >> 1, |input| {
         agent_archive::convert(input, &Contents::default(), |_| Ok(()))
     });
     read.map_err(|error| Output::failure(format!("Error verifying snapshot: {error}")))

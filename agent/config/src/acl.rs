@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use agent_acl::{AclTokens, DefaultPolicy, DownPolicy};
 use agent_store::command::Secret;
+use shared_acl::{AclTokens, DefaultPolicy, DownPolicy};
 
 use super::Config;
 use super::values::Values;

@@ -2,8 +2,8 @@
 //!
 //! `load` calls [`merge`] for each file and each `-hcl` flag. All errors of a document are collected.
 
-use agent_hcl::Outline;
 use serde_json::{Map, Value};
+use shared_hcl::Outline;
 
 use super::convert::{Format, convert, go_type, single};
 use super::errors::BadFile;
@@ -104,7 +104,7 @@ impl Document {
 #[derive(Debug, thiserror::Error)]
 enum SyntaxError<'a> {
     #[error(transparent)]
-    Hcl(agent_hcl::SyntaxError),
+    Hcl(shared_hcl::SyntaxError),
     #[error("{}", json_error(.text, .cause))]
     Json { text: &'a str, cause: serde_json::Error },
     /// Has the JSON type of the document.
@@ -117,7 +117,7 @@ fn parse(document: &Document) -> Result<Map<String, Value>, SyntaxError<'_>> {
         return Ok(Map::new());
     }
     match document.notation() {
-        Format::Hcl => agent_hcl::parse(&document.text).map_err(SyntaxError::Hcl),
+        Format::Hcl => shared_hcl::parse(&document.text).map_err(SyntaxError::Hcl),
         Format::Json => match serde_json::from_str(&document.text) {
             Ok(Value::Object(object)) => Ok(object),
             Ok(Value::Null) => Ok(Map::new()),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use agent_hcl::Outline;
+use shared_hcl::Outline;
 
 use super::lookup;
 

@@ -1,12 +1,12 @@
 //! `ACL.GetPolicy`: a token's rules in the form of before Consul 1.4. A client asks for them in its first seconds, until
 //! it has noticed that the servers have today's tokens. If this fails, it goes by its default policy alone.
 
-use agent_acl::{Authorizer, Resource, Scope};
 use agent_backend::incoming::{Answered, Incoming};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Secret;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use shared_acl::{Authorizer, Resource, Scope};
 
 use super::Context;
 
@@ -49,7 +49,7 @@ fn policy(token: &Authorizer) -> Map<String, Value> {
 
 #[cfg(test)]
 mod tests {
-    use agent_acl::{DefaultPolicy, Rules};
+    use shared_acl::{DefaultPolicy, Rules};
 
     use super::*;
 

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use agent_acl::{Access, Resource};
 use agent_backend::calls::catalog::{NodeDump, NodeInfo};
 use agent_backend::calls::session::SessionGet;
 use agent_backend::incoming::{Answered, Incoming, Meta, MethodError, Source};
@@ -17,6 +16,7 @@ use agent_store::query::{Check, InstanceHealth, NodeHealth, Session};
 use agent_user_events::payload::serf_name;
 use bytes::Bytes;
 use serde::Deserialize;
+use shared_acl::{Access, Resource};
 use shared_api::coordinate::Coordinate;
 use shared_api::encoding::ByteString;
 use shared_api::health::ServiceEntry;

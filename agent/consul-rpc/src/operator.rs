@@ -1,12 +1,12 @@
 //! The methods of `Status` and `Operator`: the Raft configuration and autopilot.
 
-use agent_acl::{Access, Scope};
 use agent_backend::incoming::{Answered, Incoming};
 use agent_backend::{Consistency, Error, PeerSelector};
 use agent_rpc::msgpack::{EMPTY, encode};
 use agent_store::command::AutopilotCommand;
 use agent_store::query::AutopilotEntry;
 use serde::Deserialize;
+use shared_acl::{Access, Scope};
 use shared_api::operator::{AutopilotConfiguration, RaftConfiguration};
 use shared_api::server_health::RpcHealth;
 

@@ -4,7 +4,6 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_acl::{Access, Scope};
 use agent_backend::incoming::{Meta, MethodError};
 use agent_backend::{Backend, Consistency, Error};
 use agent_rpc::msgpack::decode;
@@ -12,6 +11,7 @@ use agent_rpc::{ByteStream, ConsulConnection};
 use agent_store::command::Secret;
 use bytes::{Buf, BytesMut};
 use serde::Deserialize;
+use shared_acl::{Access, Scope};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;

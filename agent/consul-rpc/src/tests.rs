@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_acl::{AclTokens, DefaultPolicy, DownPolicy};
 use agent_backend::agent_tokens::AgentTokens;
 use agent_backend::testing::{PATIENCE, Server, soon};
 use agent_backend::{AccessControl, AccessSettings, Options, ServerPool};
@@ -16,6 +15,7 @@ use agent_tls::testing::{Files, open};
 use agent_tls::{Certificates, Outgoing, RpcClient};
 use bytes::BytesMut;
 use serde_json::{Value, json};
+use shared_acl::{AclTokens, DefaultPolicy, DownPolicy};
 use shared_events::Pool;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

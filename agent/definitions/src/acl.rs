@@ -1,10 +1,10 @@
 //! Turns the token, policy or role of a request into its write. An entry without an ID is a new one. The state checks
 //! the rest.
 
-use agent_acl::{Rules, RulesError};
 use agent_backend::id::{self, InvalidId};
 use agent_backend::writes::acl::AclSet;
 use agent_store::command::{AclDraft, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft, upper_case_spelling};
+use shared_acl::{Rules, RulesError};
 use shared_api::acl::{Link, Policy, Role, Token};
 use uuid::Uuid;
 

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use agent_acl::{Access, Authorizer, Resource, Scope};
 use agent_store::command::Secret;
 use axum::http::header::{AUTHORIZATION, HeaderMap};
+use shared_acl::{Access, Authorizer, Resource, Scope};
 
 use super::error::Error;
 use super::event_access::StreamAccess;

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use agent_acl::{Access, Resource};
 use agent_backend::Status;
 use agent_gossip::{ForceLeaveOutcome, Gossip};
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 use serde_json::{Map, Value, json};
+use shared_acl::{Access, Resource};
 use shared_api::agent::AgentMember;
 use shared_api::query;
 use shared_events::consul_server::ConsulServer;

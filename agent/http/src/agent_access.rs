@@ -1,9 +1,9 @@
 //! The permissions that changes of this agent's services and checks need. Consul: with access control, a change of something
 //! that is not registered is an error, but a token that is unknown is refused first.
 
-use agent_acl::{Authorizer, Resource};
 use agent_config::service_definition::ServiceDefinition;
 use agent_store::command::CheckFields;
+use shared_acl::{Authorizer, Resource};
 
 use super::access::check_write;
 use super::error::Error;

@@ -1,6 +1,5 @@
 //! `/v1/agent/health/service/…`: health of the agent's services as an HTTP status code, for load balancers.
 
-use agent_acl::{Access, Resource};
 use agent_config::check_definition::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use agent_store::command::{CheckFields, CheckStatus, ServiceFields};
 use axum::body::Body;
@@ -8,6 +7,7 @@ use axum::http::StatusCode;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderName, HeaderValue};
 use axum::response::Response;
 use serde_json::{Value, json};
+use shared_acl::{Access, Resource};
 
 use super::agent_services::agent_service;
 use super::error::{Error, ErrorResponse};

@@ -1,11 +1,11 @@
 //! `/v1/agent/service/…`, `/v1/agent/check/…` and `/v1/agent/maintenance`: registers and deregisters services and
 //! checks of this agent, updates TTL checks and switches maintenance mode. `agent_definition` parses the bodies.
 
-use agent_acl::{Access, Resource};
 use agent_definitions::service_schema::{AGENT_CHECK, AGENT_SERVICE};
 use agent_local::Change;
 use agent_store::command::CheckStatus;
 use axum::response::Response;
+use shared_acl::{Access, Resource};
 use shared_go::unmarshal::{Decoding, Struct, TEXT, field};
 
 use super::error::{Error, ErrorResponse};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use agent_acl::{Access, Resource};
 use agent_definitions::mesh;
 use agent_filter::Filter;
 use agent_store::command::{CheckFields, ServiceFields};
 use agent_store::query::Check;
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
+use shared_acl::{Access, Resource};
 use shared_api::agent::AgentService;
 use shared_api::catalog::{ServiceAddress, Weights};
 use shared_api::health::HealthCheck;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agent_acl::{Access, Resource};
 use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, ServiceNodes, has_tags};
 use agent_backend::topology;
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_store::query as stored;
 use axum::response::Response;
+use shared_acl::{Access, Resource};
 use shared_api::catalog::{Node, NodeService, NodeServices, ServiceNode};
 
 use super::catalog_read::{CatalogRead, RowRenderer};

@@ -2,11 +2,11 @@
 //!
 //! `agent_definitions::catalog` validates the body and creates the command.
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_definitions::DefinitionError;
 use agent_definitions::catalog::{DEREGISTRATION, REGISTRATION, deregistration, registration};
 use agent_store::command::Command;
 use axum::response::Response;
+use shared_acl::{Access, Authorizer, Resource};
 use shared_go::unmarshal::{Fields, Struct};
 
 use super::error::{Error, ErrorResponse};

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use agent_acl::{Access, Resource};
 use agent_backend::{Consistency, topology};
 use agent_gossip::Distances;
 use axum::http::StatusCode;
 use axum::response::Response;
+use shared_acl::{Access, Resource};
 use shared_api::coordinate::{Coordinate, CoordinateEntry, DIMENSIONS};
 use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, field};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_backend::Backend;
+use shared_acl::{Access, Authorizer, Resource};
 use shared_events::{Body, Event, LockEvent, UserEvent};
 use tokio::time::Instant;
 
@@ -76,7 +76,7 @@ pub fn may_read(event: &Event, token: &Authorizer) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use agent_acl::{DefaultPolicy, Rules};
+    use shared_acl::{DefaultPolicy, Rules};
     use shared_events::{EventId, Origin, SessionIdentity};
     use shared_time::WallTime;
 

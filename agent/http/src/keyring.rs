@@ -2,11 +2,11 @@
 //!
 //! Keys of the LAN and the WAN pool change together. Only servers are in both pools, so client agents reject requests.
 
-use agent_acl::{Access, Scope};
 use agent_gossip::Gossip;
 use agent_swim::key_query::KeyAction;
 use axum::http::Method;
 use axum::response::Response;
+use shared_acl::{Access, Scope};
 use shared_api::operator::KeyringResponse;
 use shared_go::strconv;
 use shared_go::unmarshal::{Decoding, GoType, Struct, TEXT, field};

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use agent_acl::{Access, Resource};
 use agent_backend::calls::kv::{KvGet, KvKeys, KvList};
 use agent_store::command::{KvCommand, LockFields};
 use agent_store::query::KvEntry;
@@ -11,6 +10,7 @@ use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_O
 use axum::http::{HeaderValue, Method};
 use axum::response::Response;
 use bytes::Bytes;
+use shared_acl::{Access, Resource};
 use shared_api::kv::KvPair;
 
 use super::error::{Error, ErrorResponse};

@@ -1,9 +1,9 @@
 //! `/v1/operator/raft/…`: the Raft configuration, removal of servers and leadership transfer.
 
-use agent_acl::{Access, Scope};
 use agent_backend::{Consistency, Peer, PeerSelector};
 use agent_raft::Operation;
 use axum::response::Response;
+use shared_acl::{Access, Scope};
 use shared_api::operator::RaftConfiguration;
 
 use super::error::{Error, ErrorResponse};

@@ -1,11 +1,11 @@
 //! `/v1/query…`: creates, changes, lists, explains and executes prepared queries.
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_backend::calls::prepared_query::{QueryGet, QueryList};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_store::command::{PreparedQueryCommand, PreparedQueryFields};
 use axum::http::Method;
 use axum::response::Response;
+use shared_acl::{Access, Authorizer, Resource};
 use shared_api::prepared_query::{self as api, QueryDns, QueryExplanation, QueryResult};
 use shared_api::session::Created;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_backend::calls::Call;
 use agent_backend::calls::session::{NodeSessions, SessionGet, SessionList};
 use agent_store::SERF_HEALTH;
 use agent_store::command::{SessionBehavior, SessionCommand, SessionFields};
 use agent_store::query::Session;
 use axum::response::Response;
+use shared_acl::{Access, Authorizer, Resource};
 use shared_api::session::{self as api, Created, ServiceCheck};
 use shared_go::unmarshal::{self, Decoding, Fields, GoType, Struct, TEXT, TEXT_LIST, field};
 use uuid::Uuid;

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io;
 
-use agent_acl::{Access, Scope};
 use agent_backend::{Consistency, SnapshotReader};
 use axum::body::Body;
 use axum::http::Method;
@@ -11,6 +10,7 @@ use axum::http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use axum::response::Response;
 use futures_util::stream;
 use http_body_util::BodyExt;
+use shared_acl::{Access, Scope};
 use shared_api::query;
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;

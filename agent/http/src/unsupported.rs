@@ -2,12 +2,12 @@
 //! Consul without any such data returns, with Connect disabled. Writes fail with status 501 and the name of the
 //! feature.
 
-use agent_acl::{Access, Resource};
 use agent_backend::calls::catalog::CatalogNode;
 use axum::http::Method;
 use axum::response::Response;
 use serde::Serialize;
 use serde_json::json;
+use shared_acl::{Access, Resource};
 
 use super::error::{Error, ErrorResponse};
 use super::request::{ApiRequest, ReadParams};

@@ -3,12 +3,12 @@
 //! Events are sent over this agent's own gossip, which reaches the pool like a server's. Consul: a client agent that
 //! knows no server cannot fire events.
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_user_events::payload::ConsulEvent;
 use agent_user_events::{Events, ReceivedEvent};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use shared_acl::{Access, Authorizer, Resource};
 use shared_api::event::UserEvent;
 use tokio::time::{Instant, timeout_at};
 

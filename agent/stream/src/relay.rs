@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_acl::Authorizer;
 use agent_backend::{Backend, READER_TOKENS_MAX};
 use agent_rpc::{Call, Handler, HandlerResult, Pool, Priority, Refusal, RefusalCode, Service, payload};
 use agent_runtime::tasks::Tasks;
@@ -19,6 +18,7 @@ use agent_store::command::Secret;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
+use shared_acl::Authorizer;
 use shared_client::sse::{self, Parser};
 use shared_events::consul_server::ConsulServer;
 use shared_events::{Body, Event, EventId, Level, MemberState};

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use agent_acl::Resource;
 use agent_stream::snapshot::Key;
 use agent_stream::{Bus, Filter};
+use shared_acl::Resource;
 use shared_cluster::election::{ElectionLog, OutageDuration, Outcome};
 use shared_cluster::leadership::Leadership;
 use shared_cluster::member::is_up;

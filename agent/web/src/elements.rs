@@ -3,9 +3,9 @@
 
 use std::borrow::Cow;
 
-use agent_acl::Resource;
 use agent_store::list::{HealthCounts, ListPage};
 use maud::{Markup, Render, html};
+use shared_acl::Resource;
 use shared_cluster::mark::Mark;
 use shared_text::row_filter::{RowFilter, TEXT_MAX};
 use shared_text::{format, t};

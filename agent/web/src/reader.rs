@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use agent_acl::{Access, Authorizer, Resource, Scope};
 use agent_backend::Backend;
 use agent_http::may_read_event;
 use axum::http::HeaderMap;
 use axum::http::header::{COOKIE, ORIGIN};
 use percent_encoding::percent_decode_str;
+use shared_acl::{Access, Authorizer, Resource, Scope};
 use shared_events::Event;
 use shared_go::url;
 

@@ -1,10 +1,10 @@
 //! Agents that restart, with or without their data, or as another cluster.
 
 use console_ui::connection::{AgentKind, ConnectionError, ConnectionState};
-use console_ui::model::timeline::Phase;
 use console_ui::msg::{Msg, PollError, Source, StreamFrame};
 use console_ui::polled::Polled;
 use serde_json::json;
+use shared_cluster::timeline::Phase;
 use shared_events::*;
 
 use crate::fixture::{self, IDS, Scenario, member, progress, raft_state, t, won};

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use console_ui::connection::{AgentKind, ConnectionState, Identity};
 use console_ui::model::discovery::Discover;
-use console_ui::model::timeline::Phase;
 use console_ui::msg::{Action, TimeStep};
 use console_ui::observe::Target;
 use console_ui::polled::Polled;
 use serde_json::json;
 use shared_client::Settings;
 use shared_cluster::quorum::Verdict;
+use shared_cluster::timeline::Phase;
 use shared_events::*;
 
 use crate::fake_agent::{FakeAgent, Reply, Request, hashicorp, json as reply};

@@ -3,12 +3,12 @@
 use console_ui::change_request::Response;
 use console_ui::connection::{AgentId, Destination};
 use console_ui::keymap::{self, Group, TABLE};
-use console_ui::model::timeline::Phase;
 use console_ui::msg::{Action, DialogKey, Effect, Msg};
 use console_ui::update::update;
 use crossterm::event::KeyEvent;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::operation::Confirmation;
+use shared_cluster::timeline::Phase;
 use shared_events::*;
 
 use crate::fixture::{self, AGENT, IDS, Scenario, member, peers, progress, raft_state, t};

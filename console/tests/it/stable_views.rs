@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use console_ui::connection::RetryJoin;
 use console_ui::model::recovery;
-use console_ui::model::timeline::Phase;
 use console_ui::msg::{DemoAction, Effect, Msg, PollError, Source};
 use console_ui::polled::Polled;
+use shared_cluster::timeline::Phase;
 use shared_events::*;
 
 use crate::fixture::{self, AGENT, Scenario, checks, entry, instances, serf, t, web};

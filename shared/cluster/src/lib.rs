@@ -28,5 +28,6 @@ pub mod quorum;
 pub mod raft;
 pub mod registration;
 pub mod server;
+pub mod timeline;
 pub mod verdict_line;
 pub mod wording;

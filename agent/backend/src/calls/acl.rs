@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use agent_acl::Authorizer;
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Secret;
 use agent_store::query::{AclIdentity, AclPolicy, AclRoleRow, AclTokenRow};
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
+use shared_acl::Authorizer;
 use shared_api::acl::{Policy, PolicyStub, Role, Token};
 use shared_time::WallTime;
 use uuid::Uuid;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::query::{Node, NodeHealth, NodeMeta, NodeServices, Service};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};
+use shared_acl::{Access, Authorizer, Resource};
 use shared_api::catalog as api;
 
 use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};

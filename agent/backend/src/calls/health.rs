@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use agent_acl::Authorizer;
 use agent_filter::{CHECK, INSTANCE};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::CheckStatus;
 use agent_store::query::{Check, InstanceHealth, NodeMeta, Service};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};
+use shared_acl::Authorizer;
 use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::prepared_query::ServiceQuery;
 

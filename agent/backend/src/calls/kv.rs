@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use agent_acl::Authorizer;
 use agent_rpc::msgpack::StructWriter;
 use agent_store::query::KvEntry;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
+use shared_acl::Authorizer;
 use shared_api::encoding::ByteString;
 use shared_api::kv::KvPair;
 

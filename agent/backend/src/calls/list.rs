@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use agent_acl::{Authorizer, Resource};
 use agent_store::command::{Command, Deregistration, KvCommand, SessionCommand};
 use agent_store::list::{ListOf, ListPage, ListQuery};
 use agent_store::query::{KvEntry, NodeHealth, Session};
 use agent_store::{PieceWriter, Store, Topic, fold_name};
+use shared_acl::{Authorizer, Resource};
 use shared_time::WallTime;
 
 use super::catalog::{NodeDump, NodeInfo};
@@ -156,8 +156,8 @@ fn visible_state(store: &Store, of: &ListOf, token: &Authorizer) -> Store {
 
 #[cfg(test)]
 mod tests {
-    use agent_acl::{DefaultPolicy, Rules};
     use agent_store::command::{NodeFields, Registration, ServiceFields};
+    use shared_acl::{DefaultPolicy, Rules};
     use shared_api::registration::{AGENT_METADATA, UNREGISTERED_META};
 
     use super::*;

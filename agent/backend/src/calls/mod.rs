@@ -22,13 +22,13 @@ pub mod txn;
 use std::fmt::Debug;
 use std::future::Future;
 
-use agent_acl::Authorizer;
 use agent_rpc::msgpack::StructWriter;
 use agent_store::{Store, TooLarge, Topic};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use shared_acl::Authorizer;
 use shared_api::prepared_query::ServiceQuery;
 use shared_time::WallTime;
 

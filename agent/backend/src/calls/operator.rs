@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use agent_acl::Authorizer;
 use agent_rpc::msgpack::{StructWriter, decode, encode};
 use agent_store::query::AutopilotEntry;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
+use shared_acl::Authorizer;
 use shared_api::operator::AutopilotConfiguration;
 
 use super::{ConsulMethod, Read, calls};

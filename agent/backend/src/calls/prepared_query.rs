@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Secret;
 use agent_store::query::PreparedQuery;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
+use shared_acl::{Access, Authorizer, Resource};
 use shared_api::prepared_query as api;
 use uuid::Uuid;
 

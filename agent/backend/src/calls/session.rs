@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use agent_acl::{Authorizer, Resource};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::query::Session;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
+use shared_acl::{Authorizer, Resource};
 use shared_api::session as api;
 use uuid::Uuid;
 

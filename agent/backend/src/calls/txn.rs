@@ -1,10 +1,10 @@
 //! The transaction that changes nothing, and the permissions for the reads of any transaction.
 
-use agent_acl::Authorizer;
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::{TxnError, TxnOutcome, TxnRead, TxnResult};
 use agent_store::{Store, TooLarge, Topic};
 use serde::{Deserialize, Serialize};
+use shared_acl::Authorizer;
 
 use super::{Attempt, Composed, Read, calls, retained};
 use crate::consul::{Server, transaction};

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use agent_acl::{Access, Authorizer, Scope};
 use agent_rpc::msgpack::decode;
 use agent_store::Store;
 use agent_store::command::{
     AclCommand, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft, Command, Outcome,
 };
 use agent_store::query::{AclPolicy, AclRoleRow, AclTokenRow};
+use shared_acl::{Access, Authorizer, Scope};
 use shared_api::acl::{Link, Policy, Role, Token};
 use shared_api::encoding::Time;
 use uuid::Uuid;

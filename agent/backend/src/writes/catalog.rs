@@ -1,10 +1,10 @@
 //! Registrations and deregistrations.
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_rpc::msgpack::encode;
 use agent_store::command::{CheckFields, Deregistration, NodeFields, Outcome, Registration, ServiceFields};
 use agent_store::query::{Check, Node, NodeHealth};
 use agent_store::{SERF_HEALTH, Store, is_same_name};
+use shared_acl::{Access, Authorizer, Resource};
 use shared_api::catalog as api;
 use shared_api::health::HealthCheck;
 

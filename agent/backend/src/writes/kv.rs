@@ -1,10 +1,10 @@
 //! Writes of keys.
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_rpc::msgpack::decode;
 use agent_store::Store;
 use agent_store::command::{Command, KvCommand, LockFields, Outcome};
 use bytes::Bytes;
+use shared_acl::{Access, Authorizer, Resource};
 use shared_api::kv::KvPair;
 
 use super::{Change, Write};

@@ -12,10 +12,10 @@ pub mod prepared_query;
 pub mod session;
 pub mod txn;
 
-use agent_acl::Authorizer;
 use agent_rpc::msgpack::decode;
 use agent_store::Store;
 use agent_store::command::{Command, Outcome};
+use shared_acl::Authorizer;
 use uuid::Uuid;
 
 use crate::Error;

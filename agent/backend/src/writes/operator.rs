@@ -1,10 +1,10 @@
 //! Writes of operators: autopilot's configuration, and the steps of a restore.
 
-use agent_acl::{Access, Authorizer, Scope};
 use agent_rpc::msgpack::decode;
 use agent_store::Store;
 use agent_store::command::{AutopilotCommand, Command, Outcome, RestoreCommand};
 use agent_store::query::AutopilotEntry;
+use shared_acl::{Access, Authorizer, Scope};
 use shared_api::operator::AutopilotConfiguration;
 
 use super::{Change, Write};

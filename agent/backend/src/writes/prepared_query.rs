@@ -1,9 +1,9 @@
 //! Writes of prepared queries.
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_store::Store;
 use agent_store::command::{Command, Outcome, PreparedQueryCommand, PreparedQueryFields};
 use agent_store::query::PreparedQuery;
+use shared_acl::{Access, Authorizer, Resource};
 use shared_api::prepared_query as api;
 use uuid::Uuid;
 

@@ -1,9 +1,9 @@
 //! Writes of sessions.
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_store::Store;
 use agent_store::command::{Command, Outcome, SessionCommand};
 use agent_store::query::Session;
+use shared_acl::{Access, Authorizer, Resource};
 use shared_api::session as api;
 use uuid::Uuid;
 

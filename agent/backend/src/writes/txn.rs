@@ -1,8 +1,8 @@
 //! Transactions that write.
 
-use agent_acl::{Access, Authorizer, Resource};
 use agent_store::command::{Command, Outcome, TxnOp, TxnOutcome};
 use agent_store::{Store, is_same_name};
+use shared_acl::{Access, Authorizer, Resource};
 
 use super::catalog::{may_put_node, may_put_service, may_replace_check, name_of_service, writes_on_node};
 use super::{Change, Write};

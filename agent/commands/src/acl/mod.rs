@@ -8,8 +8,8 @@ mod selection;
 mod token;
 mod token_update;
 
-use agent_acl::translate;
 use serde_json::{Value, json};
+use shared_acl::translate;
 use shared_go::flags::{Flag, Kind};
 
 use self::output::{Format, token_text};

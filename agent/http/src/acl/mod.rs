@@ -11,7 +11,6 @@ mod unused;
 
 use std::fmt::Display;
 
-use agent_acl::{Access, Scope};
 use agent_backend::Reply;
 use agent_backend::calls::Call;
 use agent_backend::writes::Write;
@@ -20,6 +19,7 @@ use agent_store::command::AclCommand;
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::de::DeserializeOwned;
+use shared_acl::{Access, Scope};
 use shared_go::unmarshal::{Decoding, GoType, Struct, TEXT, TEXT_LIST, field, parse};
 use uuid::Uuid;
 

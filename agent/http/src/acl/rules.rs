@@ -1,9 +1,9 @@
 //! Translates rules in the syntax of before Consul 1.4, and tells what a token may do.
 
-use agent_acl::{Access, Authorizer, Resource, Scope};
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Serialize;
+use shared_acl::{Access, Authorizer, Resource, Scope};
 use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, field, parse_list};
 
 use super::BODY_BYTES_MAX;
@@ -37,7 +37,7 @@ struct Decision {
 pub(crate) async fn translate(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.require_scope(Scope::Acl, Access::Read).await?;
     let body = request.take_json(BODY_BYTES_MAX).await?;
-    let translated = agent_acl::translate(&String::from_utf8_lossy(&body));
+    let translated = shared_acl::translate(&String::from_utf8_lossy(&body));
     let text = translated.map_err(|error| Error::BadRequest(format!("Failed to parse rules: {error}")))?;
     Ok(response::text(StatusCode::OK, text))
 }

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_acl::{AclTokens, DefaultPolicy, DownPolicy};
 use agent_backend::agent_tokens::AgentTokens;
 use agent_backend::{AccessControl, AccessSettings};
 use agent_store::command::{
@@ -15,6 +14,7 @@ use agent_store::command::{
 };
 use axum::body::Body;
 use axum::extract::Request;
+use shared_acl::{AclTokens, DefaultPolicy, DownPolicy};
 use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
 

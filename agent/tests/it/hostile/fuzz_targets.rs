@@ -12,7 +12,6 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use agent_acl::{Access, Authorizer, DefaultPolicy, Resource, Rules};
 use agent_archive::{StateReader, StateWriter};
 use agent_backend::{AccessControl, Backend, Options, ServerPool};
 use agent_dns::Context;
@@ -38,6 +37,7 @@ use hickory_server::proto::op::Message as DnsMessage;
 use hickory_server::server::{Request, RequestHandler, ResponseHandle};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use shared_acl::{Access, Authorizer, DefaultPolicy, Resource, Rules};
 use shared_client::verifier::Verifier;
 use shared_events::Pool;
 use shared_time::{Moment, WallTime};
@@ -118,7 +118,7 @@ pub(crate) fn call(bytes: &[u8]) {
 /// The rules of a policy. The shortcuts of the authorizer must never allow more than a question for one name does.
 pub(crate) fn rules(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
-    let _ = agent_acl::translate(&text);
+    let _ = shared_acl::translate(&text);
     let Ok(rules) = Rules::parse(&text) else { return };
     let names: Vec<_> = text.split('"').skip(1).step_by(2).take(24).collect();
     for default in [DefaultPolicy::Allow, DefaultPolicy::Deny] {

@@ -1,7 +1,7 @@
 //! The latest events of the cluster, as far as this agent has them.
 
-use agent_acl::Resource;
 use maud::{Markup, html};
+use shared_acl::Resource;
 use shared_cluster::event_text;
 use shared_cluster::mark::Mark;
 use shared_events::{Event, KINDS, Level};

@@ -1,8 +1,8 @@
 //! A folder of keys.
 
-use agent_acl::Resource;
 use agent_store::list::{ListOf, ListPage, ListedKey};
 use maud::{Markup, html};
+use shared_acl::Resource;
 use shared_text::{format, t};
 
 use crate::elements::{self, Column, bytes, column, folders, split_key, text};

@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agent_acl::Resource;
 use agent_backend::calls::session::NodeSessions;
 use agent_store::command::CheckStatus;
 use agent_store::query::{Check, NodeHealth, Service, Session};
 use maud::{Markup, html};
+use shared_acl::Resource;
 use shared_cluster::member;
 use shared_text::{format, t};
 

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
-use agent_acl::Resource;
 use agent_store::list::{ListOf, ListPage, ListedMember, ListedNode};
 use agent_stream::snapshot::Key;
 use maud::{Markup, html};
+use shared_acl::Resource;
 use shared_cluster::member;
 use shared_events::{Body, MemberState, MemberStatus, Pool};
 use shared_text::{format, t};

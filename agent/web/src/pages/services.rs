@@ -1,9 +1,9 @@
 //! The list of services.
 
-use agent_acl::Resource;
 use agent_store::command::CheckStatus;
 use agent_store::list::{ListOf, ListPage, ListedService};
 use maud::{Markup, html};
+use shared_acl::Resource;
 use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 

@@ -1,9 +1,9 @@
 //! The list of sessions, and the list of locks.
 
-use agent_acl::Resource;
 use agent_store::list::{ListOf, ListPage, ListedLock, ListedSession};
 use agent_store::query::Session;
 use maud::{Markup, html};
+use shared_acl::Resource;
 use shared_cluster::locks::LockLog;
 use shared_text::{format, t};
 

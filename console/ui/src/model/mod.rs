@@ -35,7 +35,6 @@ pub mod screens;
 pub mod search_texts;
 pub mod services;
 pub mod table_state;
-pub mod timeline;
 pub mod tour;
 pub mod value_text;
 pub mod witness;
@@ -49,6 +48,7 @@ use shared_cluster::impact::Impact;
 use shared_cluster::mark::Mark;
 use shared_cluster::quorum::Verdict;
 use shared_cluster::server::ServerRow;
+use shared_cluster::timeline::Span;
 use shared_events::{CertificateExpiry, Event, Pool, Protection};
 use shared_time::WallTime;
 
@@ -271,7 +271,7 @@ pub struct Model {
     /// The node that the guided demo has selected for its current step.
     pub tour_selection: Option<String>,
     /// Visible part of the timeline.
-    pub span: timeline::Span,
+    pub span: Span,
     pub zoomed: bool,
     /// Recorded messages and models for stepping back in time.
     #[serde(skip)]

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use shared_cluster::election::OutageDuration;
 use shared_cluster::quorum::LostVoters;
 use shared_cluster::raft::{Leader, LeaderInfo, ObservedRaft, Peer};
+use shared_cluster::timeline::Timeline;
 use shared_time::WallTime;
 
 use super::elections::Elections;
 use super::leader_contact::LeaderContact;
 use super::raft_metrics::{AutopilotLimits, ContactSamples, LogSyncTimes};
 use super::table_state::TableState;
-use super::timeline::Timeline;
 
 /// A period in which no agent in reach had an acknowledged leader.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -5,13 +5,13 @@ use shared_cluster::impact;
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Leader;
 use shared_cluster::server::{self, LanMember, ServerRole, ServerRow};
+use shared_cluster::timeline::Phase;
 use shared_events::MemberStatus;
 use shared_text::t;
 
 use super::{catalog, compare, dialog, discovery, log_entries, operation, panes, tour};
 use crate::model::list::SelectionMode;
 use crate::model::panes::{Layout, Pane};
-use crate::model::timeline::Phase;
 use crate::model::{Model, Overlay, attention, screens};
 use crate::msg::{Effect, Screen};
 

@@ -3,6 +3,7 @@
 use shared_cluster::election::{Outcome, Vote};
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Peer;
+use shared_cluster::timeline::Phase;
 use shared_cluster::{election_text, event_text};
 use shared_events::{
     AgentEvent, Body, ElectionEvent, ElectionRecord, ElectionResult, Event, LogEvent, Pool, RaftEvent, RaftPeer,
@@ -15,7 +16,6 @@ use super::{catalog, leadership, log_entries, member, polled, raft_configuration
 use crate::connection::{AgentId, Identity};
 use crate::model::Model;
 use crate::model::event_log::{Kind, NewEntry};
-use crate::model::timeline::Phase;
 use crate::msg::StreamFrame;
 
 /// Event origins remembered to detect duplicates. When the limit is reached, all are forgotten.

@@ -9,13 +9,13 @@ use shared_cluster::election::{OutageDuration, Outcome};
 use shared_cluster::leadership::Leadership;
 use shared_cluster::raft::{Leader, LeaderInfo, Peer, Report};
 use shared_cluster::server;
+use shared_cluster::timeline::Phase;
 use shared_events::{EventId, MemberStatus, Pool, RaftState, VoteAnswer};
 use shared_time::WallTime;
 
 use super::raft_configuration;
 use crate::connection::AgentId;
 use crate::model::raft::Gap;
-use crate::model::timeline::Phase;
 use crate::model::{Agent, Model};
 
 /// The report of an agent that has just said something, to be changed.

@@ -4,6 +4,7 @@
 use shared_cluster::election::{Election, TRANSFER, Vote};
 use shared_cluster::election_text;
 use shared_cluster::raft::LeaderInfo;
+use shared_cluster::timeline::Phase;
 use shared_events::{ElectionResult, VoteAnswer};
 use shared_text::t;
 use shared_time::WallTime;
@@ -15,7 +16,6 @@ use crate::connection::AgentId;
 use crate::model::Model;
 use crate::model::elections::{Candidacy, Elections, Refusal, Timeout};
 use crate::model::raft::Raft;
-use crate::model::timeline::Phase;
 
 /// A refusal belongs to an election whose latest step is at most this old. Lines of two logs can arrive in either
 /// order.

@@ -3,6 +3,7 @@
 use shared_cluster::election::{Election, Outcome, Vote};
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Peer;
+use shared_cluster::timeline::Phase;
 use shared_cluster::{election_text, event_text};
 use shared_events::{Body, ElectionRecord, ElectionResult, Level, ServiceEvent, UserEvent};
 use shared_text::t;
@@ -10,7 +11,6 @@ use shared_time::WallTime;
 
 use crate::model::Model;
 use crate::model::event_log::{Kind, NewEntry};
-use crate::model::timeline::Phase;
 
 /// The term of a cluster's first leader.
 const FIRST_TERM: u64 = 1;

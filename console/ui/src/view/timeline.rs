@@ -3,10 +3,10 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
+use shared_cluster::timeline::{Interval, Phase, Span, Timeline, phase_at};
 use shared_text::{format, t};
 use shared_time::WallTime;
 
-use crate::model::timeline::{Interval, Phase, Span, Timeline, phase_at};
 use crate::text_width;
 use crate::theme::{Part, Theme};
 use crate::widget::{line_right, put, row};

@@ -8,18 +8,19 @@ use super::project::texts;
 
 /// Packages without sockets, files, tasks, clocks or logs. They may depend on each other, but on no other of ours.
 const PURE: &[&str] = &[
-    "agent-acl",
     "agent-archive",
     "agent-codec",
     "agent-filter",
-    "agent-hcl",
     "agent-legacy",
     "agent-store",
     "agent-swim",
+    "shared-acl",
     "shared-api",
     "shared-cluster",
     "shared-events",
     "shared-go",
+    "shared-hcl",
+    "shared-snapshot",
     "shared-text",
     "shared-time",
 ];

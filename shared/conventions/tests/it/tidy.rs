@@ -122,5 +122,5 @@ fn each_check_of_code_finds_its_violation() {
     check(file, &"//! x\n".repeat(11), &["agent/store/src/kv.rs:1: the header has 11 lines, 10 are enough"]);
     check(file, "//! x\n    #[ignore]\nfn f() {}", &["agent/store/src/kv.rs:2: an ignored test without a reason"]);
     check(file, "//! x\n#[ignore = \"needs root\"]\nfn f() {}", &[]);
-    check(file, "//! x\npub use agent_acl::X;", &["agent/store/src/kv.rs:2: a re-export of another package"]);
+    check(file, "//! x\npub use shared_acl::X;", &["agent/store/src/kv.rs:2: a re-export of another package"]);
 }

@@ -1,4 +1,4 @@
-//! The container of an archive: a gzipped tar of `meta.json`, `state.bin` and `SHA256SUMS`, in any order.
+//! The container of a snapshot archive: a gzipped tar of `meta.json`, `state.bin` and `SHA256SUMS`, in any order.
 //!
 //! [`read`] verifies all of it in one pass. Files are limited in size, so that a small archive cannot unpack to a huge
 //! one. The texts of errors are Consul's.
@@ -12,8 +12,6 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use shared_time::WallTime;
 
-use super::state_file::{BUFFER_BYTES, StateError};
-
 const METADATA: &str = "meta.json";
 const STATE: &str = "state.bin";
 const SUMS: &str = "SHA256SUMS";
@@ -23,6 +21,7 @@ const METADATA_BYTES_MAX: u64 = 1 << 20;
 const SUMS_BYTES_MAX: u64 = 4 << 10;
 /// Headers, padding, and the two files above.
 const OTHER_BYTES_MAX: u64 = 2 << 20;
+const BUFFER_BYTES: usize = 64 << 10;
 /// Blocks of a tar file are padded to this size.
 const BLOCK_BYTES: usize = 512;
 /// The only version of Consul's snapshots so far.
@@ -112,7 +111,7 @@ pub enum Error {
     Size { found: u64, expected: u64 },
     /// The archive is intact, but its state is not one.
     #[error("state.bin of the snapshot is invalid: {0}")]
-    State(#[from] StateError),
+    State(Box<dyn std::error::Error + Send + Sync>),
 }
 
 /// Consul: an archive that was cut has Go's text, wherever it ends.
@@ -122,10 +121,10 @@ fn cause(error: &io::Error) -> String {
 
 /// Reads and verifies an archive. `read_state` gets the contents of `state.bin`, up to `state_bytes_max`; its result
 /// counts only if the whole archive is intact.
-pub fn read<T>(
+pub fn read<T, E: std::error::Error + Send + Sync + 'static>(
     input: impl BufRead,
     state_bytes_max: u64,
-    read_state: impl FnOnce(&mut dyn Read) -> Result<T, StateError>,
+    read_state: impl FnOnce(&mut dyn Read) -> Result<T, E>,
 ) -> Result<(Metadata, T), Error> {
     let mut input = MultiGzDecoder::new(input);
     if input.header().is_none() {
@@ -139,10 +138,10 @@ pub fn read<T>(
     if input.limit() == 0 { Err(Error::TooLarge { file: "the archive", limit }) } else { result }
 }
 
-fn read_files<T>(
+fn read_files<T, E: std::error::Error + Send + Sync + 'static>(
     input: &mut impl Read,
     state_bytes_max: u64,
-    read_state: impl FnOnce(&mut dyn Read) -> Result<T, StateError>,
+    read_state: impl FnOnce(&mut dyn Read) -> Result<T, E>,
 ) -> Result<(Metadata, T), Error> {
     let (mut metadata, mut sums, mut state) = (None, None, None);
     let mut read_state = Some(read_state);
@@ -185,7 +184,7 @@ fn read_files<T>(
     // The sum of nothing may be right: an archive whose files are absent or empty.
     let missing = |name: &str| Error::Integrity(IntegrityError::MissingFile(name.to_owned()));
     let metadata = metadata.ok_or_else(|| missing(METADATA))?;
-    Ok((metadata, state.ok_or_else(|| missing(STATE))??))
+    Ok((metadata, state.ok_or_else(|| missing(STATE))?.map_err(|error| Error::State(error.into()))?))
 }
 
 /// The files of an archive do not match its checksums. The texts are Consul's.

@@ -27,7 +27,7 @@ pub(super) struct NamedRule {
 #[derive(Debug, thiserror::Error)]
 pub enum SyntaxError {
     #[error(transparent)]
-    Hcl(#[from] agent_hcl::SyntaxError),
+    Hcl(#[from] shared_hcl::SyntaxError),
     #[error(transparent)]
     Json(#[from] serde_json::Error),
     #[error("expected an object")]
@@ -65,10 +65,10 @@ impl Rules {
     fn parse_with(text: &str, is_stored: bool) -> Result<Self, RulesError> {
         let json = text.trim_start_matches('\u{feff}');
         let object = match json.trim_start().starts_with('{') {
-            true if is_stored => parse_json(json).or_else(|error| agent_hcl::parse_json(json).map_err(|_| error)),
+            true if is_stored => parse_json(json).or_else(|error| shared_hcl::parse_json(json).map_err(|_| error)),
             true => parse_json(json),
-            false if is_stored => agent_hcl::parse(without_last_name(text)).map_err(SyntaxError::Hcl),
-            false => agent_hcl::parse(text).map_err(SyntaxError::Hcl),
+            false if is_stored => shared_hcl::parse(without_last_name(text)).map_err(SyntaxError::Hcl),
+            false => shared_hcl::parse(text).map_err(SyntaxError::Hcl),
         };
         let object: Map<String, Value> = object.map_err(RulesError::Syntax)?;
         let mut rules = Self::default();

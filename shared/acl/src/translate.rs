@@ -10,7 +10,7 @@ pub fn translate(text: &str) -> Result<String, SyntaxError> {
     let text = text.trim_start_matches('\u{feff}');
     let rules: Map<String, Value> = match text.trim_start().starts_with('{') {
         true => parse_json(text)?,
-        false => agent_hcl::parse(text)?,
+        false => shared_hcl::parse(text)?,
     };
     let mut blocks = Vec::new();
     for (kind, value) in &rules {
