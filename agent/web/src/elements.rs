@@ -144,7 +144,7 @@ pub(super) fn filter(
     resources: &[Resource],
     address: &ListAddress,
     page: &ListPage,
-    example: &str,
+    language: &FilterHelp,
 ) -> Markup {
     let count = |count: u32| format::count(count.into());
     let result = match page.matched == page.total {
@@ -152,7 +152,7 @@ pub(super) fn filter(
         true => count(page.total),
         false => t!("{matched} of {total}", matched = count(page.matched), total = count(page.total)),
     };
-    html! { (search(address, &result, example)) (partial(scene, resources)) }
+    html! { (search(address, &result, language)) (partial(scene, resources)) }
 }
 
 fn is_partial(scene: &Scene<'_>, resources: &[Resource]) -> bool {
@@ -175,9 +175,18 @@ pub(super) fn partial(scene: &Scene<'_>, resources: &[Resource]) -> Markup {
     html! { @if is_partial(scene, resources) { p .faint { (marked(Mark::Unknown, t!("only what your token may read"))) } } }
 }
 
-/// The form that filters a list. `example` shows the language.
-pub(super) fn search(address: &ListAddress, result: &str, example: &str) -> Markup {
-    let error = RowFilter::parse(address.filter.as_str()).error;
+/// What the filter of a list understands.
+pub(super) struct FilterHelp {
+    pub(super) example: &'static str,
+    /// With blanks between them. One that ends with `.` is a prefix.
+    pub(super) fields: &'static str,
+}
+
+/// The form that filters a list.
+pub(super) fn search(address: &ListAddress, result: &str, FilterHelp { example, fields }: &FilterHelp) -> Markup {
+    let filter = RowFilter::parse(address.filter.as_str());
+    let is_known = |field: &str| fields.split(' ').any(|it| it == field || it.ends_with('.') && field.starts_with(it));
+    let unknown = filter.fields().flatten().find(|field| !is_known(field));
     html! {
         form .tools role="search" method="get" {
             label for="filter" { (t!("Filter")) }
@@ -186,7 +195,8 @@ pub(super) fn search(address: &ListAddress, result: &str, example: &str) -> Mark
             @if !address.sort.is_empty() { input type="hidden" name="sort" value=(address.sort); }
             @for (name, value) in &address.others { input type="hidden" name=(name) value=(value); }
             span .faint { (result) }
-            @if let Some(error) = error { (marked(Mark::Warning, &t!("ignored: {error}", error))) }
+            @if let Some(field) = unknown { (marked(Mark::Warning, &t!("unknown field {field}; fields: {fields}", field, fields))) }
+            @if let Some(error) = &filter.error { (marked(Mark::Warning, &t!("ignored: {error}", error))) }
         }
     }
 }

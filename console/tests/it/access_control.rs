@@ -105,7 +105,7 @@ async fn hidden_rows_are_reported_until_the_header_is_gone() {
 #[test]
 fn title_of_a_list_says_that_rows_are_hidden() {
     for (screen, list) in
-        [("1", Listing::Checks), ("2", Listing::Members), ("4", Listing::Services), ("8", Listing::Keys)]
+        [("4 tab tab", Listing::Checks), ("2", Listing::Members), ("4", Listing::Services), ("8", Listing::Keys)]
     {
         let mut scenario = fixture::three();
         scenario.polled(60_100, Polled::FilteredByAcls { list: list.clone(), is_filtered: true });

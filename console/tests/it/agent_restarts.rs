@@ -214,8 +214,13 @@ fn data_hidden_from_the_token_are_shown_as_unknown() {
     scenario.polled(13, Polled::Members(Vec::new()));
     scenario.polled(14, Polled::Checks(Vec::new()));
     scenario.tick(1_000);
-    assert_shows(&mut scenario, &["Members ?", "Checks  ?", "the token can read none"]);
-    assert_hides(&mut scenario, &["0 passing", "  1 ○ unknown"]);
+    scenario.press("4 tab tab");
+    assert_shows(&mut scenario, &["Checks  ?", "the token can read none"]);
+    assert_hides(&mut scenario, &["0 passing"]);
+    scenario.press("2");
+    assert_hides(&mut scenario, &["0 of 0"]);
+    scenario.press("1");
+    assert_hides(&mut scenario, &["  1 ○ unknown"]);
     let screen = scenario.screen(120, 36);
     assert_eq!(screen.matches("403: its Raft state").count(), 1, "{screen}");
     scenario.press("3");
@@ -226,7 +231,7 @@ fn data_hidden_from_the_token_are_shown_as_unknown() {
     assert_hides(&mut scenario, &["no data from", "measuring"]);
     // A service of the catalog has instances, but their nodes are hidden.
     scenario.polled(15, Polled::Services([("web".to_owned(), Vec::new())].into()));
-    scenario.press("4");
+    scenario.press("4 tab");
     scenario.polled(16, Polled::Instances { service: "web".into(), entries: Vec::new() });
     scenario.tick(2_000);
     assert_shows(&mut scenario, &["Services 1", "checks  ?", "web  ?", "the token can read none"]);

@@ -14,7 +14,7 @@ fn chinese_screens_keep_their_frames() {
     let mut console = launch.run();
     console.wait_for_text("srv-1");
     let is_chinese = |c: char| ('\u{4e00}'..='\u{9fff}').contains(&c);
-    for keys in ["1", "2", "3", "4", "5", "6", "7", "8", "?"] {
+    for keys in ["1", "2", "3", "4", "5", "6", "7", "8", "9", "0", "?"] {
         console.press(keys);
         console.wait_until("a Chinese screen with straight frames", |screen| {
             let rows = 3..screen.size().0 - 2;

@@ -40,9 +40,9 @@ fn demo_shows_an_election_and_removes_its_files() {
         let count = contents.split_once("Elections ").and_then(|(_, rest)| rest.split_whitespace().next());
         count.and_then(|count| count.parse::<u32>().ok()).is_some_and(|count| count >= 2)
     });
-    // Filters the many other events of an election.
+    // Filters the many other events.
     console.press("5/election\r");
-    console.wait_for_text("election won: term");
+    console.wait_for_text(", no writes for ");
     console.press("\x03");
     assert_eq!(console.wait_for_exit(), 0);
     console.wait_for_text("console closed; the demo has ended");

@@ -17,16 +17,6 @@ use crate::fake_agent::{FakeAgent, Reply, Request, hashicorp, json as reply};
 use crate::fixture::{self, IDS, Scenario, answer, member, peers, progress, raft_state, t, won};
 use crate::scenarios::{assert_hides, assert_shows};
 
-/// [`fixture::three`] with all servers up.
-fn healthy() -> Scenario {
-    let mut scenario = fixture::three();
-    let back = member("srv-3", "172.20.20.12", IDS[2], MemberStatus::Alive);
-    scenario.event(60_010, "srv-1", Body::Member(MemberEvent::Rejoined(back.into())));
-    scenario.event(60_020, "srv-1", progress(2, 0, 18_240, 12));
-    scenario.tick(60_030);
-    scenario
-}
-
 fn first_line(scenario: &mut Scenario) -> String {
     scenario.screen(120, 36).lines().nth(2).expect("a third line").to_owned()
 }
@@ -39,7 +29,7 @@ fn check_first_line(scenario: &mut Scenario, expected: &str) {
 
 #[test]
 fn voter_without_raft_contact_is_not_up() {
-    let mut scenario = healthy();
+    let mut scenario = fixture::healthy();
     scenario.polled(60_100, Polled::ElectionTimeout(300));
     check_first_line(&mut scenario, "● QUORUM OK  3 of 3 voters up · needs 2 · can lose 1");
     scenario.event(62_000, "srv-1", progress(2, 0, 18_240, 900));
@@ -174,7 +164,7 @@ fn removed_dead_server_is_remembered_until_it_is_replaced_or_dismissed() {
 
 #[test]
 fn server_that_left_by_itself_is_not_reported_as_removed() {
-    let mut scenario = healthy();
+    let mut scenario = fixture::healthy();
     let left = member("srv-3", "172.20.20.12", IDS[2], MemberStatus::Left);
     scenario.event(61_000, "srv-1", Body::Member(MemberEvent::Left(left.into())));
     scenario.event(61_010, "srv-1", Body::Raft(RaftEvent::MembershipChanged { peers: peers(2) }));
@@ -199,9 +189,9 @@ fn change_leader(scenario: &mut Scenario, ms: i64) -> ElectionRecord {
 
 #[test]
 fn time_without_writes_is_the_same_everywhere() {
-    let mut scenario = healthy();
+    let mut scenario = fixture::healthy();
     change_leader(&mut scenario, 70_000);
-    assert_shows(&mut scenario, &["first commit in term 42: no writes for 1.1s"]);
+    assert_shows(&mut scenario, &["election: srv-2 leads term 42, no writes for 1.1s"]);
     scenario.press("3");
     let screen = scenario.screen(120, 36);
     let row = screen.lines().find(|line| line.contains("42 10:01:10")).expect("the election");
@@ -214,7 +204,7 @@ fn time_without_writes_is_the_same_everywhere() {
 
 #[test]
 fn granted_votes_are_kept_when_the_voter_dies() {
-    let mut scenario = healthy();
+    let mut scenario = fixture::healthy();
     let record = change_leader(&mut scenario, 70_000);
     let vote = ElectionEvent::VoteGranted {
         term: 42,
@@ -241,7 +231,7 @@ fn lost_quorum_has_an_age() {
 
 #[test]
 fn timeline_of_the_past_ends_at_the_displayed_moment() {
-    let mut scenario = healthy();
+    let mut scenario = fixture::healthy();
     change_leader(&mut scenario, 70_000);
     scenario.press("3");
     assert_shows(&mut scenario, &["Leadership  last", " now "]);
@@ -255,7 +245,7 @@ fn timeline_of_the_past_ends_at_the_displayed_moment() {
 
 #[test]
 fn servers_are_listed_by_name_whoever_leads() {
-    let mut scenario = healthy();
+    let mut scenario = fixture::healthy();
     change_leader(&mut scenario, 70_000);
     let names: Vec<_> = scenario.model.servers.iter().map(|server| server.node.clone()).collect();
     assert_eq!(names, ["srv-1", "srv-2", "srv-3"]);
@@ -265,7 +255,7 @@ fn servers_are_listed_by_name_whoever_leads() {
 #[test]
 fn advice_on_a_restart_names_the_setting_of_autopilot() {
     for (is_on, expected) in [(true, "CleanupDeadServers is on"), (false, "CleanupDeadServers is off")] {
-        let mut scenario = healthy();
+        let mut scenario = fixture::healthy();
         let configuration = json!({"CleanupDeadServers": is_on, "LastContactThreshold": "200ms",
             "MaxTrailingLogs": 250, "MinQuorum": 0, "ServerStabilizationTime": "10s", "RedundancyZoneTag": "",
             "DisableUpgradeMigration": false, "UpgradeVersionTag": "", "CreateIndex": 4, "ModifyIndex": 4});
@@ -277,7 +267,7 @@ fn advice_on_a_restart_names_the_setting_of_autopilot() {
 
 #[test]
 fn member_notes_are_sentences() {
-    let mut scenario = healthy();
+    let mut scenario = fixture::healthy();
     let state = member("web-9", "172.20.20.99", "", MemberStatus::Alive);
     let provenance = Provenance { from: Some("srv-2".into()), ..Provenance::default() };
     let joined = MemberEvent::Joined(MemberReport { state, provenance });

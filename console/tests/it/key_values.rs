@@ -43,7 +43,8 @@ fn store() -> Scenario {
     send_names(&mut scenario, "config/", &["config/web.json", "config/db/"]);
     scenario.press("j");
     scenario.tick(61_000);
-    let wanted = KeyWatch { folder: "config/".into(), key: Some("config/web.json".into()), session: None };
+    let wanted =
+        KeyWatch { is_deep: false, folder: "config/".into(), key: Some("config/web.json".into()), session: None };
     assert_eq!(scenario.model.catalog_watch.keys, Some(wanted));
     send_value(&mut scenario, "config/web.json", PORT_80, 117);
     scenario

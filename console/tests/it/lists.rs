@@ -4,7 +4,7 @@ use console_ui::model::lists;
 use console_ui::model::panes::Pane;
 use console_ui::msg::Effect;
 use serde_json::json;
-use shared_events::{Body, MemberEvent, MemberStatus};
+use shared_events::{Body, Level, MemberEvent, MemberStatus};
 
 use crate::fixture::{self, Scenario, member};
 use crate::scenarios::{assert_hides, assert_shows};
@@ -13,7 +13,7 @@ use crate::scenarios::{assert_hides, assert_shows};
 const LISTS: [(&str, Pane); 8] = [
     ("1", Pane::Servers),
     ("1 tab", Pane::Attention),
-    ("1 tab tab", Pane::Checks),
+    ("4 tab tab", Pane::Checks),
     ("2", Pane::Members),
     ("3", Pane::Replication),
     ("3 tab", Pane::Elections),
@@ -100,7 +100,7 @@ fn a_sorted_event_log_stands_still_until_it_is_followed() {
 #[test]
 fn filtering_the_newest_events_opens_the_events_screen() {
     let mut scenario = fixture::three();
-    scenario.press("1 tab tab tab /");
+    scenario.press("1 tab tab /");
     scenario.type_text("kind=gossip");
     assert_shows(&mut scenario, &["[5 Events]", "server failed: srv-3"]);
     assert_hides(&mut scenario, &["election won"]);
@@ -155,6 +155,10 @@ fn long_lines_are_wrapped() {
     let text = format!("{} the end", "word ".repeat(60));
     scenario.log_event(61_000, &text);
     scenario.press("5");
+    assert_hides(&mut scenario, &["word word"]);
+    scenario.model.event_log.level = Level::Debug;
+    scenario.model.event_log.apply_filters();
+    assert_shows(&mut scenario, &["word word"]);
     assert_hides(&mut scenario, &["the end"]);
     scenario.press("w");
     assert_shows(&mut scenario, &["the end", "server failed: srv-3"]);
@@ -222,7 +226,7 @@ fn lists_are_exported_with_their_filter_and_order() {
     let rows: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!((&rows[0]["node"], &rows[0]["since"]), (&json!("srv-3"), &json!("2026-11-21T10:00:09.000000Z")));
     assert_eq!((&rows[4]["node"], &rows[4]["rtt_ms"]), (&json!("db-1"), &json!(null)));
-    let (name, text) = exported("1 tab tab tab", 0);
+    let (name, text) = exported("1 tab tab", 0);
     assert_eq!(name, "events-2026-11-21T10-01-00Z.txt");
     assert_eq!(text.lines().count(), 6);
     assert!(text.contains("server failed: srv-3"), "{text}");
@@ -263,7 +267,7 @@ fn an_election_is_copied_as_a_post_mortem() {
 fn keys_of_lists_report_a_pane_without_one() {
     let mut scenario = fixture::three();
     for key in ["c", "s", "n"] {
-        scenario.press("1 tab tab tab");
+        scenario.press("1 tab tab");
         scenario.press(key);
         assert_shows(&mut scenario, &["this pane has no list with columns"]);
         scenario.press("tab");

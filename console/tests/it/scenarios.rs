@@ -77,7 +77,12 @@ fn leader_failure_and_election_are_shown() {
     let record = won(43, 36_400, "srv-3", &["srv-2", "srv-3"], 6_410);
     scenario.event(36_430, "srv-3", Body::Election(ElectionEvent::FirstCommit(record)));
     scenario.tick(38_000);
-    assert_shows(&mut scenario, &["QUORUM OK", "srv-3 leads term 43", "first commit in term 43: no writes for 6.4s"]);
+    assert_shows(&mut scenario, &["QUORUM OK", "election: srv-3 leads term 43, no writes for 6.4s"]);
+    scenario.press("5");
+    assert_hides(&mut scenario, &["granted", "first commit", "election won"]);
+    scenario.press("enter");
+    assert_shows(&mut scenario, &["granted", "first commit in term 43: no writes for 6.4s"]);
+    scenario.press("esc");
     scenario.press("3");
     assert_shows(&mut scenario, &["Elections 2", "43 10:00:36.400 srv-3", "election won: term 43, 2 votes, 2 needed"]);
 }
@@ -220,7 +225,7 @@ fn escape_and_quit_undo_one_level_each() {
         assert_eq!(scenario.press(key), []);
         assert_eq!(scenario.model.past, None);
         // A row of the Overview opened this screen.
-        scenario.press("1 tab tab tab enter");
+        scenario.press("1 tab tab enter");
         assert_eq!(scenario.model.screen, Screen::Events);
         assert_eq!(scenario.press(key), []);
         assert_eq!(scenario.model.screen, Screen::Overview);
@@ -237,9 +242,9 @@ fn left_and_right_move_between_panes_or_say_why_not() {
         let mut scenario = fixture::catalog();
         scenario.press(&format!("4 {right}"));
         assert_eq!(scenario.model.pane(), Pane::Instances);
-        scenario.press(right);
+        scenario.press(&format!("{right} {right}"));
         assert_shows(&mut scenario, &["this is the last pane: h goes to the one before"]);
-        scenario.press(left);
+        scenario.press(&format!("{left} {left}"));
         assert_eq!(scenario.model.pane(), Pane::Services);
         scenario.press(&format!("enter {left}"));
         assert_eq!(scenario.model.pane(), Pane::Services);
@@ -435,7 +440,7 @@ fn ten_thousand_members_are_filtered_and_scrolled() {
     }
     scenario.frame(2, StreamFrame::SnapshotEnd);
     scenario.press("2 G");
-    assert_shows(&mut scenario, &["Members 10000", "10000 of 10000", "▸● node-9999"]);
+    assert_shows(&mut scenario, &["10000 of 10000", "▸● node-9999"]);
     scenario.type_text("/node-999");
     assert_shows(&mut scenario, &["11 of 10000", "node-9990", "▸● node-9999"]);
     scenario.press("esc g s s");
@@ -480,7 +485,7 @@ fn click_selects_a_row_and_opens_a_tab() {
         let position = (u16::try_from(column).expect("a column"), u16::try_from(row).expect("a row"));
         console_ui::view::click::action(&scenario.model, position)
     };
-    let open = click(&mut scenario, "Members 5").expect("a tab");
+    let open = click(&mut scenario, "2 Members").expect("a tab");
     assert_eq!(open, Action::Show(Screen::Members));
     scenario.send(Msg::Action(open));
     let select = click(&mut scenario, "srv-2 ").expect("a row");

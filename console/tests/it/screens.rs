@@ -3,8 +3,12 @@
 //! One snapshot holds one screen; its folder names fixture and size, its file the keys. After a change, run the tests with
 //! `INSTA_UPDATE=always` and review the difference as a user would.
 
+use console_ui::model::metrics::Sample;
+use console_ui::polled::Polled;
 use ratatui::buffer::Buffer;
 use ratatui::style::{Color, Modifier};
+use serde_json::json;
+use shared_events::{Body, ElectionEvent, MemberEvent, MemberStatus};
 
 use crate::fixture::{self, Scenario, text};
 
@@ -198,7 +202,7 @@ fn ascii_mode_draws_ascii_only() {
         check_look(&format!("ascii_three_{}x{}", size.0, size.1), scenario_fn, &SCREENS, size);
     }
     check_look("ascii_over_three_80x24", scenario_fn, &["?", "2 / x"], (80, 24));
-    for key in ["1", "2", "3", "4", "5", "6", "7", "8", "?", ":", "5 space"] {
+    for key in ["1", "2", "3", "4", "5", "6", "7", "8", "9", "0", "?", ":", "5 space"] {
         for scenario_fn in [fixture::three, fixture::disconnected, fixture::no_leader, fixture::connecting] {
             let mut scenario = scenario_fn().ascii();
             scenario.press(key);
@@ -210,7 +214,7 @@ fn ascii_mode_draws_ascii_only() {
 
 #[test]
 fn no_color_mode_uses_attributes_only() {
-    for key in ["1", "2", "3", "4", "5", "6", "7", "8", "?"] {
+    for key in ["1", "2", "3", "4", "5", "6", "7", "8", "9", "0", "?"] {
         for scenario_fn in [fixture::three, fixture::disconnected, fixture::no_quorum, fixture::catalog] {
             let mut scenario = scenario_fn().no_color();
             scenario.press(key);
@@ -248,4 +252,65 @@ fn position(buffer: &Buffer, needle: &str) -> (u16, u16) {
         }
     }
     panic!("{needle} is nowhere on:\n{}", text(buffer));
+}
+
+/// Two minutes of rising figures, with sessions, tokens and policies.
+pub(crate) fn working_day() -> Scenario {
+    let mut scenario = fixture::healthy();
+    scenario.polled(60_100, Polled::Checks(Vec::new()));
+    let mut client = fixture::member("db-1", "172.20.20.31", "", MemberStatus::Alive);
+    client.tags.insert("acls".into(), "1".into());
+    scenario.event(60_200, "srv-1", Body::Member(MemberEvent::Present(client.into())));
+    for step in 0..12 {
+        let (load, ms) = (f64::from(step % 5 + 1), 70_000 + i64::from(step) * 10_000);
+        let sample = Sample {
+            commit_ms: Some(load * 2.0),
+            sync_ms: Some(load),
+            writes_per_s: load * 30.0,
+            requests_per_s: load * 100.0,
+            memory_bytes: Some(f64::from(step + 30) * 1e6),
+            ..Sample::default()
+        };
+        if step == 6 {
+            scenario.event(
+                ms,
+                "srv-1",
+                Body::Election(ElectionEvent::FirstCommit(fixture::won(42, ms, "srv-1", &["srv-1", "srv-2"], 90))),
+            );
+        }
+        scenario.polled(ms, Polled::Metrics(sample));
+        scenario.contact(ms, 900);
+        scenario.tick(ms);
+    }
+    let session = json!([{"ID": fixture::IDS[0], "Name": "cron", "Node": "db-1", "TTL": "15s", "Behavior": "release"}]);
+    scenario.polled(180_000, Polled::Sessions(fixture::answer(session)));
+    let token = json!([{"AccessorID": fixture::IDS[1], "Description": "deploy", "Policies": [{"Name": "app"}]}]);
+    scenario.polled(180_000, Polled::Tokens(fixture::answer(token)));
+    scenario.polled(180_000, Polled::Policies(fixture::answer(json!([{"ID": fixture::IDS[2], "Name": "app"}]))));
+    scenario
+}
+
+#[test]
+fn metrics_and_access() {
+    for size in [(120, 36), (80, 24)] {
+        check("working_day", working_day, &["1", "9", "0"], size);
+    }
+}
+
+#[test]
+fn the_overview_of_a_healthy_cluster_has_no_warning_colour_above_its_problems() {
+    for (width, height) in [(80, 24), (120, 36), (200, 50)] {
+        let colours = |mut scenario: Scenario, glyph: &str| -> Vec<Color> {
+            let buffer = scenario.buffer(width, height);
+            let rows = text(&buffer).lines().position(|line| line.contains("Needs attention")).expect("the pane");
+            let cells = buffer.content().iter().take(rows * usize::from(width));
+            cells.filter(|cell| glyph.is_empty() || glyph.contains(cell.symbol())).map(|cell| cell.fg).collect()
+        };
+        let alarming = colours(fixture::three(), "▲✖");
+        let mut healthy = fixture::healthy();
+        healthy.polled(60_100, Polled::Checks(Vec::new()));
+        // Forgets that a server had failed.
+        healthy.model.raft.timeline.retain(|node| node != "srv-3");
+        assert!(alarming.len() > 1 && colours(healthy, "").iter().all(|colour| !alarming.contains(colour)), "{width}");
+    }
 }

@@ -167,7 +167,7 @@ fn instance_details_contain_all_checks_and_their_output() {
         &[
             "Instance web-2 on db-1",
             "10 passing, 1 warning",
-            "meta rack",
+            "metadata      rack=",
             "second line",
             "Serf Health Status",
             "serfHealth",

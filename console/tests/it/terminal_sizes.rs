@@ -12,7 +12,7 @@ use crate::fixture::{self, Scenario};
 type Make = fn() -> Scenario;
 
 /// Clusters, and the keys that open each screen and dialog.
-const STATES: [(Make, &[&str]); 8] = [
+const STATES: [(Make, &[&str]); 9] = [
     (fixture::connecting, &["1", "2", "3", "4", "5", "?", "i", "2 J"]),
     (
         fixture::three,
@@ -54,6 +54,7 @@ const STATES: [(Make, &[&str]); 8] = [
     (fixture::single, &["1", "2", "3", "2 L", "2 L l o s e"]),
     (fixture::disconnected, &["1", "2", "3", "4", "5", "2 j j M"]),
     (fixture::no_leader, &["1", "2", "3", "5", "2 X"]),
+    (crate::screens::working_day, &["1", "4 tab tab", "6", "9", "0", "0 enter", "0 X", "0 tab W"]),
     (fixture::no_quorum, &["1", "3", "1 o", "3 o G", "2 X"]),
     (fixture::hashicorp, &["1", "2", "3", "4", "5", "2 L"]),
     (

@@ -11,7 +11,7 @@ use crate::observe::Target;
 use crate::options::Options;
 use crate::runtime::{self, Closed, Launch};
 use crate::tables::{self, Table};
-use crate::{completion, discover, doctor, impact, replay, status, wait};
+use crate::{completion, discover, doctor, impact, replay, report, restart, status, wait, why};
 
 /// A row of [`VERBS`].
 pub struct Verb {
@@ -61,6 +61,26 @@ pub const VERBS: &[Verb] = &[
         run: |options| Ok(print_report(wait::report(&target(options)?, options)?)),
     },
     Verb {
+        name: "restart",
+        arguments: "[NODE...]",
+        help: "restart the servers one by one, each when the cluster can lose one;\n\
+               exit code 0 when all are done, 2 if it has stopped, 1 on an error",
+        run: |options| {
+            let (target, is_read_only) = target_with_mode(options)?;
+            if is_read_only {
+                bail!("restart changes the cluster, and this console is read-only");
+            }
+            restart::run(&target, options)
+        },
+    },
+    Verb {
+        name: "why",
+        arguments: "ACCESSOR WHAT",
+        help: "explain whether a token has a permission such as key:write app/db;\n\
+               exit code 0 if it has, 2 if not, 1 on an error",
+        run: |options| Ok(print_report(why::report(&target(options)?, &options.arguments, options.json)?)),
+    },
+    Verb {
         name: "impact",
         arguments: "NODE...",
         help: "print how the quorum changes if all these nodes crash, or leave;\n\
@@ -104,6 +124,36 @@ pub const VERBS: &[Verb] = &[
             }
             false => print_table(tables::EVENTS, options),
         },
+    },
+    Verb {
+        name: "metrics",
+        arguments: "[flags]",
+        help: "the same for the latest figures of the servers",
+        run: |options| print_table(tables::METRICS, options),
+    },
+    Verb {
+        name: "sessions",
+        arguments: "[flags]",
+        help: "the same for the sessions",
+        run: |options| print_table(tables::SESSIONS, options),
+    },
+    Verb {
+        name: "tokens",
+        arguments: "[flags]",
+        help: "the same for the tokens, without their secrets",
+        run: |options| print_table(tables::TOKENS, options),
+    },
+    Verb {
+        name: "policies",
+        arguments: "[flags]",
+        help: "the same for the policies",
+        run: |options| print_table(tables::POLICIES, options),
+    },
+    Verb {
+        name: "report",
+        arguments: "[FILE]",
+        help: "write timeline, elections, findings and events as one HTML file",
+        run: |options| Ok(print_report(report::write(&target(options)?, &replay::directories(options), options)?)),
     },
     Verb {
         name: "discover",
@@ -229,12 +279,17 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
 
 /// The agents of a verb without a screen.
 fn target(options: &Options) -> Result<Target> {
+    Ok(target_with_mode(options)?.0)
+}
+
+/// The same, and whether nothing may be changed.
+fn target_with_mode(options: &Options) -> Result<(Target, bool)> {
     let configuration = Configuration::load(options.config.as_deref())?;
     if let Some(fault) = &configuration.fault {
         let _ = writeln!(std::io::stderr(), "console: {fault}");
     }
-    let (agents, _) = cluster(options, &configuration, context_name(options, &configuration))?;
-    Ok(Target { agents, discover: options.discover() })
+    let (agents, is_read_only) = cluster(options, &configuration, context_name(options, &configuration))?;
+    Ok((Target { agents, discover: options.discover() }, is_read_only || options.read_only || configuration.read_only))
 }
 
 /// The context to open: the one of the flag, or the configured one if nothing else names an agent.

@@ -34,7 +34,7 @@ const POLLED: [(&str, Source); 7] = [
     ("coordinates", Source::Coordinates),
 ];
 /// Lists, by their names in the file.
-const LISTS: [(&str, Pane); 9] = [
+const LISTS: [(&str, Pane); 12] = [
     ("members", Pane::Members),
     ("servers", Pane::Servers),
     ("elections", Pane::Elections),
@@ -44,6 +44,9 @@ const LISTS: [(&str, Pane); 9] = [
     ("keys", Pane::Keys),
     ("attention", Pane::Attention),
     ("checks", Pane::Checks),
+    ("sessions", Pane::Sessions),
+    ("tokens", Pane::Tokens),
+    ("policies", Pane::Policies),
 ];
 /// Marks, by their names in the file.
 const MARKS: [(&str, Mark); 8] = [
@@ -231,7 +234,7 @@ impl Configuration {
         }
         let contexts = file.contexts.keys().cloned().collect();
         let context = file.context.map(Spanned::into_inner);
-        let preferences = Preferences { mouse: file.mouse, keys, columns, contexts, context };
+        let preferences = Preferences { mouse: file.mouse, keys, columns, contexts, context, ..Preferences::default() };
         let (read_only, contexts) = (file.read_only, file.contexts);
         Ok(Self { read_only, preferences, colors, periods, contexts, fault: None })
     }

@@ -13,6 +13,7 @@ use shared_time::WallTime;
 
 use crate::change_request::{AddressProbe, ProbeResult, Response};
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination};
+use crate::job::{Details, Job, Lookup, Outcome};
 use crate::polled::Polled;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -64,6 +65,10 @@ pub enum Msg {
     RaftPorts { at: WallTime, open: Vec<String>, closed: Vec<String> },
     /// Result of [`Effect::Edit`]: the new text, `None` if it is unchanged, or why nothing was edited.
     Edited { at: WallTime, result: Result<Option<String>, String> },
+    /// Result of [`Effect::Run`].
+    JobDone { at: WallTime, outcome: Outcome },
+    /// Result of [`Effect::Lookup`].
+    LookedUp { lookup: Lookup, details: Details },
     /// Path of the written file, or the error.
     Saved { at: WallTime, result: Result<String, String> },
 }
@@ -135,6 +140,9 @@ pub enum Source {
     KeyValue,
     Session,
     Registrations,
+    Sessions,
+    Tokens,
+    Policies,
 }
 
 impl Source {
@@ -159,7 +167,10 @@ impl Source {
             Polled::Stats(_) => Self::Stats,
             Polled::MonitorLine(_) => Self::Monitor,
             Polled::AutopilotConfiguration(_) => Self::AutopilotConfiguration,
-            Polled::LogSyncTimes { .. } => Self::Metrics,
+            Polled::LogSyncTimes { .. } | Polled::Metrics(_) => Self::Metrics,
+            Polled::Sessions(_) => Self::Sessions,
+            Polled::Tokens(_) => Self::Tokens,
+            Polled::Policies(_) => Self::Policies,
             Polled::ElectionTimeout(_) | Polled::RetryJoin(_) => Self::Identity,
             Polled::View(_) | Polled::AgentChecks { .. } | Polled::FilteredByAcls { .. } | Polled::PastEvents(_) => {
                 return None;
@@ -183,6 +194,8 @@ pub enum PollError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     Show(Screen),
+    /// Shows the Network screen with the focus on the comparison of two agents.
+    ShowCompare,
     NextPane,
     PreviousPane,
     /// Goes to the pane before this one, or closes the overlay.
@@ -232,6 +245,8 @@ pub enum Action {
     },
     /// Asks for another token.
     Token,
+    /// Marks the selected instance for the next operation, or removes its mark.
+    Mark,
     /// Opens the dialog of an operation that changes the cluster.
     OpenDialog(OperationKind),
     Dialog(DialogKey),
@@ -402,9 +417,11 @@ pub enum Screen {
     Services,
     Events,
     Network,
-    Compare,
     /// The key-value store.
     Keys,
+    Metrics,
+    /// Sessions, tokens and policies.
+    Access,
 }
 
 /// Side effects that `update` asks the runtime to perform. Results arrive as a later [`Msg`].
@@ -437,6 +454,10 @@ pub enum Effect {
     LogLevel(Level),
     /// Send a change request. The response is a [`Msg::Answered`] with the same `id`.
     Send { id: u64, to: Destination, request: ChangeRequest },
+    /// Run a job through this agent. The result is a [`Msg::JobDone`].
+    Run { agent: AgentId, job: Job },
+    /// The result is a [`Msg::LookedUp`]. A newer lookup cancels the previous one.
+    Lookup { agent: AgentId, lookup: Lookup },
     /// Inject or remove a fault in a demo node. The result is a [`Msg::DemoDone`].
     Demo { node: String, action: DemoAction },
     /// Check who listens at an address. A newer probe cancels the previous one.
@@ -508,6 +529,11 @@ pub struct CatalogWatch {
     /// Agent that knows the check definitions of the selected instance.
     pub agent: Option<NodeAgent>,
     pub keys: Option<KeyWatch>,
+    /// The sessions are listed; with `has_tokens`, also the tokens and policies.
+    #[serde(default)]
+    pub has_sessions: bool,
+    #[serde(default)]
+    pub has_tokens: bool,
     /// The clients that have not registered with these servers.
     #[serde(default)]
     pub registrations_at: Option<ServerKind>,
@@ -531,6 +557,9 @@ pub enum ServerKind {
 pub struct KeyWatch {
     /// The folder whose names are listed.
     pub folder: String,
+    /// The keys of all levels below it are listed, for a filter.
+    #[serde(default)]
+    pub is_deep: bool,
     /// The key whose value is shown.
     pub key: Option<String>,
     /// The session that holds it, unless it is known already.

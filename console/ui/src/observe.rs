@@ -202,6 +202,9 @@ impl Observer {
         let needed: &[Source] = match self.model.screen {
             Screen::Members => &[Source::Coordinates, Source::Registrations],
             Screen::Services => &[Source::Services, Source::Checks],
+            Screen::Metrics => &[Source::Metrics],
+            Screen::Access if self.model.has_access_control() => &[Source::Sessions, Source::Tokens, Source::Policies],
+            Screen::Access => &[Source::Sessions],
             _ => &[],
         };
         let always = [Source::Leader, Source::Members, Source::RaftConfiguration];

@@ -321,6 +321,10 @@ impl Options {
         self.timeout.unwrap_or(Duration::from_secs(300))
     }
 
+    pub fn timeout_us(&self) -> u64 {
+        u64::try_from(self.timeout().as_micros()).unwrap_or(u64::MAX)
+    }
+
     pub fn discover(&self) -> Discover {
         match (self.no_discover, self.send_token) {
             (true, _) => Discover::Off,

@@ -6,14 +6,18 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use shared_api::acl::PolicyStub;
 use shared_api::agent::AgentMember;
 use shared_api::coordinate::CoordinateEntry;
 use shared_api::health::HealthCheck;
 use shared_api::kv::KvPair;
 use shared_api::operator::{AutopilotConfiguration, OperatorHealth, RaftConfiguration, RaftServer};
+use shared_api::session::Session;
 use shared_events::{CheckState, Event};
 
 use crate::connection::{ConnectionError, Identity, Listing, RetryJoin};
+use crate::model::access::TokenRow;
+use crate::model::metrics::Sample;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Polled {
@@ -49,7 +53,15 @@ pub enum Polled {
     MonitorLine(String),
     /// `/v1/operator/autopilot/configuration`, from both kinds of agent
     AutopilotConfiguration(AutopilotConfiguration),
-    /// `/v1/agent/metrics`: duration of Raft log syncs, mean and maximum in milliseconds; only from Quorate agents
+    /// `/v1/agent/metrics`, from both kinds of agent
+    Metrics(Sample),
+    /// `/v1/session/list`
+    Sessions(Vec<Session>),
+    /// `/v1/acl/tokens`, without the secrets
+    Tokens(Vec<TokenRow>),
+    /// `/v1/acl/policies`
+    Policies(Vec<PolicyStub>),
+    /// The part of [`Self::Metrics`] that recordings of 0.1.0 have: the duration of Raft log syncs
     LogSyncTimes { mean_ms: f64, max_ms: f64 },
     /// The cluster as one agent sees it, to compare it with another one. Reported for any agent
     View(Box<Result<AgentView, ConnectionError>>),
@@ -83,9 +95,10 @@ impl Polled {
         })
     }
 
-    /// Key-value pairs may be secrets, and past events name keys: they are neither kept in the history nor recorded.
+    /// Key-value pairs may be secrets, past events name keys, and a session ID can release locks: they are neither kept in the history nor recorded.
     pub fn is_confidential(&self) -> bool {
         matches!(self, Self::Keys { .. } | Self::KeyValue { .. } | Self::Session { .. } | Self::PastEvents(_))
+            || matches!(self, Self::Sessions(_) | Self::Tokens(_) | Self::Policies(_))
     }
 }
 

@@ -69,6 +69,7 @@ impl Launch {
         look.mark_colors = configuration.colors;
         let mut preferences = configuration.preferences.clone();
         preferences.mouse |= options.mouse;
+        (preferences.restart_command, preferences.restart_limit_us) = (options.exec.clone(), options.timeout_us());
         Self {
             agents,
             look,
@@ -181,7 +182,8 @@ struct Console<'s> {
 
 async fn run_screen(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
     let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
-    let client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?;
+    let mut client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?;
+    client.use_recordings(launch.recording.directories());
     let signals = Signals::new().wrap_err("listen for signals")?;
     let guard = Guard::take(launch.preferences.mouse)?;
     let look = launch.look;

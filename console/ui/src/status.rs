@@ -29,7 +29,7 @@ pub struct Report {
 pub fn report(target: &Target, is_json: bool) -> Result<Report> {
     let model = Observer::quorum(target)?.model;
     let verdict = model.verdict();
-    let text = if is_json { format!("{:#}\n", to_json(&model, verdict)) } else { to_text(&model, verdict) };
+    let text = if is_json { format!("{:#}\n", to_json(&model, verdict)) } else { to_text(&model) };
     Ok(Report { text, code: exit_code(verdict) })
 }
 
@@ -80,7 +80,9 @@ pub(crate) fn are_votes_known(model: &Model) -> bool {
     model.servers.iter().all(|server| !server.in_raft || server.vote.is_some())
 }
 
-fn to_text(model: &Model, verdict: Verdict) -> String {
+/// The lines about quorum and leader.
+pub(crate) fn summary(model: &Model) -> String {
+    let verdict = model.verdict();
     let quorum = Quorum::of(&model.servers);
     let mut unseen = if quorum.unseen > 0 { format!(" ({} not seen)", quorum.unseen) } else { String::new() };
     if quorum.unhealthy > 0 {
@@ -99,7 +101,11 @@ fn to_text(model: &Model, verdict: Verdict) -> String {
         _ => "the voters are unknown: the token needs operator:read".to_owned(),
     };
     let leader = leader_name(model).unwrap_or(if verdict.has_writes() == Some(false) { "none" } else { "?" });
-    let mut text = format!("quorum  {}: {counts}\nleader  {leader}\n{}", verdict_word(verdict), notes(model));
+    format!("quorum  {}: {counts}\nleader  {leader}\n{}", verdict_word(verdict), notes(model))
+}
+
+fn to_text(model: &Model) -> String {
+    let mut text = summary(model);
     if model.raft.is_view_partial() {
         let _ = writeln!(text, "note    the members are those that {} sees", model.agent_node());
     }

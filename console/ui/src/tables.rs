@@ -1,4 +1,4 @@
-//! `console members`, `raft`, `services`, `elections` and `events`: the lists of the screens, for scripts.
+//! `console members`, `raft`, `services` and the like: the lists of the screens, for scripts.
 //!
 //! They have the form of an exported list.
 
@@ -18,7 +18,7 @@ use crate::model::lists::events::EventRows;
 use crate::model::panes::Pane;
 use crate::model::services::Service;
 use crate::model::{Model, PastEvents, lists};
-use crate::msg::Screen;
+use crate::msg::{Screen, Source};
 use crate::observe::{Observer, Target};
 use crate::recording::Recording;
 use crate::status::{Report, exit_code};
@@ -35,6 +35,10 @@ pub const RAFT: Table = Table { screen: Screen::Raft, pane: Pane::Replication };
 pub const SERVICES: Table = Table { screen: Screen::Services, pane: Pane::Services };
 pub const ELECTIONS: Table = Table { screen: Screen::Raft, pane: Pane::Elections };
 pub const EVENTS: Table = Table { screen: Screen::Events, pane: Pane::Events };
+pub const METRICS: Table = Table { screen: Screen::Metrics, pane: Pane::Metrics };
+pub const SESSIONS: Table = Table { screen: Screen::Access, pane: Pane::Sessions };
+pub const TOKENS: Table = Table { screen: Screen::Access, pane: Pane::Tokens };
+pub const POLICIES: Table = Table { screen: Screen::Access, pane: Pane::Policies };
 
 impl Table {
     /// The right without which the list is empty, if the token lacks it.
@@ -44,6 +48,8 @@ impl Table {
             Pane::Services if model.sees_no_services() => Some("service:read"),
             Pane::Elections if model.is_refused() && model.raft.elections.is_empty() => Some("agent:read"),
             Pane::Events if model.is_refused() && model.event_log.is_empty() => Some("agent:read"),
+            Pane::Metrics if model.is_forbidden(Source::Metrics) => Some("agent:read"),
+            Pane::Tokens | Pane::Policies if model.is_forbidden(Source::Tokens) => Some("acl:read"),
             _ => None,
         }
     }
@@ -88,7 +94,7 @@ pub fn report(target: &Target, table: Table, recordings: &[PathBuf], is_json: bo
     // Scripts rely on it.
     lists::reveal_column(&mut model, table.pane, "build");
     arrange(&mut model, table.pane);
-    let mut text = export::of_pane(&model, table.pane, format(is_json)).unwrap_or_default();
+    let mut text = export::of_any_pane(&model, table.pane, format(is_json)).unwrap_or_default();
     match table.missing_right(&model) {
         None => {}
         Some(right) => {

@@ -164,6 +164,20 @@ impl Theme {
         }
     }
 
+    /// The colour of a row of a chart, counted from the bottom. No hue is that of a warning.
+    pub fn chart(&self, hue: usize, row: usize, rows: usize) -> Style {
+        const GRADIENTS: [[u8; 5]; 3] = [[23, 30, 37, 44, 51], [24, 25, 32, 39, 117], [60, 61, 98, 141, 183]];
+        let shade = row * 5 / rows.max(1);
+        match self.look.colors {
+            Colors::None => Style::default(),
+            Colors::Sixteen => Style::default().fg([Color::Cyan, Color::Blue, Color::Magenta][hue % 3]),
+            // The bright end is not visible on white.
+            Colors::Indexed => {
+                Style::default().fg(Color::Indexed(GRADIENTS[hue % 3][if self.look.light { shade / 2 } else { shade }]))
+            }
+        }
+    }
+
     pub fn part(&self, part: Part) -> Style {
         let plain = Style::default();
         match part {

@@ -29,5 +29,6 @@ pub mod raft;
 pub mod registration;
 pub mod server;
 pub mod timeline;
+pub mod timeline_picture;
 pub mod verdict_line;
 pub mod wording;

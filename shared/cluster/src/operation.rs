@@ -23,6 +23,28 @@ pub enum OperationKind {
     /// Edits the value of a key, and writes it if nobody else changed it meanwhile.
     WriteKey,
     DeleteKey,
+    Task(Task),
+}
+
+/// Work of the console that takes several requests. Each has a dialog that shows its steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Task {
+    /// Restarts the servers one by one.
+    Restart,
+    /// Saves a snapshot and verifies it.
+    Snapshot,
+    /// Replaces the gossip key.
+    RotateKey,
+    /// Deregisters service instances, each at the right place.
+    Deregister,
+    CopyKeys,
+    MoveKeys,
+    ExportKeys,
+    /// Takes back the last change of a key that was made here.
+    Undo,
+    EndSession,
+    /// Tells why a token has or lacks a permission.
+    ExplainToken,
 }
 
 impl OperationKind {
@@ -70,8 +92,11 @@ impl Confirmation {
             | OperationKind::Transfer
             | OperationKind::Maintain
             | OperationKind::CreateKey
-            | OperationKind::WriteKey => return Self::Enter,
-            OperationKind::DeleteKey => return Self::Yes,
+            | OperationKind::WriteKey
+            | OperationKind::Task(Task::Snapshot | Task::CopyKeys | Task::ExportKeys | Task::ExplainToken) => {
+                return Self::Enter;
+            }
+            OperationKind::DeleteKey | OperationKind::Task(_) => return Self::Yes,
             OperationKind::Leave | OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer => {}
         }
         let is_server = kind == OperationKind::RemovePeer || target.impact.is_some() || target.is_server;

@@ -5,7 +5,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use shared_events::VoteAnswer;
 use shared_time::WallTime;
+
+use crate::election::{Election, ElectionLog, OutageDuration, Outcome};
+use crate::server::{ServerRole, ServerRow};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
@@ -84,6 +88,36 @@ pub struct Timeline {
 }
 
 impl Timeline {
+    /// As far as the log of elections and the present state of the servers tell it.
+    pub fn of_elections(elections: &ElectionLog, servers: &[ServerRow], now: WallTime) -> Self {
+        let mut timeline = Self::default();
+        for election in elections.newest().rev().filter(|election| election.outcome == Outcome::Won) {
+            let Election { term, candidate, at, until, votes, outage, .. } = election;
+            if let Some(OutageDuration::Millis(ms)) = outage {
+                timeline.record_outage(*until, *ms);
+            }
+            timeline.record(candidate, *at, Phase::Candidate);
+            timeline.record_leader(candidate, *term, *until, true);
+            for (voter, answer) in votes.iter().filter(|(voter, _)| *voter != candidate) {
+                let has_answered = matches!(answer, VoteAnswer::Granted | VoteAnswer::Refused);
+                timeline.record(voter, *until, if has_answered { Phase::Follower } else { Phase::Unknown });
+            }
+        }
+        for row in servers {
+            match row.role {
+                ServerRole::CutOff => timeline.record(&row.node, row.down_since.unwrap_or(now), Phase::CutOff),
+                ServerRole::Down | ServerRole::Silent => {
+                    timeline.record(&row.node, row.down_since.unwrap_or(now), Phase::Down)
+                }
+                ServerRole::Follower => {
+                    timeline.record(&row.node, row.progress.stable_since.unwrap_or(now), Phase::Follower)
+                }
+                _ => {}
+            }
+        }
+        timeline
+    }
+
     pub fn nodes(&self) -> impl Iterator<Item = (&str, &[Interval])> {
         self.rows.iter().map(|(node, row)| (node.as_str(), row.as_slice()))
     }

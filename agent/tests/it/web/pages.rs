@@ -31,7 +31,7 @@ fn three_browsers_see_a_cluster_form_lose_its_leader_and_come_back() {
         browser.open(&page(server, ""));
     }
     browsers[1].wait_for("QUORUM OK");
-    browsers[2].wait_for("QUORUM 正常");
+    browsers[2].wait_for("集群正常");
 
     let leader = cluster.leader();
     let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
@@ -47,14 +47,14 @@ fn three_browsers_see_a_cluster_form_lose_its_leader_and_come_back() {
     // The last two servers are no quorum without each other.
     cluster.servers[others[1]].signal(Signal::KILL);
     let _ = cluster.servers[others[1]].ended();
-    let without = if others[0] == 2 { "无 QUORUM" } else { "NO QUORUM" };
+    let without = if others[0] == 2 { "不足法定人数" } else { "NO QUORUM" };
     browsers[others[0]].wait_for(without);
 
     for at in [leader, others[1]] {
         cluster.servers[at].start_again();
     }
     for (at, browser) in browsers.iter().enumerate() {
-        browser.wait_for(if at == 2 { "QUORUM 正常" } else { "QUORUM OK" });
+        browser.wait_for(if at == 2 { "集群正常" } else { "QUORUM OK" });
         eventually("no banner", || browser.run("return document.getElementById('gone').hidden"), |it| *it == true);
     }
 }

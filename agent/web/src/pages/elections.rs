@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 use shared_cluster::election::{Election, OutageDuration};
-use shared_cluster::election_text;
+use shared_cluster::timeline::Timeline;
 use shared_cluster::wording::{outcome_word, vote_answer_word};
+use shared_cluster::{election_text, timeline_picture};
 use shared_events::VoteAnswer;
 use shared_text::{format, t};
+use shared_time::WallTime;
 
 use crate::elements::{Clock, marked, text};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
@@ -20,9 +22,18 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
 fn draw(scene: &Scene<'_>) -> Markup {
     html! {
         h1 { (t!("Elections")) }
+        (timeline(scene))
         (table(scene, usize::MAX))
         p .faint { (t!("yes, no: the vote of a server; -: no answer; ?: not seen from here")) }
     }
+}
+
+/// The role of each server over time.
+pub(super) fn timeline(scene: &Scene<'_>) -> Markup {
+    let (cluster, now) = (scene.cluster, scene.cluster.now);
+    let timeline = Timeline::of_elections(&cluster.elections, &cluster.servers, now);
+    let start = WallTime::from_micros(now.micros().saturating_sub_unsigned(timeline.span_us(now)));
+    html! { @if !timeline.is_empty() { (timeline_picture::svg(&timeline, start, now)) } }
 }
 
 /// The newest elections, with a column for each voter.

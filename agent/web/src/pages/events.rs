@@ -94,7 +94,7 @@ fn admits(filter: &RowFilter, line: &Line) -> bool {
         None => test(&event.node) || test(text),
         Some("node" | "from") => test(&event.node),
         Some("kind") => test(event.body.kind()),
-        Some("event" | "what") => test(text),
+        Some("event" | "what" | "text") => test(text),
         Some(_) => false,
     })
 }
@@ -114,7 +114,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, kind: Option<&str>, rows: &[Li
                 }
             }
         }
-        (elements::search(address, "", "node=web-1"))
+        (elements::search(address, "", &elements::FilterHelp { example: "node=web-1", fields: "node from kind event what text" }))
         (elements::partial(scene, SHOWN))
         (elements::table(COLUMNS, address, "", shown.iter().map(|row| event_row(scene, row))))
         @let is_filtered = kind.is_some() || !address.filter.is_empty();

@@ -38,7 +38,7 @@ fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage)
                 }
             }
         }
-        (elements::filter(scene, &[Resource::Key], address, page, ""))
+        (elements::filter(scene, &[Resource::Key], address, page, &elements::FilterHelp { example: "", fields: "key name flags" }))
         (elements::table(COLUMNS, address, "key", rows.iter().map(|row| key_row(scene.links, prefix, row))))
         @if rows.is_empty() { (elements::empty(scene, &[Resource::Key], page.total, t!("no keys"))) }
         (elements::pager(address, page.matched))

@@ -87,7 +87,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, since: &HashM
             }
             div .actions { a href=(scene.links.page(&["join"])) aria-keyshortcuts="J" { (t!("Join")) } }
         }
-        (elements::filter(scene, &[Resource::Node], address, page, "status!=alive or type=server"))
+        (elements::filter(scene, &[Resource::Node], address, page, &elements::FilterHelp { example: "status!=alive or type=server", fields: "node name address status type agent build registered checks health id service meta." }))
         (elements::table(COLUMNS, address, "status", rows.iter().map(|row| node_row(scene, row, since.get(&row.name)))))
         @if rows.is_empty() { (elements::empty(scene, &[Resource::Node], page.total, t!("no nodes"))) }
         (elements::pager(address, page.matched))

@@ -127,6 +127,7 @@ fn draw(
         div .panels .uneven { (servers(scene)) (impact(scene)) }
         section .panel aria-labelledby="elections" {
             header { h2 #elections { (t!("Elections")) } a href=(scene.links.page(&["elections"])) { (t!("all")) } }
+            (elections::timeline(scene))
             (elections::table(scene, ELECTIONS))
         }
         div .panels .even { (attention(scene, &concerns(scene, checks, members, unregistered))) (check_panel(scene, checks)) }

@@ -57,7 +57,7 @@ fn draw(scene: &Scene<'_>, name: &str, address: &ListAddress, page: &ListPage) -
     let rows = page.rows.instances();
     html! {
         div .title { h1 { (text(name)) } (health(page.counts)) }
-        (elements::filter(scene, SHOWN, address, page, "status=critical meta.rack=3"))
+        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "status=critical meta.rack=3", fields: "node id address port status check output tag tags meta." }))
         (elements::table(COLUMNS, address, "status", rows.iter().map(|row| instance(scene, row, &page.histories))))
         @if rows.is_empty() { p .empty { (t!("no instance matches")) } }
         (elements::pager(address, page.matched))

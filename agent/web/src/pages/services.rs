@@ -33,7 +33,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
     let rows = page.rows.services();
     html! {
         div .title { h1 { (t!("Services")) } (health(page.counts)) }
-        (elements::filter(scene, SHOWN, address, page, "status=critical meta.rack=3"))
+        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "status=critical meta.rack=3", fields: "service name status tag tags instances passing warning critical node meta." }))
         (elements::table(COLUMNS, address, "status", rows.iter().map(|row| service_row(scene, row))))
         @if rows.is_empty() { (elements::empty(scene, SHOWN, page.total, t!("no services"))) }
         (elements::pager(address, page.matched))

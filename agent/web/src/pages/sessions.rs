@@ -55,7 +55,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage) -> Markup {
     let rows = page.rows.sessions();
     html! {
         div .title { h1 { (t!("Sessions")) } (lists(scene, "sessions")) }
-        (elements::filter(scene, SHOWN, address, page, "node=web-1 locks!=0"))
+        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "node=web-1 locks!=0", fields: "session name id node ttl check locks" }))
         (elements::table(SESSIONS, address, "session", rows.iter().map(|row| session_row(scene, row))))
         @if rows.is_empty() { (elements::empty(scene, SHOWN, page.total, t!("no sessions"))) }
         (elements::pager(address, page.matched))
@@ -97,7 +97,7 @@ fn draw_locks(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, log: &L
     let rows = page.rows.locks();
     html! {
         div .title { h1 { (t!("Locks")) } (lists(scene, "locks")) }
-        (elements::filter(scene, SHOWN, address, page, "node=web-1"))
+        (elements::filter(scene, SHOWN, address, page, &elements::FilterHelp { example: "node=web-1", fields: "key session name id node" }))
         (locks_table(scene, address, page.total, rows, log))
         (elements::pager(address, page.matched))
     }

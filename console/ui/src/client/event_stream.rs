@@ -96,7 +96,8 @@ pub(super) async fn follow(
         reason = poll::coordinates(session) => reason,
         reason = poll::registrations(session) => reason,
         reason = poll::autopilot(session) => reason,
-        reason = poll::metrics(session) => reason,
+        reason = super::metrics::follow(session) => reason,
+        reason = super::access::follow(session) => reason,
         reason = poll::foreign_servers(session) => reason,
         reason = ping(session) => reason,
     }
@@ -115,6 +116,7 @@ pub(super) async fn follow_elections(
 ) -> ConnectionError {
     tokio::select! {
         reason = read_elections(session, answer, position) => reason,
+        reason = super::metrics::follow(session) => reason,
         reason = ping(session) => reason,
     }
 }

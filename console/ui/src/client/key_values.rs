@@ -16,9 +16,11 @@ pub(super) async fn names(session: &AgentSession) -> ConnectionError {
     selection::follow(
         session,
         BlockingQuery::of_optional(session, Source::Keys),
-        |watch| watch.keys.as_ref().map(|keys| keys.folder.clone()),
-        |folder| session.get(&path(folder)).query("keys", "").query("separator", "/"),
-        |folder, names| Polled::Keys { folder: folder.clone(), names },
+        |watch| watch.keys.as_ref().map(|keys| (keys.folder.clone(), keys.is_deep)),
+        |(folder, is_deep)| {
+            session.get(&path(folder)).query("keys", "").query_some("separator", (!is_deep).then_some("/"))
+        },
+        |(folder, _), names| Polled::Keys { folder: folder.clone(), names },
     )
     .await
 }

@@ -5,6 +5,7 @@
 //! not in use, only their Raft state and their elections are read. Every request has a timeout and every queue a limit. Knows no
 //! keys, screens or terminal.
 
+mod access;
 mod active_agent;
 mod agent_self;
 mod agent_session;
@@ -15,7 +16,10 @@ mod compare;
 mod detect;
 mod discovery;
 mod event_stream;
+pub mod jobs;
 mod key_values;
+mod lookups;
+mod metrics;
 mod monitor;
 mod observer;
 mod past_events;
@@ -28,6 +32,7 @@ mod services;
 pub mod survey;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -163,6 +168,11 @@ impl Client {
         Ok(())
     }
 
+    /// Names the recordings that lookups read.
+    pub fn use_recordings(&mut self, directories: Vec<PathBuf>) {
+        self.requests.recordings = directories;
+    }
+
     /// Performs an effect that concerns the agents, and returns any other one. Results arrive as messages.
     pub fn perform(&mut self, effect: Effect) -> Option<Effect> {
         match effect {
@@ -174,6 +184,8 @@ impl Client {
             Effect::Connect { agent, like, address, with_token } => self.connect(agent, like, &address, with_token),
             Effect::LogLevel(level) => drop(self.log_level.send_replace(level)),
             Effect::Send { id, to, request } => self.requests.send(id, &to, request),
+            Effect::Run { agent, job } => self.requests.run(agent, job),
+            Effect::Lookup { agent, lookup } => self.requests.look_up(agent, lookup),
             Effect::Probe { agent, probe } => self.requests.probe(agent, probe),
             Effect::Watch(interest) => {
                 self.requests.follow_check_policies(interest.agent.as_ref());

@@ -12,7 +12,7 @@ use super::agent_self::{parse_identity, parse_raft_stats};
 use super::agent_session::AgentSession;
 use super::event_stream::{self, PING_TIMEOUT, StreamPosition, is_event_stream};
 use super::request_error::classify;
-use super::{detect, monitor, poll};
+use super::{detect, metrics, monitor, poll};
 use crate::connection::{AgentKind, ConnectionError, ConnectionState};
 use crate::polled::Polled;
 
@@ -51,6 +51,7 @@ pub(super) async fn follow(session: &AgentSession, position: &mut StreamPosition
     tokio::select! {
         reason = monitor::follow(session, monitor::Lines::Cluster) => reason,
         reason = raft_state(session) => reason,
+        reason = metrics::follow(session) => reason,
     }
 }
 

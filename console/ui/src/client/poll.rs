@@ -19,7 +19,7 @@ use super::agent_session::{AgentSession, REQUEST_TIMEOUT, Rows};
 use super::blocking_query::BlockingQuery;
 use super::poll_timer::PollTimer;
 use super::request_error::{RequestError, poll_error, unknown_token};
-use super::{key_values, monitor, selection, services};
+use super::{access, key_values, metrics, monitor, selection, services};
 use crate::connection::ConnectionError;
 use crate::msg::{PollError, ServerKind, Source};
 use crate::polled::Polled;
@@ -27,10 +27,6 @@ use crate::polled::Polled;
 const SECOND: Duration = Duration::from_secs(1);
 /// Round trips change slowly.
 const COORDINATES_PERIOD: Duration = Duration::from_secs(15);
-/// The interval in which the agent aggregates its metrics.
-const METRICS_PERIOD: Duration = Duration::from_secs(10);
-/// Metric: milliseconds to sync log entries to disk.
-const LOG_SYNC_METRIC: &str = "quorate.raft.sync";
 /// Autopilot's configuration is polled once for this many polls of its health.
 const HEALTH_POLLS_PER_CONFIGURATION: u64 = 15;
 /// Larger member lists are polled less often.
@@ -65,6 +61,8 @@ pub(super) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
         reason = key_values::names(session) => reason,
         reason = key_values::value(session) => reason,
         reason = key_values::holder(session) => reason,
+        reason = access::follow(session) => reason,
+        reason = metrics::follow(session) => reason,
         reason = monitor::follow(session, monitor::Lines::All) => reason,
     }
 }
@@ -248,31 +246,6 @@ pub(super) async fn autopilot(session: &AgentSession) -> ConnectionError {
         }
     }
     ConnectionError::Ended
-}
-
-/// The time a Quorate server needs to sync its log to disk.
-pub(super) async fn metrics(session: &AgentSession) -> ConnectionError {
-    let mut timer = PollTimer::new(session, Source::Metrics, METRICS_PERIOD);
-    loop {
-        let outcome = async {
-            let metrics: Value = session.fetch_shared(session.get("/v1/agent/metrics")).await?;
-            match log_sync_times(&metrics) {
-                Some(times) => Ok(session.report_polled(times).await?),
-                None => Ok(()),
-            }
-        };
-        if let Err(reason) = timer.finish(session, outcome.await).await {
-            return reason;
-        }
-    }
-}
-
-/// None if nothing was written in the last interval.
-fn log_sync_times(metrics: &Value) -> Option<Polled> {
-    let samples = metrics.get("Samples")?.as_array()?;
-    let sample = samples.iter().find(|sample| sample.get("Name").and_then(Value::as_str) == Some(LOG_SYNC_METRIC))?;
-    let number = |name: &str| sample.get(name).and_then(Value::as_f64);
-    Some(Polled::LogSyncTimes { mean_ms: number("Mean")?, max_ms: number("Max")? })
 }
 
 fn decode<T: DeserializeOwned>(value: Value) -> Result<T, RequestError> {

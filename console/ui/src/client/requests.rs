@@ -18,10 +18,11 @@ use tokio::time::timeout;
 use super::agent_self::parse_identity;
 use super::agent_session::REQUEST_TIMEOUT;
 use super::request_error::classify;
-use super::{check_policies, compare, discovery};
+use super::{check_policies, compare, discovery, jobs, lookups};
 use crate::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
 use crate::clock;
 use crate::connection::{AgentId, ConnectionError, Destination};
+use crate::job::{Job, Lookup};
 use crate::msg::{ListedServer, Msg, NodeAgent, RaftPort};
 use crate::secret::Secret;
 
@@ -44,6 +45,9 @@ pub(super) struct RequestTasks {
     /// Searches for servers and probes of their ports. The model starts one at a time for each server.
     searches: JoinSet<()>,
     probe: Option<AbortHandle>,
+    lookup: Option<AbortHandle>,
+    pub(super) recordings: Vec<PathBuf>,
+    new_key: jobs::NewKey,
     /// Tasks that poll the compared agents.
     compared: Vec<AbortHandle>,
     /// The agent whose check policies are read, and the task that reads them.
@@ -58,6 +62,9 @@ impl RequestTasks {
             tasks: JoinSet::new(),
             searches: JoinSet::new(),
             probe: None,
+            lookup: None,
+            recordings: Vec::new(),
+            new_key: jobs::NewKey::default(),
             compared: Vec::new(),
             check_policies: None,
         }
@@ -131,6 +138,28 @@ impl RequestTasks {
             let at = clock::now();
             let _ = messages.send(Msg::Answered { id, at, took_us: at.micros_since(begun), response }).await;
         });
+    }
+
+    /// The model runs one job at a time.
+    pub(super) fn run(&mut self, agent: AgentId, job: Job) {
+        self.reap();
+        let Some(settings) = self.settings(agent, None) else { return };
+        let (new_key, messages) = (self.new_key.clone(), self.messages.clone());
+        self.tasks.spawn(async move {
+            let outcome = jobs::run(&settings, job, &new_key).await;
+            let _ = messages.send(Msg::JobDone { at: clock::now(), outcome }).await;
+        });
+    }
+
+    pub(super) fn look_up(&mut self, agent: AgentId, lookup: Lookup) {
+        self.lookup.take().inspect(AbortHandle::abort);
+        self.reap();
+        let (settings, messages) = (self.settings(agent, None), self.messages.clone());
+        let recordings = self.recordings.clone();
+        self.lookup = Some(self.tasks.spawn(async move {
+            let details = lookups::find(settings.as_ref(), recordings, lookup.clone()).await;
+            let _ = messages.send(Msg::LookedUp { lookup, details }).await;
+        }));
     }
 
     pub(super) fn save(&mut self, name: String, text: String) {

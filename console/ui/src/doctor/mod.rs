@@ -28,6 +28,28 @@ const SECOND_LOOK: Duration = Duration::from_millis(2_200);
 
 /// Exit codes: 0 with advice at most, 2 with a warning, 3 with a critical finding. Fails if no agent answers.
 pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<Report> {
+    let Examination { findings, agents, .. } = examine(target, recordings)?;
+    let code = match findings.first().map(|finding| finding.severity) {
+        Some(Severity::Critical) => 3,
+        Some(Severity::Warning) => 2,
+        Some(Severity::Advice) | None => 0,
+    };
+    let text = match is_json {
+        true => format!("{}\n", serde_json::to_string_pretty(&findings)?),
+        false => output::text(&findings, agents),
+    };
+    Ok(Report { text, code })
+}
+
+pub struct Examination {
+    /// Worst first, with what could not be checked.
+    pub findings: Vec<Finding>,
+    /// The number of agents that answered.
+    pub agents: usize,
+    pub model: Model,
+}
+
+pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     let second_look = clock::after(SECOND_LOOK);
     let (observer, first) = thread::scope(|scope| {
         let survey = scope.spawn(|| survey::take(target, Depth::Whole));
@@ -59,16 +81,8 @@ pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<
     }
     findings.extend(first.gaps.into_findings());
     findings.sort_by_key(|finding| finding.severity);
-    let code = match findings.first().map(|finding| finding.severity) {
-        Some(Severity::Critical) => 3,
-        Some(Severity::Warning) => 2,
-        Some(Severity::Advice) | None => 0,
-    };
-    let text = match is_json {
-        true => format!("{}\n", serde_json::to_string_pretty(&findings)?),
-        false => output::text(&findings, first.survey.agents.len()),
-    };
-    Ok(Report { text, code })
+    let model = observer.map_or(unobserved, |observer| observer.model);
+    Ok(Examination { findings, agents: first.survey.agents.len(), model })
 }
 
 fn observe(target: &Target) -> Result<Observer> {

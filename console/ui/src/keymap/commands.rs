@@ -3,13 +3,13 @@
 //! Names and texts come from the tables, so that a new key or screen is a command without further code.
 
 use shared_cluster::member::status_word;
-use shared_cluster::operation::OperationKind;
+use shared_cluster::operation::{OperationKind, Task};
 use shared_events::MemberStatus;
 use shared_text::{t, translate};
 
 use super::{Binding, Group, TABLE, key_name};
-use crate::connection::AgentKind;
-use crate::model::panes::{Layout, Pane};
+use crate::job::Lookup;
+use crate::model::panes::Pane;
 use crate::model::screens::{self, SCREENS, ScreenRow};
 use crate::model::{Model, dialog};
 use crate::msg::{Action, CopyFormat, Screen, TimeStep, Zoom};
@@ -26,6 +26,7 @@ const NAMES: &[(Action, &str)] = &[
     (Action::NextKind, "kinds"),
     (Action::ZoomPane, "zoom"),
     (Action::PollNow, "refresh"),
+    (Action::ShowCompare, "compare"),
     (Action::Compare, "compare-node"),
     (Action::Discover { with_token: false }, "discover"),
     (Action::Discover { with_token: true }, "discover-with-token"),
@@ -63,7 +64,7 @@ const ALIASES: &[(&str, &str)] = &[
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Run {
     Action(Action),
-    /// Selects a node, a service, or the first member with a status.
+    /// Selects a node, a service, a key, or the first member with a status.
     Goto,
     /// Opens a cluster of the configuration.
     Context,
@@ -120,8 +121,7 @@ impl Command {
     /// The shell command that does or shows the same.
     pub fn shell(&self, model: &Model) -> Option<String> {
         let argument = |kind: &str| self.argument.clone().unwrap_or_else(|| kind.to_owned());
-        let is_hashicorp = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
-        let program = if is_hashicorp { "consul" } else { "agent" };
+        let program = model.program();
         let command = match self.run {
             Run::Action(Action::OpenDialog(kind)) => match kind {
                 OperationKind::Join => format!("join {}", argument("ADDRESS")),
@@ -133,6 +133,11 @@ impl Command {
                 OperationKind::Maintain => "maint -enable".to_owned(),
                 OperationKind::CreateKey | OperationKind::WriteKey => "kv put KEY @FILE".to_owned(),
                 OperationKind::DeleteKey => "kv delete KEY".to_owned(),
+                OperationKind::Task(task @ Task::Restart) => return dialog::tasks::shell(task, program, "", "COMMAND"),
+                OperationKind::Task(task @ Task::ExplainToken) => {
+                    return dialog::tasks::shell(task, program, "ACCESSOR", "PERMISSION");
+                }
+                OperationKind::Task(task) => return dialog::tasks::shell(task, program, "KEY", "FILE"),
             },
             Run::Action(Action::Discover { with_token: false }) => return Some("console discover".to_owned()),
             Run::Action(Action::Discover { with_token: true }) => {
@@ -145,7 +150,9 @@ impl Command {
             Run::Action(Action::Show(Screen::Services)) => "catalog services".to_owned(),
             Run::Action(Action::Show(Screen::Events)) => "monitor".to_owned(),
             Run::Action(Action::Show(Screen::Network)) => "rtt NODE".to_owned(),
-            Run::Action(Action::Show(Screen::Compare)) => return None,
+            Run::Action(Action::ShowCompare) => return Some("console doctor".to_owned()),
+            Run::Action(Action::Show(Screen::Metrics)) => return Some("console metrics".to_owned()),
+            Run::Action(Action::Show(Screen::Access)) => return Some("console sessions, tokens, policies".to_owned()),
             Run::Action(Action::Show(Screen::Keys)) => "kv get -keys -separator=/".to_owned(),
             _ => return None,
         };
@@ -196,7 +203,7 @@ pub fn all(model: &Model) -> Vec<Command> {
         run: Run::Goto,
         takes: Argument::Target,
         argument: None,
-        help: t!("select a node, a service or the first failed member").to_owned(),
+        help: t!("select a node, a service, a key or the first failed member").to_owned(),
         key: String::new(),
     });
     if !model.setup.preferences.contexts.is_empty() {
@@ -209,6 +216,7 @@ pub fn all(model: &Model) -> Vec<Command> {
             key: String::new(),
         });
     }
+    commands.extend(without_keys(model));
     // Everybody knows the keys that move, so they come last.
     let (moving, other): (Vec<&Binding>, Vec<&Binding>) =
         TABLE.iter().partition(|binding| binding.group == Group::Move);
@@ -233,8 +241,24 @@ pub fn all(model: &Model) -> Vec<Command> {
     commands
 }
 
+/// Tasks that are too rare for a key.
+fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
+    let tasks = [
+        (Task::Restart, t!("restart or upgrade the servers one by one")),
+        (Task::Snapshot, t!("save a snapshot and verify it")),
+        (Task::RotateKey, t!("rotate the gossip key, step by step")),
+    ];
+    let works =
+        |(task, _): &(Task, &str)| model.moment.is_none() && (*task == Task::Snapshot || !model.setup.read_only);
+    tasks.into_iter().filter(works).map(|(task, help)| {
+        let action = Action::OpenDialog(OperationKind::Task(task));
+        let (name, help) = (name(action), help.to_owned());
+        Command { name, run: Run::Action(action), takes: Argument::None, argument: None, help, key: String::new() }
+    })
+}
+
 fn show(row: &ScreenRow) -> Command {
-    let panes: Vec<&str> = (row.panes)(Layout::Wide).iter().map(|pane| pane_words(*pane)).collect();
+    let panes: Vec<&str> = row.panes.iter().map(|pane| pane_words(*pane)).collect();
     Command {
         name: name(Action::Show(row.screen)),
         run: Run::Action(Action::Show(row.screen)),
@@ -262,6 +286,10 @@ fn pane_words(pane: Pane) -> &'static str {
         Pane::Compare => t!("compare"),
         Pane::Keys => t!("keys"),
         Pane::Value => t!("value"),
+        Pane::Metrics => t!("commit time, sync time, requests, memory"),
+        Pane::Sessions => t!("sessions and locks"),
+        Pane::Tokens => t!("tokens"),
+        Pane::Policies => t!("policies"),
     }
 }
 
@@ -286,6 +314,7 @@ fn of_binding(binding: &Binding) -> Vec<Command> {
 fn takes(action: Action) -> Argument {
     match action {
         Action::OpenDialog(OperationKind::Join) => Argument::Address,
+        Action::OpenDialog(OperationKind::Task(_)) => Argument::None,
         Action::OpenDialog(_) | Action::Demo(_) => Argument::Node,
         Action::FilterOpen => Argument::Filter,
         _ => Argument::None,
@@ -313,8 +342,13 @@ pub fn find(model: &Model, text: &str) -> Vec<Command> {
         }
     }
     let text = text.trim_end();
+    let goto = commands.iter().find(|command| command.run == Run::Goto && !text.is_empty());
+    let places = goto.map(|goto| with_arguments(model, goto, text)).unwrap_or_default();
+    // An exact name comes before the commands that only mention it.
+    let is_exact = |place: &Command| place.argument.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(text));
+    let places = places.into_iter().map(|place| (if is_exact(&place) { 3 } else { 6 }, place));
     let mut found: Vec<(u8, Command)> =
-        commands.into_iter().filter_map(|command| Some((rank(&command, text)?, command))).collect();
+        commands.into_iter().filter_map(|command| Some((rank(&command, text)?, command))).chain(places).collect();
     // Stable, so that equal commands keep the order of the tables.
     found.sort_by_key(|(rank, _)| *rank);
     found.into_iter().map(|(_, command)| command).collect()
@@ -382,5 +416,9 @@ fn targets(model: &Model) -> impl Iterator<Item = String> {
     let statuses = STATUSES.into_iter().filter(has).map(|status| status_word(status).to_owned());
     let leader = model.raft.leader_name().map(|_| "leader".to_owned());
     let nodes = model.members.lan().map(|member| member.state.name.clone());
-    statuses.chain(leader).chain(nodes).chain(model.services.names().map(str::to_owned))
+    let keys =
+        model.lookup.iter().filter(|(lookup, _)| *lookup == Lookup::Keys).flat_map(|(_, found)| found.iter().flatten());
+    // The slash tells a key from a node or service of the same name.
+    let keys = keys.map(|(_, key)| format!("/{key}"));
+    statuses.chain(leader).chain(nodes).chain(model.services.names().map(str::to_owned)).chain(keys)
 }

@@ -68,6 +68,7 @@ impl Binding {
             Valid::Demo => {
                 model.moment.is_none() && model.setup.demo && model.layout() != Layout::Tiny && has(KeySet::Nodes)
             }
+            Valid::Reading(keys) => model.moment.is_none() && model.layout() != Layout::Tiny && has(keys),
             Valid::Change(_, keys) => {
                 model.moment.is_none() && !model.setup.read_only && model.layout() != Layout::Tiny && has(keys)
             }

@@ -1,7 +1,7 @@
 //! The key table: one row per key or pair of keys, with its actions, its help text and the state in which it works.
 
 use crossterm::event::{KeyCode, KeyModifiers};
-use shared_cluster::operation::OperationKind;
+use shared_cluster::operation::{OperationKind, Task};
 
 use crate::model::screens::{KeySet, SCREENS};
 use crate::msg::{Action, CopyFormat, DemoAction, Motion, PlaySpeed, TimeStep, Zoom};
@@ -32,6 +32,8 @@ pub enum Valid {
     Present,
     /// Starts an operation. Disabled in read-only mode, in the past, and without room for a dialog.
     Change(OperationKind, KeySet),
+    /// Opens a dialog that only reads, so it works in read-only mode too.
+    Reading(KeySet),
     /// The cluster is the bundled demo.
     Demo,
     /// An earlier moment is displayed.
@@ -437,6 +439,70 @@ pub const TABLE: &[Binding] = &[
         valid: Valid::Change(OperationKind::DeleteKey, KeySet::KeyValues),
     },
     Binding {
+        keys: "U",
+        presses: &[c('U', Action::OpenDialog(OperationKind::Task(Task::Undo)))],
+        help: "undo your last change of a key",
+        footer: Some("undo"),
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::Undo), KeySet::KeyValues),
+    },
+    Binding {
+        keys: "C",
+        presses: &[c('C', Action::OpenDialog(OperationKind::Task(Task::CopyKeys)))],
+        help: "copy the key or folder",
+        footer: None,
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::CopyKeys), KeySet::KeyValues),
+    },
+    Binding {
+        keys: "V",
+        presses: &[c('V', Action::OpenDialog(OperationKind::Task(Task::MoveKeys)))],
+        help: "move the key or folder",
+        footer: None,
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::MoveKeys), KeySet::KeyValues),
+    },
+    Binding {
+        keys: "O",
+        presses: &[c('O', Action::OpenDialog(OperationKind::Task(Task::ExportKeys)))],
+        help: "save the key or folder with its values",
+        footer: None,
+        group: Group::Look,
+        valid: Valid::Reading(KeySet::KeyValues),
+    },
+    Binding {
+        keys: "m",
+        presses: &[c('m', Action::Mark)],
+        help: "mark the instance for X",
+        footer: None,
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::Deregister), KeySet::Instances),
+    },
+    Binding {
+        keys: "X",
+        presses: &[c('X', Action::OpenDialog(OperationKind::Task(Task::Deregister)))],
+        help: "deregister the marked or selected instances",
+        footer: Some("deregister"),
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::Deregister), KeySet::Instances),
+    },
+    Binding {
+        keys: "X",
+        presses: &[c('X', Action::OpenDialog(OperationKind::Task(Task::EndSession)))],
+        help: "end the session",
+        footer: Some("end session"),
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::EndSession), KeySet::Access),
+    },
+    Binding {
+        keys: "W",
+        presses: &[c('W', Action::OpenDialog(OperationKind::Task(Task::ExplainToken)))],
+        help: "why the token is refused",
+        footer: Some("why refused"),
+        group: Group::Look,
+        valid: Valid::Reading(KeySet::Access),
+    },
+    Binding {
         keys: "M",
         presses: &[c('M', Action::OpenDialog(OperationKind::Maintain))],
         help: "maintenance on or off",
@@ -485,9 +551,17 @@ pub const TABLE: &[Binding] = &[
         valid: Valid::Always,
     },
     Binding {
-        keys: "1-9",
+        keys: "0-9",
         presses: &SCREEN_KEYS,
         help: "screen",
+        footer: None,
+        group: Group::Anywhere,
+        valid: Valid::Always,
+    },
+    Binding {
+        keys: "7",
+        presses: &[c('7', Action::ShowCompare)],
+        help: "compare two agents, on Network",
         footer: None,
         group: Group::Anywhere,
         valid: Valid::Always,

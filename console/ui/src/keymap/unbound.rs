@@ -45,12 +45,18 @@ pub fn reason(model: &Model, binding: &Binding) -> String {
     let in_past = model.moment.is_some();
     match binding.valid {
         Valid::Change(..) if model.setup.read_only => t!("is off: this console is read-only").to_owned(),
-        Valid::Change(..) | Valid::Demo | Valid::SeveralAgents | Valid::Saving | Valid::Notice | Valid::Present
+        Valid::Change(..)
+        | Valid::Reading(_)
+        | Valid::Demo
+        | Valid::SeveralAgents
+        | Valid::Saving
+        | Valid::Notice
+        | Valid::Present
             if in_past =>
         {
             t!("does not work in the past: \\ returns to the present").to_owned()
         }
-        Valid::On(keys) | Valid::Change(_, keys) => works_on(keys),
+        Valid::On(keys) | Valid::Reading(keys) | Valid::Change(_, keys) => works_on(keys),
         Valid::Moving if in_past => t!("has no effect in the past").to_owned(),
         Valid::Moving => t!("does not work on this screen").to_owned(),
         Valid::Following if in_past => t!("has no effect in the past").to_owned(),

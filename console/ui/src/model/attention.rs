@@ -113,6 +113,8 @@ fn denials(model: &Model, concerns: &mut Vec<Concern>) {
             Source::Identity | Source::Stats => ("agent", t!("its Raft state is unknown")),
             Source::Leader => ("leader", t!("the leader is unknown")),
             Source::Peers => ("peers", t!("no data")),
+            // Their panes say it.
+            Source::Sessions | Source::Tokens | Source::Policies => continue,
             // The panes concerned show the missing values.
             Source::AutopilotConfiguration
             | Source::Metrics

@@ -110,6 +110,14 @@ pub struct Compare {
 }
 
 impl Compare {
+    /// Whether the compared agent and this one see the cluster differently.
+    pub fn has_difference(&self, active: AgentId) -> bool {
+        let finding = self.other.map(|other| self.finding(active, other));
+        finding.is_some_and(|it| {
+            !matches!(it, Finding::Waiting | Finding::Hidden | Finding::Same | Finding::Silent { .. })
+        })
+    }
+
     pub fn finding(&self, a: AgentId, b: AgentId) -> Finding {
         let (Some(a), Some(b)) = (self.views.get(&a), self.views.get(&b)) else { return Finding::Waiting };
         match (&a.view, &b.view) {

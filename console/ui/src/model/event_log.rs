@@ -18,6 +18,8 @@ use crate::msg::Motion;
 pub const ENTRIES_MAX: usize = 50_000;
 /// Number of recent entries that are searched for a duplicate. Duplicates are counted, not repeated.
 const DUPLICATES_WITHIN: usize = 12;
+/// An entry is searched among this many of the newest to be rewritten.
+const REWRITTEN_WITHIN: usize = 1_000;
 /// Two sources report the same event if the texts are equal and the times this close: one may date an election by its
 /// start, and the other by its end.
 const SAME_EVENT_US: u64 = 60_000_000;
@@ -256,6 +258,13 @@ impl EventLog {
         }
         self.shown.range_mut(index..).for_each(|seq| *seq -= 1);
         Some(duplicate)
+    }
+
+    /// Replaces the text of a recent entry.
+    pub fn rewrite(&mut self, old: &str, new: &str) {
+        if let Some(entry) = self.entries.iter_mut().rev().take(REWRITTEN_WITHIN).find(|entry| *entry.text == *old) {
+            entry.text = new.into();
+        }
     }
 
     /// Inserts an entry about the past at its time.

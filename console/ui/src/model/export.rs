@@ -58,7 +58,12 @@ pub fn file_name(model: &Model, format: Format) -> String {
 
 /// `None` if there is nothing to export.
 pub fn text(model: &Model, format: Format) -> Option<String> {
-    of_pane(model, pane(model), format).or_else(|| Some(sheet(export_sheet::of(model, pane(model))?, format)))
+    of_any_pane(model, pane(model), format)
+}
+
+/// The same for a pane that need not have the focus.
+pub fn of_any_pane(model: &Model, pane: Pane, format: Format) -> Option<String> {
+    of_pane(model, pane, format).or_else(|| Some(sheet(export_sheet::of(model, pane)?, format)))
 }
 
 fn sheet((names, rows): Sheet, format: Format) -> String {

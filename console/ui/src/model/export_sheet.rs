@@ -1,10 +1,23 @@
 //! The panes that have no list, as tables for the export.
 
+use shared_time::WallTime;
+
 use super::Model;
+use super::metrics::{CHARTS, Chart, Sample};
 use super::panes::Pane;
 
 /// A cluster of thousands of nodes has millions of pairs.
 const ROWS_MAX: usize = 50_000;
+
+const METRICS: [&str; CHARTS.len() + 2] = {
+    let (mut names, mut at) = (["node"; CHARTS.len() + 2], 0);
+    names[1] = "time";
+    while at < CHARTS.len() {
+        names[at + 2] = CHARTS[at].field;
+        at += 1;
+    }
+    names
+};
 
 /// Column names, and rows of texts. An empty text is unknown.
 pub(super) type Sheet = (&'static [&'static str], Vec<Vec<String>>);
@@ -17,12 +30,19 @@ pub(super) fn of(model: &Model, pane: Pane) -> Option<Sheet> {
             &["node", "datacenter", "role", "leader", "term", "commit", "last_log", "catalog_index", "members_alive"],
             agents(model),
         ),
+        Pane::Metrics => (&METRICS, model.metrics.latest().map(metrics).collect()),
         Pane::Value => {
             let value = model.keys.value.as_ref()?;
             (&["key", "value"], vec![vec![value.key.clone(), String::from_utf8_lossy(&value.value).into_owned()]])
         }
         _ => return None,
     })
+}
+
+fn metrics((node, at, sample): (&str, WallTime, &Sample)) -> Vec<String> {
+    let value =
+        |chart: &Chart| (chart.value)(sample).map_or(String::new(), |it| ((it * 1e3).round() / 1e3).to_string());
+    [node.to_owned(), at.to_string()].into_iter().chain(CHARTS.iter().map(value)).collect()
 }
 
 fn suspicions(model: &Model) -> Vec<Vec<String>> {

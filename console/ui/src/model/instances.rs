@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_cluster::health::{Health, is_maintenance};
+use shared_text::t;
 use shared_time::WallTime;
 
 use super::checks::{CheckDefinition, Checks};
@@ -78,6 +79,26 @@ impl Instance {
         self.checks.first()
     }
 
+    /// Whether DNS answers with this instance of the service, and why not.
+    pub fn in_dns(&self, service: &str) -> String {
+        let check = self.checks.iter().find(|check| is_maintenance(&check.id)).or(self.deciding_check());
+        let Some(check) = check.filter(|check| check.health != Health::Passing) else {
+            return match service.chars().find(|c| !c.is_ascii_alphanumeric() && !"-_".contains(*c)) {
+                Some(bad) => t!("missing: '{bad}' in the name of the service is invalid in DNS", bad),
+                None => {
+                    t!("answered for {service}.service.consul; with ACLs, if the default token may read it", service)
+                }
+            };
+        };
+        let name = &check.name;
+        match check.health {
+            _ if is_maintenance(&check.id) => t!("missing: maintenance is on, which M ends").to_owned(),
+            Health::Critical if check.is_node_check => t!("missing: the check {name} of its node is critical", name),
+            Health::Critical => t!("missing: its check {name} is critical", name),
+            _ => t!("answered unless dns_config.only_passing is set: its check {name} does not pass", name),
+        }
+    }
+
     pub fn host_port(&self) -> String {
         match self.port {
             0 => self.address.clone(),
@@ -110,6 +131,9 @@ pub struct Instances {
     #[serde(skip)]
     pub texts: Arc<SearchTexts>,
     pub table: TableState<InstanceKey>,
+    /// Chosen for the next deregistration.
+    #[serde(skip)]
+    pub marked: HashSet<InstanceKey>,
 }
 
 impl Instances {
@@ -139,6 +163,9 @@ impl Instances {
 
     /// Selects another service, or none.
     pub fn select_service(&mut self, name: &str) {
+        if self.service != name {
+            self.marked.clear();
+        }
         if self.service != name {
             let mut next = Self { service: name.to_owned(), ..Self::default() };
             next.table.settings = TableSettings { filter: Filter::default(), ..self.table.settings.clone() };

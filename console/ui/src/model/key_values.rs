@@ -2,6 +2,8 @@
 //!
 //! Never part of the history or of a recording: values may be secrets.
 
+use std::collections::BTreeSet;
+
 use shared_api::kv::KvPair;
 use shared_cluster::key_value::ValueFormat;
 use shared_cluster::locks::{self, LockChangeKind, LockLog};
@@ -11,6 +13,7 @@ use shared_time::WallTime;
 
 use super::table_state::TableState;
 use super::value_text;
+use crate::job::KeyChange;
 use crate::msg::KeyWatch;
 
 /// Names kept of one folder.
@@ -61,6 +64,8 @@ pub struct Draft {
     /// Index at which the value was read; 0 for a new key.
     pub index: u64,
     pub flags: u64,
+    /// The syntax that the original has and the text has lost.
+    pub warning: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -88,6 +93,9 @@ pub struct KeyValues {
     lines: (Vec<String>, Option<(u16, ValueFormat)>),
     /// Text that is in the editor, or was not written yet.
     pub draft: Option<Draft>,
+    /// The change that was sent last, until it succeeds; then it can be undone.
+    pub attempted: Option<KeyChange>,
+    pub undo: Option<KeyChange>,
 }
 
 impl KeyValues {
@@ -118,6 +126,11 @@ impl KeyValues {
         }
         // Consul: a key with the folder's own name is listed too.
         names.retain(|name| name != folder);
+        // A list of all levels has only keys.
+        let inner = names.iter().flat_map(|name| name.match_indices('/').map(move |(at, _)| &name[..=at]));
+        let folders: BTreeSet<String> = inner.filter(|inner| inner.len() > folder.len()).map(str::to_owned).collect();
+        names.retain(|name| !name.ends_with('/'));
+        names.extend(folders);
         self.total = names.len();
         names.truncate(NAMES_MAX);
         names.sort_unstable();
@@ -221,6 +234,7 @@ impl KeyValues {
         let is_known = |id: &String| self.holder.as_ref().is_some_and(|(known, _)| known == id);
         KeyWatch {
             folder: self.folder.clone(),
+            is_deep: self.table.settings.filter.is_active(),
             key: self.selected_key().map(str::to_owned),
             session: holder.filter(|id| !is_known(id)),
         }

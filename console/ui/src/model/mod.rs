@@ -3,6 +3,7 @@
 //! `view` draws it, `keymap` reads which keys are valid, and `runtime` redraws when [`Model::dirty`] is set. The model
 //! uses no terminal, HTTP or clock: [`Model::now`] is the time of the latest message.
 
+pub mod access;
 pub mod attention;
 pub mod check_history;
 pub mod checks;
@@ -23,6 +24,7 @@ pub mod lists;
 pub mod mark_colors;
 pub mod member;
 pub mod members;
+pub mod metrics;
 pub mod network;
 pub mod operation;
 pub mod palette;
@@ -31,11 +33,14 @@ pub mod post_mortem;
 pub mod raft;
 pub mod raft_metrics;
 pub mod recovery;
+pub mod rollout;
 pub mod screens;
 pub mod search_texts;
 pub mod services;
 pub mod table_state;
+pub mod task;
 pub mod tour;
+pub mod value_syntax;
 pub mod value_text;
 pub mod witness;
 
@@ -53,6 +58,7 @@ use shared_events::{CertificateExpiry, Event, Pool, Protection};
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing, RetryJoin};
+use crate::job::{Details, Lookup};
 use crate::msg::{Action, CatalogWatch, DemoFault, PollError, Screen, Seek, Source};
 
 /// Start options; constant while the console runs.
@@ -100,6 +106,9 @@ pub struct Preferences {
     /// Names of the configured clusters, and the one in use.
     pub contexts: Vec<String>,
     pub context: Option<String>,
+    /// The values of `--exec` and `--timeout`, for a rolling restart.
+    pub restart_command: Option<String>,
+    pub restart_limit_us: u64,
 }
 
 /// Capabilities of the terminal.
@@ -221,6 +230,13 @@ pub struct Model {
     /// Left out of recordings and of the history, because values may be secrets.
     #[serde(skip)]
     pub keys: key_values::KeyValues,
+    /// Left out like `keys`.
+    #[serde(skip)]
+    pub access: access::Access,
+    pub metrics: metrics::Metrics,
+    /// The lookup for the open overlay, and its result once that has arrived. Left out like `keys`.
+    #[serde(skip)]
+    pub lookup: Option<(Lookup, Option<Details>)>,
     /// Last value sent with [`crate::msg::Effect::Watch`].
     pub catalog_watch: CatalogWatch,
     pub event_log: event_log::EventLog,
@@ -265,6 +281,9 @@ pub struct Model {
     pub dialog: Option<dialog::Dialog>,
     /// Operations that were started here, with their progress.
     pub operations: operation::Operations,
+    /// Left out like `keys`: an undo holds a value.
+    #[serde(skip)]
+    pub task: Option<task::TaskRun>,
     pub status_message: Option<StatusMessage>,
     pub demo_faults: Vec<DemoFault>,
     pub tour: tour::Tour,
@@ -352,6 +371,11 @@ impl Model {
     /// Node name of the active agent; empty until known.
     pub fn agent_node(&self) -> &str {
         self.identity().map_or("", |identity| identity.node.as_str())
+    }
+
+    /// The program that has Consul's commands on the host of the agent in use.
+    pub fn program(&self) -> &'static str {
+        if self.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp) { "consul" } else { "agent" }
     }
 
     pub fn is_live(&self) -> bool {
@@ -455,7 +479,7 @@ impl Model {
 
     /// The focused pane.
     pub fn pane(&self) -> Pane {
-        let panes = (screens::row(self.screen).panes)(self.layout());
+        let panes = screens::row(self.screen).panes;
         let at = self.focus.get(&self.screen).copied().unwrap_or(0);
         panes[at.min(panes.len() - 1)]
     }
@@ -477,12 +501,17 @@ impl Model {
             || self.overlay == Overlay::None && self.filter().is_some_and(|filter| filter.open)
     }
 
+    /// The Overview has the effect of each further failure only while the cluster lacks a server.
+    pub fn shows_impacts(&self) -> bool {
+        let is_whole = self.servers.iter().all(|row| row.vote != Some(true) || row.up != Some(false));
+        !self.impacts.is_empty() && (!is_whole || matches!(self.verdict(), Verdict::NoSpare(_)))
+    }
+
     pub fn row_counts(&self) -> RowCounts {
         RowCounts {
             servers: self.servers.len(),
-            impacts: self.impacts.len(),
+            impacts: if self.shows_impacts() { self.impacts.len() } else { 0 },
             concerns: self.attention.rows.len(),
-            checks: self.checks.rows().len(),
             timeline: self.raft.timeline.len(),
             elections: self.raft.elections.len(),
         }

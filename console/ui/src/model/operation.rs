@@ -115,6 +115,7 @@ impl Operation {
             OperationKind::RemovePeer => t!("removal of {subject} from Raft", subject),
             OperationKind::CreateKey | OperationKind::WriteKey => t!("write of {subject}", subject),
             OperationKind::DeleteKey => t!("deletion of {subject}", subject),
+            OperationKind::Task(task) => super::dialog::tasks::words(task).0.to_owned(),
         }
     }
 }

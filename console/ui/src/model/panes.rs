@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Model;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Pane {
     Servers,
@@ -20,6 +22,10 @@ pub enum Pane {
     Keys,
     /// The value of the selected key.
     Value,
+    Metrics,
+    Sessions,
+    Tokens,
+    Policies,
 }
 
 impl Pane {
@@ -65,7 +71,6 @@ pub struct RowCounts {
     pub servers: usize,
     pub impacts: usize,
     pub concerns: usize,
-    pub checks: usize,
     pub timeline: usize,
     pub elections: usize,
 }
@@ -85,8 +90,7 @@ pub fn overview(body: u16, layout: Layout, needs: RowCounts) -> Overview {
     // Two borders, the header and the rows. The wide layout adds a line of sparklines.
     let rows = if wide { needs.servers.max(needs.impacts.saturating_sub(1)) } else { needs.servers };
     let servers = bounded(rows + if wide { 4 } else { 3 }, if wide { 6 } else { 4 }, body * 2 / 5);
-    let lines = if wide { needs.concerns.max(needs.checks) } else { needs.concerns };
-    let attention = bounded(lines + 2, 3, body / 4);
+    let attention = bounded(needs.concerns + 2, 3, body / 4);
     let timeline = if wide && body >= 24 && needs.timeline > 0 { bounded(needs.timeline + 4, 5, 9) } else { 0 };
     let used = servers + attention + timeline;
     Overview { servers, timeline, attention, events: body.saturating_sub(used) }
@@ -116,9 +120,61 @@ pub fn raft_lines(layout: Layout) -> u16 {
     if layout == Layout::Wide { 2 } else { 0 }
 }
 
-/// Height of the suspicions above the round trips, which have as many rows.
-pub fn network(body: u16, nodes: usize) -> u16 {
-    bounded(nodes + 4, 5, (body / 2).max(5)).min(body)
+/// Heights of the panes of the Network screen. A pane of height 0 is not drawn; the focused one always is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Network {
+    pub compare: u16,
+    pub suspicions: u16,
+    pub round_trips: u16,
+}
+
+pub fn network(model: &Model) -> Network {
+    let (body, focus) = (model.body_height(), model.pane());
+    // While the agents agree, their comparison is one line.
+    let compare = match () {
+        () if focus == Pane::Compare => {
+            if body < 30 {
+                body
+            } else {
+                body * 3 / 5
+            }
+        }
+        () if model.compare.has_difference(model.active) => (body / 2).clamp(6, 16),
+        () => 3,
+    };
+    let rest = body.saturating_sub(compare);
+    let suspicions = match () {
+        () if rest >= 12 => bounded(model.network.nodes.len() + 4, 5, rest / 2),
+        () if focus == Pane::RoundTrips => 0,
+        () => rest,
+    };
+    Network { compare: compare.min(body), suspicions, round_trips: rest - suspicions }
+}
+
+/// Height of the checks below services and instances. Only tall terminals show them without the focus.
+pub fn checks_height(model: &Model) -> u16 {
+    match model.body_height() {
+        body @ 36.. => body / 3,
+        body @ 24.. if model.pane() == Pane::Checks => body / 2,
+        body if model.pane() == Pane::Checks => body,
+        _ => 0,
+    }
+}
+
+/// Height of services and instances together, with their filter line.
+pub fn services_body(model: &Model) -> u16 {
+    model.body_height() - checks_height(model)
+}
+
+/// Height of a pane of the Access screen. Without ACLs, tokens and policies need one line each.
+pub fn access(model: &Model, pane: Pane) -> u16 {
+    let body = model.body_height();
+    let (tokens, policies) = if model.has_access_control() { (body * 3 / 8, body * 3 / 10) } else { (3, 3) };
+    match pane {
+        Pane::Tokens => tokens,
+        Pane::Policies => policies,
+        _ => body.saturating_sub(tokens + policies),
+    }
 }
 
 /// Width of the service table beside the instance table.
@@ -164,14 +220,8 @@ mod tests {
     fn panes_fill_the_body_at_any_size() {
         for height in 15..80 {
             for servers in [0, 1, 3, 9, 40] {
-                let needs = RowCounts {
-                    servers,
-                    impacts: servers + 1,
-                    concerns: servers,
-                    checks: 3,
-                    timeline: servers,
-                    elections: 5,
-                };
+                let needs =
+                    RowCounts { servers, impacts: servers + 1, concerns: servers, timeline: servers, elections: 5 };
                 let body = height - ABOVE - BELOW;
                 for layout in [Layout::Narrow, Layout::Wide] {
                     let o = overview(body, layout, needs);

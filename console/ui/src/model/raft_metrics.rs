@@ -50,6 +50,10 @@ pub struct LogSyncTimes {
 }
 
 impl LogSyncTimes {
+    pub fn new(at: WallTime, mean_ms: f64, max_ms: f64) -> Self {
+        Self { at, mean_us: (mean_ms * 1_000.0) as u64, max_us: (max_ms * 1_000.0) as u64 }
+    }
+
     /// Age of the values, if they are old enough to mention it.
     pub fn age_us(&self, now: WallTime) -> Option<u64> {
         Some(now.micros_since(self.at)).filter(|us| *us > FRESH_US)

@@ -1,8 +1,7 @@
 //! The table of screens: one row per screen, with its key, its title, its panes and the keys that work on it.
 
-use super::Model;
 use super::event_log::Kind;
-use super::panes::{Layout, Pane};
+use super::panes::Pane;
 use crate::msg::Screen;
 
 /// One screen.
@@ -14,10 +13,8 @@ pub struct ScreenRow {
     pub title: &'static str,
     /// Title on narrow terminals.
     pub short_title: &'static str,
-    /// Number beside the title.
-    pub count: fn(&Model) -> Option<String>,
     /// Panes that can have the focus, in tab order. At least one.
-    pub panes: fn(Layout) -> &'static [Pane],
+    pub panes: &'static [Pane],
     /// Optional keys that work here.
     pub keys: &'static [KeySet],
     /// Events at which `[` and `]` stop; `None` for all.
@@ -41,6 +38,10 @@ pub enum KeySet {
     EventLog,
     /// Editing keys, and the format of their values.
     KeyValues,
+    /// Marking and deregistering service instances.
+    Instances,
+    /// Sessions and tokens.
+    Access,
 }
 
 /// All screens, in the order of the tabs.
@@ -60,11 +61,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '1',
         title: "Overview",
         short_title: "Over",
-        count: |_| None,
-        panes: |layout| match layout {
-            Layout::Narrow => &[Pane::Servers, Pane::Attention, Pane::RecentEvents],
-            _ => &[Pane::Servers, Pane::Attention, Pane::Checks, Pane::RecentEvents],
-        },
+        panes: &[Pane::Servers, Pane::Attention, Pane::RecentEvents],
         keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Nodes, KeySet::Maintenance],
         history: None,
     },
@@ -73,11 +70,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '2',
         title: "Members",
         short_title: "Memb",
-        count: |model| match model.sees_no_members() {
-            true => Some("?".to_owned()),
-            false => model.members.known.then(|| model.members.counts.total().to_string()),
-        },
-        panes: |_| &[Pane::Members],
+        panes: &[Pane::Members],
         keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Nodes, KeySet::Maintenance],
         history: Some(Kind::Gossip),
     },
@@ -86,8 +79,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '3',
         title: "Raft",
         short_title: "Raft",
-        count: |_| None,
-        panes: |_| &[Pane::Replication, Pane::Elections],
+        panes: &[Pane::Replication, Pane::Elections],
         keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Nodes, KeySet::Timeline],
         history: Some(Kind::Raft),
     },
@@ -96,12 +88,8 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '4',
         title: "Services",
         short_title: "Svc",
-        count: |model| match model.sees_no_services() {
-            true => Some("?".to_owned()),
-            false => model.services.known.then(|| model.services.count().to_string()),
-        },
-        panes: |_| &[Pane::Services, Pane::Instances],
-        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Maintenance],
+        panes: &[Pane::Services, Pane::Instances, Pane::Checks],
+        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Maintenance, KeySet::Instances],
         history: Some(Kind::Check),
     },
     ScreenRow {
@@ -109,8 +97,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '5',
         title: "Events",
         short_title: "Events",
-        count: |_| None,
-        panes: |_| &[Pane::Events],
+        panes: &[Pane::Events],
         keys: &[KeySet::Filter, KeySet::Sort, KeySet::EventLog],
         history: None,
     },
@@ -119,29 +106,35 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '6',
         title: "Network",
         short_title: "Net",
-        count: |_| None,
-        panes: |_| &[Pane::Suspicions, Pane::RoundTrips],
+        panes: &[Pane::Suspicions, Pane::RoundTrips, Pane::Compare],
         keys: &[KeySet::Tab, KeySet::Zoom, KeySet::Nodes],
         history: Some(Kind::Gossip),
-    },
-    ScreenRow {
-        screen: Screen::Compare,
-        key: '7',
-        title: "Compare",
-        short_title: "Cmp",
-        count: |_| None,
-        panes: |_| &[Pane::Compare],
-        keys: &[KeySet::Nodes],
-        history: None,
     },
     ScreenRow {
         screen: Screen::Keys,
         key: '8',
         title: "Keys",
         short_title: "Keys",
-        count: |_| None,
-        panes: |_| &[Pane::Keys, Pane::Value],
+        panes: &[Pane::Keys, Pane::Value],
         keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom, KeySet::KeyValues],
+        history: None,
+    },
+    ScreenRow {
+        screen: Screen::Metrics,
+        key: '9',
+        title: "Metrics",
+        short_title: "Metr",
+        panes: &[Pane::Metrics],
+        keys: &[],
+        history: Some(Kind::Raft),
+    },
+    ScreenRow {
+        screen: Screen::Access,
+        key: '0',
+        title: "Access",
+        short_title: "Acc",
+        panes: &[Pane::Sessions, Pane::Tokens, Pane::Policies],
+        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Access],
         history: None,
     },
 ];

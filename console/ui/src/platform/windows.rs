@@ -94,9 +94,20 @@ pub(crate) fn discard_input() {
 
 /// Runs the editor with `cmd`, so that the variable may contain arguments. Returns its exit code.
 pub(crate) fn run_editor(editor: &str, file: &Path) -> io::Result<i32> {
+    Ok(shell(&format!(r#"{editor} "{}""#, file.display()), true).status()?.code().unwrap_or(1))
+}
+
+/// `cmd` with this script.
+pub(crate) fn shell(script: &str, _is_attached: bool) -> Command {
+    let mut command = Command::new("cmd");
     // `/s` removes the outer quotes and keeps all others.
-    let line = format!(r#"/d /s /c "{editor} "{}"""#, file.display());
-    Ok(Command::new("cmd").raw_arg(line).status()?.code().unwrap_or(1))
+    command.raw_arg(format!(r#"/d /s /c "{script}""#));
+    command
+}
+
+/// The same as [`private_file`].
+pub(crate) fn secret_file() -> OpenOptions {
+    private_file()
 }
 
 /// Creates a directory and its parents. They inherit their permissions.

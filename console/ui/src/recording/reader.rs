@@ -3,6 +3,7 @@
 //! The segment before it fills the event log and the timeline; after quiet hours, events come from earlier ones. Lines
 //! that this version does not know are skipped and counted; a last line that was not written completely is ignored.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -17,6 +18,7 @@ use crate::model::event_log::EventLog;
 use crate::model::history::{Chapter, History, Retention, Step, StepFilter};
 use crate::model::{Model, Setup};
 use crate::msg::{Msg, Seek, SeekTo};
+use crate::polled::Polled;
 use crate::update::{refresh_derived, update};
 
 const SECOND_US: u64 = 1_000_000;
@@ -161,6 +163,41 @@ impl Recording {
     /// The state at the end of the recording, with the events of at least its last file.
     pub fn last_model(&self) -> Result<Model, ReadError> {
         Ok(self.read_model(self.segments.len() - 1)?.0)
+    }
+
+    /// The state at the end, with the events and elections from `start` on.
+    pub fn model_since(&self, start: WallTime) -> Result<Model, ReadError> {
+        let first = self.segments.partition_point(|(_, header)| header.start <= start).saturating_sub(1);
+        let mut model = self.empty_model(first);
+        let mut begin = Some(Start { retention: Retention::Steps, earlier: EventLog::default() });
+        for (path, header) in &self.segments[first..] {
+            let read = play(&mut model, path, header, begin.take().as_ref());
+            read.map_err(|cause| ReadError::Segment { path: path.clone(), cause })?;
+        }
+        Ok(model)
+    }
+
+    /// Time, check ID and status: of each check its first status, and then each change. Skips damaged files.
+    pub fn check_changes(&self, node: &str, checks: &[String]) -> Vec<(WallTime, String, String)> {
+        let (mut changes, mut statuses) = (Vec::new(), HashMap::new());
+        for mut lines in self.segments.iter().filter_map(|(path, _)| Lines::open(path).ok()) {
+            while let Ok(Some(line)) = lines.next() {
+                // Most lines are of other kinds, and days of them take long to decode.
+                let is_wanted =
+                    line.starts_with(br#"{"Polled""#) && line.windows(9).take(200).any(|it| it == br#""Checks":"#);
+                let Some(Msg::Polled { at, polled: Polled::Checks(rows), .. }) =
+                    is_wanted.then(|| serde_json::from_slice(line).ok()).flatten()
+                else {
+                    continue;
+                };
+                for row in rows.into_iter().filter(|row| row.node == node && checks.contains(&row.check_id)) {
+                    if statuses.insert(row.check_id.clone(), row.status.clone()).as_ref() != Some(&row.status) {
+                        changes.push((at, row.check_id, row.status));
+                    }
+                }
+            }
+        }
+        changes
     }
 
     fn read(&self, segment: usize) -> Result<Chapter, ReadError> {

@@ -17,6 +17,10 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.status_message = None;
     match action {
         Action::Show(screen) => show_screen(model, screen),
+        Action::ShowCompare => {
+            show_screen(model, Screen::Network);
+            compare::show(model);
+        }
         Action::NextPane => move_focus(model, 1),
         Action::PreviousPane => move_focus(model, -1),
         Action::Move(motion) => go(model, motion),
@@ -57,6 +61,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Discover { with_token } => return discovery::begin(model, with_token),
         Action::Token => return vec![Effect::AskToken],
         Action::OpenDialog(kind) => return dialog::open(model, kind),
+        Action::Mark => mark(model),
         Action::Dialog(key) => return dialog::key(model, key),
         // Handled by `update`, which knows both present and past.
         Action::TimeTravel(_) | Action::Play(_) | Action::Back | Action::Quit => {}
@@ -79,8 +84,24 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     Vec::new()
 }
 
+/// Marks the selected instance, or removes its mark, and goes to the next one.
+fn mark(model: &mut Model) {
+    let Some(key) = model.instances.selected().filter(|_| model.pane() == Pane::Instances).map(|row| row.key()) else {
+        dialog::reject(model, t!("no instance is selected: press tab for the instances").to_owned());
+        return;
+    };
+    if !model.instances.marked.remove(&key) {
+        model.instances.marked.insert(key);
+    }
+    panes::select(model, Motion::Down);
+}
+
 fn show_screen(model: &mut Model, screen: Screen) {
     model.screen = screen;
+    // The comparison has a key of its own.
+    if model.pane() == Pane::Compare {
+        model.focus.remove(&screen);
+    }
     model.dialog = None;
     model.overlay = Overlay::None;
     model.zoomed = false;
@@ -141,7 +162,7 @@ fn move_focus(model: &mut Model, by: isize) {
     if model.screen == Screen::Members {
         return model.members.switch_pool();
     }
-    let panes = (screens::row(model.screen).panes)(model.layout()).len();
+    let panes = screens::row(model.screen).panes.len();
     let at = model.focus.get(&model.screen).copied().unwrap_or(0).min(panes - 1);
     let at = at.saturating_add_signed(by + isize::try_from(panes).unwrap_or(1)) % panes;
     model.focus.insert(model.screen, at);
@@ -160,7 +181,7 @@ fn select_row(model: &mut Model, pane: usize, at: usize) {
 
 /// Moves the focus without starting again at the other end.
 fn move_sideways(model: &mut Model, action: Action) {
-    let panes = (screens::row(model.screen).panes)(model.layout());
+    let panes = screens::row(model.screen).panes;
     let at = panes.iter().position(|pane| *pane == model.pane()).unwrap_or(0);
     let text = match action {
         Action::Left if model.overlay != Overlay::None => return show(model, Overlay::None),
@@ -213,7 +234,7 @@ pub(super) fn back(model: &mut Model) -> bool {
         filter.wipe();
     } else if model.zoomed && model.layout() != Layout::Single {
         model.zoomed = false;
-    } else if matches!(model.pane(), Pane::Instances | Pane::Value) {
+    } else if matches!(model.pane(), Pane::Instances | Pane::Checks | Pane::Value) {
         model.focus.insert(model.screen, 0);
         unpin_elsewhere(model);
     } else if model.pane() == Pane::Keys && model.keys.up() {

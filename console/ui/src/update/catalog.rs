@@ -179,6 +179,8 @@ pub(super) fn watch(model: &mut Model) -> Vec<Effect> {
     if model.screen == Screen::Keys {
         watch.keys = Some(model.keys.watch());
     }
+    watch.has_sessions = model.screen == Screen::Access;
+    watch.has_tokens = watch.has_sessions && model.has_access_control();
     if watch == model.catalog_watch {
         return Vec::new();
     }

@@ -4,7 +4,6 @@
 use shared_cluster::change_request::quoted;
 
 use super::panes;
-use crate::connection::AgentKind;
 use crate::model::panes::Pane;
 use crate::model::{Model, dialog, post_mortem};
 use crate::msg::CopyFormat;
@@ -22,8 +21,7 @@ pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
         }
         CopyFormat::Command => {
             let (subcommand, flags) = (handler.command)(model)?;
-            let is_hashicorp = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
-            let program = if is_hashicorp { "consul" } else { "agent" };
+            let program = model.program();
             let address = quoted(dialog::agent_address(model));
             Some(format!("{program} {subcommand} -http-addr={address}{flags}"))
         }

@@ -1,28 +1,29 @@
-//! Chooses the agents of the Compare screen, and takes what they report.
+//! Chooses the agents that the Network screen compares, and takes what they report.
 
 use std::collections::BTreeMap;
 
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
+use shared_cluster::server::ServerRole;
 use shared_text::t;
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, ConnectionError};
 use crate::model::compare::{Reported, View};
 use crate::model::member::serf_status;
-use crate::model::{Model, StatusMessage, dialog};
+use crate::model::panes::Pane;
+use crate::model::{Model, StatusMessage, dialog, screens};
 use crate::msg::{Effect, ListedServer, Screen};
 use crate::polled::AgentView;
 
-/// `v`: compares the agent of the selected node, or the next agent if this screen is already open.
+/// `v`: compares the agent of the selected node, or the next agent if the comparison has the focus.
 pub(super) fn choose(model: &mut Model) -> Vec<Effect> {
-    if model.screen == Screen::Compare {
+    if model.pane() == Pane::Compare {
         model.compare.other = next(model);
         return Vec::new();
     }
     let node = dialog::selected_member(model).filter(|node| *node != model.agent_node());
-    model.screen = Screen::Compare;
-    model.zoomed = false;
+    show(model);
     let Some(node) = node else { return Vec::new() };
     if let Some(agent) = agent_of(model, &node) {
         model.compare.other = Some(agent);
@@ -35,6 +36,20 @@ pub(super) fn choose(model: &mut Model) -> Vec<Effect> {
     model.compare.awaited = Some(node.clone());
     let servers = vec![ListedServer { node, host }];
     vec![Effect::Discover { agent: model.active, servers, with_token: false }]
+}
+
+/// Opens the Network screen with the focus on the comparison.
+pub(super) fn show(model: &mut Model) {
+    let panes = screens::row(Screen::Network).panes;
+    model.focus.insert(Screen::Network, panes.iter().position(|pane| *pane == Pane::Compare).unwrap_or(0));
+    (model.screen, model.zoomed) = (Screen::Network, false);
+}
+
+/// The agent on the other side of a split: a server that is cut off, or the leader if the one in use is.
+fn across_the_split(model: &Model) -> Option<AgentId> {
+    let role = if model.raft.is_view_partial() { ServerRole::Leader } else { ServerRole::CutOff };
+    let servers = model.servers.iter().filter(|row| row.role == role);
+    servers.filter_map(|row| agent_of(model, &row.node)).find(|agent| *agent != model.active)
 }
 
 fn agents(model: &Model) -> impl Iterator<Item = AgentId> {
@@ -57,13 +72,16 @@ pub(super) fn watch(model: &mut Model) -> Vec<Effect> {
     if let Some(agent) = model.compare.awaited.as_deref().and_then(|node| agent_of(model, node)) {
         (model.compare.other, model.compare.awaited) = (Some(agent), None);
     }
+    if model.pane() != Pane::Compare {
+        model.compare.other = across_the_split(model).or(model.compare.other);
+    }
     // The agent in use may have changed to the compared one.
     if model.compare.other.is_none_or(|other| other == model.active) {
         model.compare.other = next(model);
     }
     let wanted = match (model.screen, model.compare.other) {
-        (Screen::Compare, Some(other)) => vec![model.active, other],
-        (Screen::Compare, None) => vec![model.active],
+        (Screen::Network, Some(other)) => vec![model.active, other],
+        (Screen::Network, None) => vec![model.active],
         _ => Vec::new(),
     };
     if wanted == model.compare.requested {
@@ -83,7 +101,7 @@ pub(super) fn reported(
 ) -> bool {
     let view = view.map(|view| simplify(model, view));
     model.compare.views.insert(agent, Reported { at, view });
-    model.screen == Screen::Compare
+    model.screen == Screen::Network
 }
 
 fn simplify(model: &Model, view: AgentView) -> View {

@@ -9,7 +9,7 @@ use shared_cluster::timeline::Phase;
 use shared_events::MemberStatus;
 use shared_text::t;
 
-use super::{catalog, compare, dialog, discovery, log_entries, operation, panes, tour};
+use super::{catalog, compare, dialog, discovery, log_entries, lookup, operation, panes, task, tour};
 use crate::model::list::SelectionMode;
 use crate::model::panes::{Layout, Pane};
 use crate::model::{Model, Overlay, attention, screens};
@@ -38,7 +38,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     if model.raft.unobserved_since.is_none() && !model.raft.reports.is_empty() {
         timeline(model);
     }
-    let on_screen = (screens::row(model.screen).panes)(model.layout());
+    let on_screen = screens::row(model.screen).panes;
     for pane in ALWAYS.iter().chain(on_screen.iter().filter(|pane| !ALWAYS.contains(pane))) {
         let (page, mode) = (page(model, *pane), selection_mode(model, *pane));
         panes::refresh(model, *pane, page, mode);
@@ -54,6 +54,11 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         operation::advance(model);
         dialog::refresh(model);
         let mut effects = discovery::effects(model);
+        effects.extend(task::advance(model));
+        effects.extend(lookup::effects(model));
+        if let Some(past) = &mut model.past {
+            past.lookup.clone_from(&model.lookup);
+        }
         effects.extend(compare::watch(model));
         effects.extend(catalog::watch(model));
         if model.is_refused() && !std::mem::replace(&mut model.was_token_asked, true) {

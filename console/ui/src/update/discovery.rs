@@ -36,7 +36,7 @@ pub(super) fn begin(model: &mut Model, with_token: bool) -> Vec<Effect> {
 }
 
 /// The agent that was given at the start and whose port, certificates and token the others share.
-fn given_agent(model: &Model) -> AgentId {
+pub(super) fn given_agent(model: &Model) -> AgentId {
     model.agent().and_then(|agent| agent.discovered).map_or(model.active, |discovered| discovered.like)
 }
 

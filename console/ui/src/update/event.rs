@@ -278,7 +278,7 @@ fn raft(model: &mut Model, time: WallTime, node: &str, event: RaftEvent, is_dupl
         }
         _ if is_duplicate => {}
         RaftEvent::LeaderConfirmed { term } => {
-            log_entries::raft(model, time, node, Mark::Good, event_text::confirmed(term));
+            log_entries::election_step(model, time, node, Mark::Good, event_text::confirmed(term));
         }
         RaftEvent::Gap { from_term, to_term } => {
             log_entries::raft(model, time, node, Mark::Warning, event_text::gap(from_term, to_term));
@@ -342,7 +342,7 @@ fn election(model: &mut Model, time: WallTime, node: &str, event: ElectionEvent)
         }
         ElectionEvent::HeartbeatLost { term, last_leader, cause } => {
             let text = election_text::heartbeat_lost(term, &last_leader, &cause);
-            log_entries::raft(model, time, node, Mark::Warning, text);
+            log_entries::election_step(model, time, node, Mark::Warning, text);
         }
         ElectionEvent::Started { term, candidate, cause, need, voters, pre_vote } => {
             let text = election_text::candidacy(&candidate, term, (need, voters), pre_vote, &cause);
@@ -352,7 +352,7 @@ fn election(model: &mut Model, time: WallTime, node: &str, event: ElectionEvent)
                 model.raft.observe_term(term);
                 model.raft.timeline.record(&candidate, time, Phase::Candidate);
             }
-            log_entries::raft(model, time, node, Mark::Candidate, text);
+            log_entries::election_step(model, time, node, Mark::Candidate, text);
         }
         ElectionEvent::VoteAsked { .. } | ElectionEvent::VoteGranted { .. } | ElectionEvent::VoteRefused { .. } => {
             if let Some(vote) = Vote::of(&event) {
@@ -369,5 +369,6 @@ fn first_commit(model: &mut Model, time: WallTime, node: &str, record: &Election
     log_entries::first_commit(model, time, record);
     let text = election_text::first_commit(record);
     model.raft.elections.entry(record.term, &record.candidate, time).step(time, node, text.clone());
-    log_entries::raft(model, time, node, Mark::Leader, text);
+    log_entries::election_step(model, time, node, Mark::Leader, text);
+    log_entries::election_outage(model, time, node, record);
 }

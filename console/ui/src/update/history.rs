@@ -28,7 +28,9 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
     if history.is_due() {
         // Copies of the model contain neither the displayed past, nor the history, nor keys and values.
         let (past, chapter, keys) = (model.past.take(), model.chapter.take(), std::mem::take(&mut model.keys));
+        let private = (std::mem::take(&mut model.access), model.lookup.take(), model.task.take());
         history.store_model(model.clone());
+        (model.access, model.lookup, model.task) = private;
         (model.past, model.chapter, model.keys) = (past, chapter, keys);
     }
     let seq = history.store(&msg);

@@ -6,7 +6,7 @@ use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
 use shared_cluster::{election_text, event_text};
 use shared_events::{Body, ElectionRecord, ElectionResult, Level, ServiceEvent, UserEvent};
-use shared_text::t;
+use shared_text::{format, t};
 use shared_time::WallTime;
 
 use crate::model::Model;
@@ -24,6 +24,16 @@ pub(super) fn console(model: &mut Model, at: WallTime, mark: Mark, text: String)
 pub(super) fn raft(model: &mut Model, at: WallTime, node: &str, mark: Mark, text: String) {
     let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
     model.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level, mark, text });
+}
+
+/// Logs a step of an election. The election has one row, which opens them all.
+pub(super) fn election_step(model: &mut Model, at: WallTime, node: &str, mark: Mark, text: String) {
+    model.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level: Level::Debug, mark, text });
+}
+
+/// The level of an agent's log line that the console has no words for: it is behind the level filter.
+pub(super) fn raw_level(level: Level) -> Level {
+    if level == Level::Info { Level::Debug } else { level }
 }
 
 /// Starts over with another cluster, or with the same one after it lost its data.
@@ -44,7 +54,20 @@ pub(super) fn new_leader(model: &mut Model, at: WallTime, from: &str, leader: &s
     model.raft.observe_term(term);
     if model.raft.last_logged_leader_term < Some(term) {
         model.raft.last_logged_leader_term = Some(term);
-        raft(model, at, from, Mark::Leader, event_text::new_leader(leader, term));
+        raft(model, at, from, Mark::Leader, election_row(leader, term));
+    }
+}
+
+fn election_row(leader: &str, term: u64) -> String {
+    t!("election: {result}", result = event_text::new_leader(leader, term))
+}
+
+/// Adds the time without writes to the row of an election.
+pub(super) fn election_outage(model: &mut Model, at: WallTime, from: &str, record: &ElectionRecord) {
+    new_leader(model, at, from, &record.candidate, record.term);
+    if let Some(ms) = record.no_writes_ms.filter(|_| record.term > FIRST_TERM) {
+        let row = election_row(&record.candidate, record.term);
+        model.event_log.rewrite(&row, &t!("{row}, no writes for {time}", row, time = format::millis(ms)));
     }
 }
 
@@ -79,6 +102,8 @@ pub(super) fn election_ended(model: &mut Model, at: WallTime, from: &str, record
     }
     match mode {
         LogMode::Skip => {}
+        // The row of a won election is that of its leader.
+        LogMode::Now if record.result == ElectionResult::Won => election_step(model, at, from, mark, text),
         LogMode::Now => raft(model, at, from, mark, text),
         LogMode::Past => {
             let (node, level) = (from.to_owned(), Level::Info);
@@ -117,7 +142,7 @@ pub(super) fn vote(model: &mut Model, at: WallTime, from: &str, vote: &Vote<'_>)
     let text = election_text::vote(vote);
     election.step(at, from, text.clone());
     if vote.answer.is_some() {
-        raft(model, at, from, Mark::Candidate, text);
+        election_step(model, at, from, Mark::Candidate, text);
     }
 }
 
@@ -145,6 +170,6 @@ pub(super) fn gossip(model: &mut Model, at: WallTime, from: &str, mark: Mark, te
 
 /// Logs a line that has no meaning beyond its text.
 pub(super) fn log(model: &mut Model, at: WallTime, from: &str, level: Level, kind: Kind, text: String) {
-    let mark = event_text::level_mark(level);
+    let (mark, level) = (event_text::level_mark(level), raw_level(level));
     model.event_log.push(NewEntry { at, node: from.into(), kind, level, mark, text });
 }

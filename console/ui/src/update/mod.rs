@@ -19,6 +19,7 @@ mod leadership;
 mod log_elections;
 mod log_entries;
 mod log_parser;
+mod lookup;
 mod member;
 mod monitor_log;
 mod operation;
@@ -31,6 +32,7 @@ mod raft_configuration;
 mod recovery;
 mod server_names;
 mod server_stats;
+pub mod task;
 mod tour;
 
 pub use derived::refresh_derived;
@@ -155,6 +157,8 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::DemoDone { at, node, result, faults } => dialog::demo_done(model, at, &node, result, faults),
         Msg::Discovered { at, with_token, servers } => discovery::found(model, at, with_token, servers),
         Msg::RaftPorts { at, open, closed } => discovery::probed(model, at, open, closed),
+        Msg::JobDone { at, outcome } => task::job_done(model, at, outcome),
+        Msg::LookedUp { lookup, details } => lookup::found(model, &lookup, details),
         Msg::Saved { at, result } => recovery::saved(model, at, result),
         Msg::Edited { at, result } => dialog::key_values::edited(model, at, result),
         Msg::NotSuspended { at } => {

@@ -50,7 +50,12 @@ pub(super) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: 
         _ if kind != Kind::Log => line.message.to_owned(),
         logger => format!("{}: {}", logger.strip_prefix("agent.").unwrap_or(logger), line.message),
     };
-    let level = line.level;
+    let level = match fact {
+        Some(Fact::Won { .. }) => Level::Debug,
+        Some(_) if mark == Mark::Candidate => Level::Debug,
+        Some(_) => line.level,
+        None => log_entries::raw_level(line.level),
+    };
     model.event_log.push(NewEntry { at, node, kind, level, mark, text });
     true
 }

@@ -138,6 +138,12 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
 
 /// Shows a node, a service, or the first member with a status.
 fn goto(model: &mut Model, target: &str) -> Vec<Effect> {
+    if let Some(key) = target.strip_prefix('/').filter(|_| model.services.find(target).is_none()) {
+        show(model, Screen::Keys);
+        let folder = key.trim_end_matches('/').rfind('/').map_or("", |at| &key[..=at]);
+        model.keys.open(folder, Some(key.to_owned()));
+        return refresh_derived(model);
+    }
     let status = STATUSES.into_iter().find(|status| status_word(*status) == target);
     let with_status = status.and_then(|status| model.members.lan().find(|member| member.state.status == status));
     let node = match with_status {

@@ -2,7 +2,7 @@
 
 use shared_cluster::event_text;
 use shared_cluster::mark::Mark;
-use shared_events::{Body, ElectionEvent, Event, Level, LogEvent};
+use shared_events::{Body, ElectionEvent, Event, Level, LogEvent, RaftEvent};
 
 use crate::model::event_log::{EventLog, Kind, NewEntry};
 use crate::model::{Model, PastEvents};
@@ -43,15 +43,19 @@ fn entry(event: Event) -> Option<NewEntry> {
     let (mark, text) = event_text::line(&event.body)?;
     let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
     let (kind, level) = match &event.body {
-        Body::Election(ElectionEvent::VoteAsked { .. }) => return None,
-        Body::Raft(_) | Body::Election(_) | Body::Replication(_) => (Kind::Raft, level),
+        // The snapshot of the stream has a row for each election.
+        Body::Election(ElectionEvent::SteppedDown { .. }) => (Kind::Raft, level),
+        Body::Election(_) | Body::Raft(RaftEvent::LeaderElected { .. } | RaftEvent::LeaderConfirmed { .. }) => {
+            return None;
+        }
+        Body::Raft(_) | Body::Replication(_) => (Kind::Raft, level),
         Body::Member(_) | Body::User(_) => (Kind::Gossip, level),
         Body::Service(_) | Body::Check(_) => (Kind::Check, level),
         Body::Session(_) => (Kind::Session, level),
         Body::Lock(_) => (Kind::Lock, level),
         Body::Agent(_) => (Kind::Agent, level),
         Body::Log(LogEvent::Line { level, logger, .. }) => {
-            (if logger == "agent" { Kind::Agent } else { Kind::Log }, *level)
+            (if logger == "agent" { Kind::Agent } else { Kind::Log }, super::log_entries::raw_level(*level))
         }
     };
     Some(NewEntry { at: event.time, node: event.node, kind, level, mark, text })

@@ -18,6 +18,7 @@ use crate::connection::{AgentId, AgentKind, Identity};
 use crate::model::Model;
 use crate::model::key_values::Holder;
 use crate::model::member::serf_status;
+use crate::model::metrics::Sample;
 use crate::model::raft_metrics::{AutopilotLimits, LogSyncTimes};
 use crate::msg::{PollError, Source};
 use crate::polled::{Polled, SessionEntry};
@@ -79,9 +80,16 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         Polled::FilteredByAcls { list, is_filtered } => model.set_filtered(agent, list, is_filtered),
         Polled::PastEvents(events) => past_events::received(model, events),
         Polled::LogSyncTimes { mean_ms, max_ms } => {
-            let us = |ms: f64| (ms * 1_000.0) as u64;
-            model.raft.sync_times = Some(LogSyncTimes { at, mean_us: us(mean_ms), max_us: us(max_ms) });
+            model.raft.sync_times = Some(LogSyncTimes::new(at, mean_ms, max_ms))
         }
+        Polled::Metrics(sample) => {
+            let times = sample.sync_ms.zip(sample.sync_max_ms).map(|(mean, max)| LogSyncTimes::new(at, mean, max));
+            model.raft.sync_times = times.or(model.raft.sync_times);
+            metrics(model, agent, at, sample);
+        }
+        Polled::Sessions(rows) => model.access.sessions.set(rows),
+        Polled::Tokens(rows) => model.access.tokens.set(rows),
+        Polled::Policies(rows) => model.access.policies.set(rows),
         Polled::View(view) => return compare::reported(model, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(model, &node, &checks),
         Polled::Keys { folder, names } => model.keys.set_names(&folder, names),
@@ -103,6 +111,7 @@ pub(super) fn other_agent_polled(model: &mut Model, id: AgentId, at: WallTime, p
             }
             true
         }
+        Polled::Metrics(sample) => metrics(model, id, at, sample),
         Polled::Stats(stats) => server_stats::other(model, id, at, &stats),
         Polled::MonitorLine(text) => monitor_log::line(model, id, at, &text),
         Polled::View(view) => compare::reported(model, id, at, *view),
@@ -114,6 +123,14 @@ pub(super) fn other_agent_polled(model: &mut Model, id: AgentId, at: WallTime, p
     }
 }
 
+fn metrics(model: &mut Model, agent: AgentId, at: WallTime, sample: Sample) -> bool {
+    let node = model.node_of(agent).to_owned();
+    if agent == model.active || model.knows_node(&node) {
+        model.metrics.add(node, at, sample);
+    }
+    true
+}
+
 /// Stores what an agent says about itself. An agent of another datacenter invalidates the displayed data.
 pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
     let datacenter = Some(identity.datacenter.clone()).filter(|dc| !dc.is_empty());
@@ -122,6 +139,7 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
         model.checks.clear();
         model.services.clear();
         model.instances.select_service("");
+        (model.metrics, model.access) = Default::default();
         model.raft = Default::default();
         model.last_seqs.clear();
         model.discovery = Default::default();

@@ -1,4 +1,4 @@
-//! The Compare screen: the cluster as two agents see it, side by side, and whether it is split between them.
+//! The comparison on the Network screen: the cluster as two agents see it, side by side, and whether it is split between them.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -25,7 +25,9 @@ type Line<'a> = (Cow<'a, str>, [Cow<'a, str>; 2], Option<Mark>);
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (model, theme) = (scene.model, scene.theme);
     let title = vec![piece(t!("Compare"), theme.part(Part::Strong)), piece(t!("  two agents"), theme.part(Part::Text))];
-    let panel = Panel { title, note: Vec::new(), hint: t!("v next agent"), focused: scene.focused(Pane::Compare) };
+    let focused = scene.focused(Pane::Compare);
+    let hint = if focused { t!("v next agent") } else { t!("7 opens") };
+    let panel = Panel { title, note: Vec::new(), hint, focused };
     let inner = panel.draw(theme, area, buf);
     let Some(other) = model.compare.other else {
         let text = t!("needs a second agent: d connects to the other servers, v on a node to its agent");
@@ -35,6 +37,17 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         let reported = model.compare.views.get(&agent);
         (model.agents.get(usize::from(agent.0)), reported.and_then(|reported| reported.view.as_ref().ok()))
     });
+    let verdict = verdict(scene, &model.compare.finding(model.active, other), views.map(|(_, view)| view));
+    if let (..=1, Some(first)) = (inner.height, verdict.first()) {
+        let names = [model.active, other].map(|agent| model.node_of(agent)).join(", ");
+        line(
+            buf,
+            inner,
+            &[first.clone(), vec![piece(format!("  {names}"), theme.part(Part::Faint))]].concat(),
+            scene.ellipsis(),
+        );
+        return;
+    }
     let column = inner.width.saturating_sub(LABEL_WIDTH + MARK_WIDTH + 1) / 2;
     let at = |side: u16| inner.x + 1 + LABEL_WIDTH + side * column;
     for (side, (agent, view)) in (0..).zip(views) {
@@ -43,7 +56,6 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         let head = format!("{} {name}  {address}", ["A", "B"][usize::from(side)]);
         put(buf, (at(side), inner.y), column - 1, &head, theme.part(Part::Strong), scene.ellipsis());
     }
-    let verdict = verdict(scene, &model.compare.finding(model.active, other), views.map(|(_, view)| view));
     let foot = u16::try_from(verdict.len()).unwrap_or(0).min(inner.height.saturating_sub(1));
     let body = Rect { y: inner.y + 1, height: inner.height.saturating_sub(foot + 1), ..inner };
     let lines = match views {

@@ -2,15 +2,19 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared_cluster::election::{Election, Outcome};
+use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_cluster::{election_text, wording};
-use shared_events::{MemberStatus, Pool};
+use shared_events::{Level, MemberStatus, Pool};
 use shared_text::{format, t, translate};
 
 use super::popup::{Popup, WIDTH_MAX};
-use super::{Scene, instances, labels};
+use super::{Scene, access, instances, labels};
 use crate::connection::RetryJoin;
+use crate::job::Details;
 use crate::model::Agent;
+use crate::model::event_log::Kind;
 use crate::model::lists::{Value, members};
 use crate::model::members::Member;
 use crate::model::panes::Pane;
@@ -19,10 +23,21 @@ use crate::text_width;
 use crate::theme::Part;
 use crate::widget::piece;
 
+/// The row of an election is logged at most this long before or after it, by the clock of another server.
+const ELECTION_ROW_US: u64 = 2_000_000;
 const LABEL_WIDTH: usize = 14;
+/// Checks of a member that are listed, the worst first.
+const CHECKS_MAX: usize = 100;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (title, details) = details(scene);
+    let (title, mut details) = details(scene);
+    if let Some((_, found)) = &scene.model.lookup {
+        let found = found.clone().unwrap_or_else(|| vec![detail("", t!("reading more ..."))]);
+        // Before the tags of a member, which are many.
+        let at = details.iter().position(|(label, value)| label.is_empty() && value.is_empty());
+        let at = at.filter(|_| scene.model.pane() == Pane::Members).unwrap_or(details.len());
+        details.splice(at..at, std::iter::once(detail("", "")).chain(found));
+    }
     let theme = scene.theme;
     let columns = usize::from(area.width.min(WIDTH_MAX)).saturating_sub(LABEL_WIDTH + 6);
     let mut lines = Vec::new();
@@ -41,8 +56,6 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     Popup::text(vec![piece(title, theme.part(Part::Strong))], &lines).draw(scene, area, buf);
 }
 
-type Details = Vec<(String, String)>;
-
 fn details(scene: Scene<'_>) -> (String, Details) {
     let model = scene.model;
     match model.pane() {
@@ -55,11 +68,12 @@ fn details(scene: Scene<'_>) -> (String, Details) {
         }
         Pane::Attention => problem(scene),
         Pane::Checks => check(scene),
-        Pane::Elections => election(scene),
+        Pane::Elections => model.raft.elections.selected().map_or_else(no_row, |it| election(scene, it)),
         Pane::Services | Pane::Instances => instances::details(scene).unwrap_or_else(no_row),
         Pane::Events | Pane::RecentEvents => entry(scene),
         // Their details are a folder or a value, which the screen shows.
-        Pane::Keys | Pane::Value | Pane::Compare => no_row(),
+        Pane::Keys | Pane::Value | Pane::Compare | Pane::Metrics => no_row(),
+        Pane::Sessions | Pane::Tokens | Pane::Policies => access::details(scene).unwrap_or_else(no_row),
     }
 }
 
@@ -136,6 +150,11 @@ fn member_details(scene: Scene<'_>, member: &Member) -> (String, Details) {
         };
         details.push(detail(t!("round trip"), words));
     }
+    let checks = model.checks.rows().iter().filter(|check| check.node == state.name);
+    details.extend(checks.take(CHECKS_MAX).map(|check| {
+        let glyph = scene.theme.glyph(wording::check_mark(&check.id, check.health));
+        detail(t!("check"), format!("{glyph} {}  {}{}", check.name, check.status, check.words()))
+    }));
     if state.incarnation > 0 {
         details.push(detail("incarnation", state.incarnation.to_string()));
     }
@@ -218,9 +237,8 @@ fn check(scene: Scene<'_>) -> (String, Details) {
     (t!("Check {name}", name = check.subject()), details)
 }
 
-fn election(scene: Scene<'_>) -> (String, Details) {
+fn election(scene: Scene<'_>, election: &Election) -> (String, Details) {
     let model = scene.model;
-    let Some(election) = model.raft.elections.selected() else { return no_row() };
     let cause = if election.cause.is_empty() { "?" } else { election.cause.as_str() };
     let mut details = vec![
         detail(t!("candidate"), election.candidate.clone()),
@@ -246,6 +264,15 @@ fn election(scene: Scene<'_>) -> (String, Details) {
 fn entry(scene: Scene<'_>) -> (String, Details) {
     let model = scene.model;
     let Some(entry) = model.event_log.selected() else { return no_row() };
+    let is_row_of = |election: &&Election| {
+        let mark = if election.outcome == Outcome::Won { Mark::Leader } else { Mark::Candidate };
+        let distance_us = election.at.micros_since(entry.at).max(entry.at.micros_since(election.until));
+        (entry.kind, entry.mark) == (Kind::Raft, mark) && entry.level >= Level::Info && distance_us < ELECTION_ROW_US
+    };
+    let elections = model.raft.elections.newest().filter(is_row_of);
+    if let Some(found) = elections.min_by_key(|election| election.at.micros().abs_diff(entry.at.micros())) {
+        return election(scene, found);
+    }
     let mut details = vec![
         detail(t!("time"), entry.at.to_string()),
         detail(t!("from"), &*entry.node),

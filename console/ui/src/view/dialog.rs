@@ -17,10 +17,9 @@ use shared_text::{format, t};
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};
 use crate::change_request::{OpenPort, ProbeResult};
-use crate::connection::AgentKind;
-use crate::model::dialog::{Dialog, Field, agent_address, gossip_address};
+use crate::model::dialog::{Dialog, Field, agent_address, gossip_address, tasks};
 use crate::model::members::Member;
-use crate::model::operation::Operation;
+use crate::model::operation::{Operation, Step};
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, piece};
@@ -40,6 +39,10 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let operations: Vec<&Operation> = dialog.operations(scene.model).collect();
     let view = DialogView { scene, dialog, columns: usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4) };
     let (lines, footer, hint) = match operations.is_empty() {
+        _ if let Some(run) = scene.model.task.as_ref().filter(|_| dialog.shows_task) => {
+            let (lines, footer) = view.task_progress(run);
+            (lines, footer, "")
+        }
         false => (view.progress_of_all(&operations), vec![view.close()], t!("continues when closed")),
         true => (view.lines(), view.footer(), t!("tab next field")),
     };
@@ -131,6 +134,7 @@ impl DialogView<'_> {
             OperationKind::CreateKey => (t!("New key"), String::new(), String::new()),
             OperationKind::WriteKey => (t!("Write"), subject.clone(), String::new()),
             OperationKind::DeleteKey => (t!("Delete"), subject.clone(), String::new()),
+            OperationKind::Task(task) => (tasks::words(task).0, subject.clone(), String::new()),
         };
         // The description of the change is never cut, only the name.
         let room = self.columns.saturating_sub(text_width::of(head) + text_width::of(&rest) + 5);
@@ -147,12 +151,17 @@ impl DialogView<'_> {
             OperationKind::RemovePeer => self.removal(),
             OperationKind::Maintain => self.maintenance(),
             OperationKind::CreateKey | OperationKind::WriteKey | OperationKind::DeleteKey => self.key_change(),
+            OperationKind::Task(task) => self.task(task),
         };
         lines.push(Vec::new());
+        let program = self.scene.model.program();
+        if let OperationKind::Task(task) = self.dialog.kind {
+            let command = tasks::shell(task, program, &self.dialog.subject, self.dialog.address.trim());
+            lines.extend(command.iter().flat_map(|command| self.labelled(t!("command"), command)));
+            return lines;
+        }
         let (to, requests) = self.dialog.requests(self.scene.model);
         let to = to.address.unwrap_or_else(|| agent_address(self.scene.model).to_owned());
-        let is_hashicorp = self.scene.model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
-        let program = if is_hashicorp { "consul" } else { "agent" };
         // A join without an address yet shows the start of its command.
         let no_address = ChangeRequest::Join { address: String::new(), wan: self.dialog.pool == Pool::Wan };
         let mut command = requests.first().unwrap_or(&no_address).shell(program, &to);
@@ -441,6 +450,7 @@ impl DialogView<'_> {
             OperationKind::CreateKey => t!("Edit"),
             OperationKind::WriteKey => t!("Write"),
             OperationKind::DeleteKey => t!("Delete"),
+            OperationKind::Task(task) => tasks::words(task).2,
         };
         let label = match (&dialog.confirmation, dialog.is_unlocked()) {
             (_, false) => t!("{word} (locked)", word),
@@ -471,11 +481,10 @@ impl DialogView<'_> {
         operations.iter().filter_map(last).flatten().collect()
     }
 
-    /// The progress of the operation.
-    fn progress(&self, operation: &Operation) -> Vec<Line> {
+    pub(super) fn steps(&self, steps: &[Step]) -> Vec<Line> {
         let (model, theme) = (self.scene.model, self.scene.theme);
         let mut lines = Vec::new();
-        for step in &operation.steps {
+        for step in steps {
             let at = format::clock_millis(step.at, model.setup.utc_offset_s);
             let parts = text_width::wrap(&step.translated(), self.columns.saturating_sub(15));
             for (row, part) in parts.into_iter().enumerate() {
@@ -484,6 +493,12 @@ impl DialogView<'_> {
                 lines.push(vec![self.faint(lead), piece(glyph, theme.mark(step.mark)), self.text(format!(" {part}"))]);
             }
         }
+        lines
+    }
+
+    /// The progress of the operation.
+    fn progress(&self, operation: &Operation) -> Vec<Line> {
+        let (model, mut lines) = (self.scene.model, self.steps(&operation.steps));
         if operation.finished.is_none() {
             let age = format::age_whole(model.now.micros_since(operation.started));
             let text = match operation.accepted {
@@ -495,7 +510,7 @@ impl DialogView<'_> {
         lines
     }
 
-    fn close(&self) -> Line {
+    pub(super) fn close(&self) -> Line {
         let text = t!("[ Close  esc ]");
         let pad = " ".repeat(self.columns.saturating_sub(text_width::of(text)));
         vec![self.text(pad), piece(text, self.scene.theme.part(Part::Selected))]

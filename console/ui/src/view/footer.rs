@@ -3,19 +3,21 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
 use shared_text::{format, t, translate};
 use shared_time::WallTime;
 
 use super::{Scene, filter_line};
 use crate::connection::AgentKind;
-use crate::keymap::{Binding, Group, TABLE};
+use crate::keymap::{Binding, Group, TABLE, commands};
+use crate::model::dialog::tasks;
 use crate::model::members::Member;
 use crate::model::panes::Pane;
 use crate::model::{Model, Overlay, Recording, discovery};
-use crate::msg::{DemoFault, FaultKind, Screen};
+use crate::msg::{Action, DemoFault, FaultKind, Screen};
 use crate::text_width;
 use crate::theme::Part;
-use crate::widget::{Piece, line, line_right, piece};
+use crate::widget::{Piece, line, piece};
 
 /// How long the response to a key stays, and the result of an operation.
 const REMARK_US: u64 = 15_000_000;
@@ -38,9 +40,7 @@ pub(super) fn status(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         }
         None => vec![piece(note(scene), theme.part(Part::Text))],
     };
-    let taken = line(buf, area, &pieces, scene.ellipsis());
-    let rest = Rect { x: area.x + taken, width: area.width.saturating_sub(taken), ..area };
-    line_right(buf, rest, &[piece(t!("  C-c closes this console only"), theme.part(Part::Faint))]);
+    line(buf, area, &pieces, scene.ellipsis());
 }
 
 /// The next step of the guided demo. It has a line of its own, because the status line answers keys.
@@ -56,6 +56,22 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
     let is_fresh = |at: WallTime, us: u64| model.now.micros_since(at) < us;
     if let Some(remark) = model.status_message.as_ref().filter(|remark| is_fresh(remark.at, REMARK_US)) {
         return Some((remark.mark, remark.text.clone()));
+    }
+    if let Some(run) = model.task.as_ref().filter(|run| !run.has_ended() && model.dialog.is_none()) {
+        let (title, name) =
+            (tasks::words(run.task).0, commands::name(Action::OpenDialog(OperationKind::Task(run.task))));
+        let last = run.steps.last().map_or("", |step| &step.text);
+        return Some((Mark::Candidate, t!("{title} goes on, :{name} shows it: {last}", title, name, last)));
+    }
+    if let Some(last) = model
+        .task
+        .as_ref()
+        .filter(|run| run.task != Task::ExplainToken)
+        .and_then(|run| run.steps.last())
+        .filter(|last| is_fresh(last.at, ENDED_US))
+        && model.operations.newest().is_none_or(|operation| operation.started < last.at)
+    {
+        return Some((last.mark, last.text.clone()));
     }
     let operation = model.operations.newest().filter(|it| it.finished.is_none_or(|at| is_fresh(at, ENDED_US)))?;
     let last = operation.last()?;

@@ -163,10 +163,9 @@ fn tab_pieces(scene: Scene<'_>, titles: Titles) -> Vec<Piece<'static>> {
     for row in SCREENS {
         let is_current = row.screen == model.screen;
         let title = translate(if titles == Titles::Full { row.title } else { row.short_title });
-        let count = (row.count)(model).map_or(String::new(), |count| format!(" {count}"));
         let words = match titles {
             Titles::Current if !is_current => row.key.to_string(),
-            _ => format!("{} {title}{count}", row.key),
+            _ => format!("{} {title}", row.key),
         };
         // Brackets mark the tab where styles do not.
         match is_current {

@@ -9,6 +9,7 @@ use shared_cluster::wording;
 use shared_text::{format, t};
 
 use super::{Scene, labels, list, placeholder};
+use crate::job::Details;
 use crate::keymap::TABLE;
 use crate::model::check_history::cells;
 use crate::model::checks::CheckDefinition;
@@ -182,8 +183,6 @@ fn deregistration(scene: Scene<'_>, instance: &Instance) -> Option<String> {
     Some(t!("deregistered in {left} unless it recovers (+ 0-{most}s)", left, most))
 }
 
-type Details = Vec<(String, String)>;
-
 /// All details of the selected instance.
 pub(super) fn details(scene: Scene<'_>) -> Option<(String, Details)> {
     let model = scene.model;
@@ -195,6 +194,7 @@ pub(super) fn details(scene: Scene<'_>) -> Option<(String, Details)> {
         detail(t!("node"), format!("{}  {}", instance.node, instance.node_address)),
         detail(t!("address"), instance.host_port()),
         detail(t!("status"), format!("{} {}", scene.theme.glyph(mark(instance)), instance.status())),
+        detail("DNS", instance.in_dns(&model.instances.service)),
     ];
     if !instance.tags.is_empty() {
         details.push(detail(t!("tags"), instance.tags.join("  ")));
@@ -204,7 +204,7 @@ pub(super) fn details(scene: Scene<'_>) -> Option<(String, Details)> {
     if instance.tag_override {
         details.push(detail(t!("tags"), t!("can be changed in the catalog (EnableTagOverride)").to_owned()));
     }
-    details.extend(instance.meta.iter().map(|(key, value)| detail(&format!("meta {key}"), value.clone())));
+    details.extend(instance.meta.iter().map(|(key, value)| detail(t!("metadata"), format!("{key}={value}"))));
     details.extend(deregistration(scene, instance).map(|text| detail(t!("removal"), text)));
     for check in &instance.checks {
         details.push(detail("", String::new()));

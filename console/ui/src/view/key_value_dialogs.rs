@@ -19,7 +19,8 @@ impl DialogView<'_> {
             OperationKind::CreateKey => vec![self.field(t!("Name"), &dialog.address, Field::Address), Vec::new()],
             OperationKind::WriteKey => self.difference(),
             _ => {
-                let text = t!("The value is gone for good: Consul keeps no earlier values.");
+                let text =
+                    t!("Consul keeps no earlier values: U restores it only until your next change, in this console.");
                 self.marked(Mark::Warning, text)
             }
         };
@@ -41,7 +42,7 @@ impl DialogView<'_> {
         let Some(draft) = &self.scene.model.keys.draft else { return Vec::new() };
         let (removed, added) = changed_lines(&draft.original, &draft.text);
         let theme = self.scene.theme;
-        let mut lines = Vec::new();
+        let mut lines = draft.warning.as_ref().map_or(Vec::new(), |warning| self.marked(Mark::Warning, warning));
         for (sign, mark, changed) in [("-", Mark::Failed, &removed), ("+", Mark::Good, &added)] {
             for text in changed.iter().take(LINES_MAX) {
                 let text = format::clean(text).into_owned();

@@ -23,6 +23,8 @@ use crate::widget::{Piece, piece, row, sparkline};
 
 /// Width of the bar in a [`Value::Bar`].
 const BAR_WIDTH: usize = 12;
+/// A column grows in such steps, so that it keeps its width while rows scroll by.
+const GROWTH_STEP: u16 = 16;
 /// Lines that one row can take.
 const WRAPPED_MAX: usize = 12;
 
@@ -52,14 +54,12 @@ pub(super) fn draw(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
     if has_header {
         table.header(&fit, row(area, 0), buf);
     }
-    // Where several lists are on screen, only the focused one shows its selection.
-    let selected = selected
-        .filter(|_| focused || !matches!(pane, Pane::Servers | Pane::Replication | Pane::Attention | Pane::Checks));
+    let selected = selected.filter(|_| focused || keeps_selection(pane));
     let growing = fit.0.iter().find(|(column, _)| widths[*column].grows).filter(|_| list.settings(model).wraps);
     let body = Rect { y: area.y + u16::from(has_header), height: u16::try_from(rows).unwrap_or(0), ..area };
     let mut line = 0;
     let lines = |at: usize| growing.map(|(column, width)| columns[*column].wrapped(at - visible.start, *width));
-    let panes = (screens::row(model.screen).panes)(model.layout());
+    let panes = screens::row(model.screen).panes;
     let pane_index = panes.iter().position(|it| *it == pane).unwrap_or(0);
     let select = |at: usize| Action::SelectRow { pane: pane_index, at };
     let start = if growing.is_some() {
@@ -107,6 +107,20 @@ fn first_row(visible: &Range<usize>, selected: Option<usize>, lines: usize, heig
     above.last().unwrap_or(last)
 }
 
+/// Whether the selection is drawn without the focus too: other panes depend on it.
+fn keeps_selection(pane: Pane) -> bool {
+    !matches!(
+        pane,
+        Pane::Servers
+            | Pane::Replication
+            | Pane::Attention
+            | Pane::Checks
+            | Pane::Sessions
+            | Pane::Tokens
+            | Pane::Policies
+    )
+}
+
 fn has_header(pane: Pane) -> bool {
     !matches!(pane, Pane::Attention | Pane::Checks)
 }
@@ -147,12 +161,14 @@ fn columns<'a>(scene: Scene<'a>, pane: Pane, visible: &Range<usize>, with_ports:
         };
         let title = if has_header { title } else { String::new() };
         let longest = texts.iter().map(|(text, _)| text.as_ref()).chain([title.as_str()]);
-        let width = labels::column_width(longest, least, most);
+        let width = labels::column_width(longest.clone(), least, most);
+        let needed = labels::column_width(longest, least, u16::MAX - GROWTH_STEP);
         let column = Column {
             header: title.into(),
             width,
             least: if heading.shrinks { least.min(width) } else { width },
             grows: heading.grows,
+            most: (needed / GROWTH_STEP + 1) * GROWTH_STEP,
             right: heading.right,
             rank: list.rank(model, index),
         };

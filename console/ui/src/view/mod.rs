@@ -9,6 +9,7 @@
 //! footer   keys
 //! ```
 
+mod access;
 mod choices;
 pub mod click;
 mod compare;
@@ -27,6 +28,7 @@ mod labels;
 mod list;
 mod maintenance;
 mod members;
+mod metrics;
 mod network;
 mod no_agent;
 mod overview;
@@ -37,6 +39,7 @@ mod raft;
 mod raft_dialogs;
 mod recovery;
 mod services;
+mod task_dialogs;
 mod timeline;
 mod tiny;
 mod verdict;
@@ -148,7 +151,8 @@ fn screen(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Screen::Services => services::draw(scene, area, buf),
         Screen::Events => events::draw(scene, area, buf),
         Screen::Network => network::draw(scene, area, buf),
-        Screen::Compare => compare::draw(scene, area, buf),
+        Screen::Metrics => metrics::draw(scene, area, buf),
+        Screen::Access => access::draw(scene, area, buf),
         Screen::Keys => key_values::draw(scene, area, buf),
     }
 }
@@ -158,7 +162,7 @@ fn pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
     match pane {
         Pane::Servers => overview::servers(scene, area, buf),
         Pane::Attention => overview::attention(scene, area, buf),
-        Pane::Checks => overview::checks(scene, area, buf),
+        Pane::Checks => services::checks(scene, area, buf),
         Pane::RecentEvents => events::recent(scene, area, buf),
         Pane::Members => members::draw(scene, area, buf),
         Pane::Replication => raft::replication(scene, area, buf),
@@ -167,6 +171,8 @@ fn pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
         Pane::Suspicions => network::suspicions(scene, area, buf),
         Pane::RoundTrips => network::round_trips(scene, area, buf),
         Pane::Services | Pane::Instances => services::single_pane(scene, pane, area, buf),
+        Pane::Metrics => metrics::draw(scene, area, buf),
+        Pane::Sessions | Pane::Tokens | Pane::Policies => access::single_pane(scene, pane, area, buf),
         Pane::Compare => compare::draw(scene, area, buf),
         Pane::Keys | Pane::Value => key_values::single_pane(scene, pane, area, buf),
     }

@@ -1,4 +1,4 @@
-//! The Network screen: who suspects whom, and the round trips between all nodes.
+//! The Network screen: whether two agents see a split, who suspects whom, and the round trips between all nodes.
 //!
 //! Each row is a node. The servers have columns of their own, as far as there is room; the other nodes share one.
 
@@ -26,10 +26,10 @@ const FAR_MIN_US: u64 = 2_000;
 const SAMPLE_MAX: usize = 200;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let suspicions_height = panes::network(area.height, scene.model.network.nodes.len());
-    suspicions(scene, Rect { height: suspicions_height, ..area }, buf);
-    let rest = area.height - suspicions_height;
-    round_trips(scene, Rect { y: area.y + suspicions_height, height: rest, ..area }, buf);
+    let panes::Network { compare, suspicions: upper, round_trips: lower } = panes::network(scene.model);
+    super::compare::draw(scene, Rect { height: compare, ..area }, buf);
+    suspicions(scene, Rect { y: area.y + compare, height: upper, ..area }, buf);
+    round_trips(scene, Rect { y: area.y + compare + upper, height: lower, ..area }, buf);
 }
 
 /// The columns of both tables: the name of the row's node, single nodes, and the rest of them.

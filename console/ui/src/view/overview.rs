@@ -1,8 +1,7 @@
-//! The Overview screen: servers, impact of a crash, leadership, problems, checks and events.
+//! The Overview screen: servers, leadership, problems and events; while a server is missing, the impact of a crash.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_cluster::health::Health;
 use shared_cluster::impact::CrashResult;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
@@ -29,19 +28,16 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     };
     let (top, middle, bottom) = (band(heights.servers), band(heights.timeline), band(heights.attention));
     let rest = band(heights.events);
-    if room == Layout::Wide {
+    if room == Layout::Wide && scene.model.shows_impacts() {
         servers(scene, Rect { width: area.width - IMPACT_WIDTH, ..top }, buf);
         impact(scene, Rect { x: area.right() - IMPACT_WIDTH, width: IMPACT_WIDTH, ..top }, buf);
-        let half = area.width / 2;
-        attention(scene, Rect { width: half, ..bottom }, buf);
-        checks(scene, Rect { x: area.x + half, width: area.width - half, ..bottom }, buf);
-        if middle.height > 0 {
-            raft::timeline(scene, middle, buf);
-        }
     } else {
         servers(scene, top, buf);
-        attention(scene, bottom, buf);
     }
+    if middle.height > 0 {
+        raft::timeline(scene, middle, buf);
+    }
+    attention(scene, bottom, buf);
     events::recent(scene, rest, buf);
 }
 
@@ -66,9 +62,6 @@ fn impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (model, theme) = (scene.model, scene.theme);
     let title = vec![piece(t!("If this node fails"), theme.part(Part::Strong))];
     let inner = Panel { title, note: Vec::new(), hint: t!("i details"), focused: false }.draw(theme, area, buf);
-    if model.impacts.is_empty() {
-        return placeholder::draw(scene, inner, t!("the voters are unknown"), buf);
-    }
     let columns = [
         Column::new("LOSE", 12).grows(),
         Column::new("LEFT", 4).right(),
@@ -118,38 +111,4 @@ pub(super) fn attention(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         return placeholder::draw(scene, inner, text, buf);
     }
     list::draw(scene, Pane::Attention, inner, buf);
-}
-
-pub(super) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
-    let focused = scene.focused(Pane::Checks);
-    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
-    let mut title = vec![piece(t!("Checks"), theme.part(Part::Strong))];
-    title.extend(list::order(scene, Pane::Checks));
-    let rows = model.checks.rows();
-    let is_hidden = model.sees_no_checks();
-    // A filter needs the room of the counts.
-    let is_filtered = model.checks.table.settings.filter.is_active();
-    if is_hidden {
-        title.push(piece("  ?", text));
-    } else if model.checks.known && !is_filtered {
-        for (health, word) in
-            [(Health::Passing, "passing"), (Health::Warning, "warning"), (Health::Critical, "critical")]
-        {
-            let count = model.checks.count(health);
-            let style = if count > 0 { theme.mark(wording::health_mark(health)) } else { faint };
-            title.push(piece("  ", text));
-            title.push(piece(format!("{count} {word}"), style));
-        }
-    }
-    let inner = Panel { title, note: Vec::new(), hint: t!("4 services"), focused }.draw(theme, area, buf);
-    if rows.is_empty() {
-        let words = match model.checks.known {
-            _ if is_hidden => t!("the token can read none").to_owned(),
-            true => t!("no checks").to_owned(),
-            false => placeholder::waiting(scene),
-        };
-        return placeholder::draw(scene, inner, &words, buf);
-    }
-    list::draw(scene, Pane::Checks, inner, buf);
 }

@@ -3,6 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
+use shared_cluster::timeline::Phase;
 use shared_cluster::wording;
 use shared_text::{format, t};
 
@@ -146,7 +147,10 @@ pub(super) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         (lines.no_leader.repeat(2), Mark::Quiet, t!(" no leader  ")),
         (theme.glyph(Mark::Failed).to_owned(), Mark::Failed, t!(" down")),
     ];
-    let note = legend.into_iter().flat_map(|(glyph, mark, word)| [piece(glyph, theme.mark(mark)), piece(word, faint)]);
+    // A cluster without a failure shows no colour of one.
+    let has_failure = model.raft.timeline.nodes().flat_map(|(_, row)| row).any(|it| it.phase == Phase::Down);
+    let style = |mark| if mark == Mark::Failed && !has_failure { faint } else { theme.mark(mark) };
+    let note = legend.into_iter().flat_map(|(glyph, mark, word)| [piece(glyph, style(mark)), piece(word, faint)]);
     let inner = Panel {
         title,
         note: note.collect(),

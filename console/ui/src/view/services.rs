@@ -1,4 +1,4 @@
-//! The Services screen: the services of the catalog, and the instances of the selected one.
+//! The Services screen: the services of the catalog, the instances of the selected one, and all checks.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -16,6 +16,12 @@ use crate::widget::panel::Panel;
 use crate::widget::{Piece, piece, row};
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let height = panes::checks_height(scene.model).min(area.height);
+    checks(scene, Rect { y: area.bottom() - height, height, ..area }, buf);
+    let area = Rect { height: area.height - height, ..area };
+    if area.height == 0 {
+        return;
+    }
     let rest = filter_and_summary(scene, area, buf);
     if scene.model.layout() == Layout::Wide {
         let width = panes::services_width(area.width);
@@ -120,4 +126,38 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         return placeholder::draw(scene, inner, &text, buf);
     }
     super::list::draw(scene, Pane::Services, inner, buf);
+}
+
+pub(super) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let (model, theme) = (scene.model, scene.theme);
+    let focused = scene.focused(Pane::Checks);
+    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
+    let mut title = vec![piece(t!("Checks"), theme.part(Part::Strong))];
+    title.extend(super::list::order(scene, Pane::Checks));
+    let rows = model.checks.rows();
+    let is_hidden = model.sees_no_checks();
+    // A filter needs the room of the counts.
+    let is_filtered = model.checks.table.settings.filter.is_active();
+    if is_hidden {
+        title.push(piece("  ?", text));
+    } else if model.checks.known && !is_filtered {
+        for (health, word) in
+            [(Health::Passing, "passing"), (Health::Warning, "warning"), (Health::Critical, "critical")]
+        {
+            let count = model.checks.count(health);
+            let style = if count > 0 { theme.mark(wording::health_mark(health)) } else { faint };
+            title.push(piece("  ", text));
+            title.push(piece(format!("{count} {word}"), style));
+        }
+    }
+    let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
+    if rows.is_empty() {
+        let words = match model.checks.known {
+            _ if is_hidden => t!("the token can read none").to_owned(),
+            true => t!("no checks").to_owned(),
+            false => placeholder::waiting(scene),
+        };
+        return placeholder::draw(scene, inner, &words, buf);
+    }
+    super::list::draw(scene, Pane::Checks, inner, buf);
 }

@@ -2,6 +2,7 @@
 //!
 //! All text goes through [`put`], which escapes control characters and never draws beyond the given width.
 
+pub mod chart;
 pub mod panel;
 pub mod sparkline;
 pub mod table;

@@ -21,6 +21,8 @@ pub struct Column {
     pub least: u16,
     /// Takes the remaining width. At most one column should; without one, the first column grows.
     pub grows: bool,
+    /// It grows no further than this, so that wide terminals leave no gap within a row.
+    pub most: u16,
     pub right: bool,
     /// Columns with a high rank are dropped first, those with rank 0 never.
     pub rank: u8,
@@ -28,7 +30,7 @@ pub struct Column {
 
 impl Column {
     pub fn new(header: &'static str, width: u16) -> Self {
-        Self { header: header.into(), width, least: width, grows: false, right: false, rank: 0 }
+        Self { header: header.into(), width, least: width, grows: false, most: u16::MAX, right: false, rank: 0 }
     }
 
     pub fn right(self) -> Self {
@@ -106,7 +108,9 @@ impl Table<'_> {
         }
         let growing = kept.iter().copied().find(|at| self.columns[*at].grows).or(kept.first().copied());
         let final_width = |(at, width): (usize, u16)| {
-            let grown = if growing == Some(at) { (width + remaining).saturating_sub(excess).max(1) } else { width };
+            let most = self.columns[at].most.max(width);
+            let grown =
+                if growing == Some(at) { (width + remaining).min(most).saturating_sub(excess).max(1) } else { width };
             (at, grown)
         };
         Fit(kept.into_iter().zip(widths).map(final_width).collect())

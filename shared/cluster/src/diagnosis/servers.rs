@@ -1,13 +1,13 @@
 //! Rules about single servers, and the way to them.
 
-use shared_events::MemberStatus;
+use shared_events::{MemberState, MemberStatus};
 use shared_text::t;
 
 use super::Severity::{Critical, Warning};
 use super::{AgentFacts, Facts, Finding, joined, names};
 use crate::change_request::quoted;
 use crate::mark::Mark;
-use crate::member::{is_up, status_word};
+use crate::member::{is_server, is_up, status_word};
 use crate::quorum::Verdict;
 use crate::server::{ServerRole, ServerRow};
 
@@ -31,7 +31,7 @@ pub(super) fn no_known_servers(facts: &Facts<'_>) -> Vec<Finding> {
 
 pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found: Vec<Finding> = facts.servers.iter().filter_map(|row| without_contact(facts, row)).collect();
-    for finding in without_leader(facts).into_iter().chain(without_requests(facts)) {
+    for finding in without_leader(facts).into_iter().chain(without_requests(facts)).chain(removed(facts)) {
         if found.iter().all(|known| known.subject != finding.subject) {
             found.push(finding);
         }
@@ -126,6 +126,23 @@ fn without_requests(facts: &Facts<'_>) -> Option<Finding> {
     let evidence = t!("one way only: it leads, but requests through {agents} get no answer from it", agents);
     let fix = t!("open {address} (TCP) to the other servers, and compare the TLS settings", address);
     Some(Finding::new(Warning, facts.server_at(address), evidence, fix))
+}
+
+/// Servers that are missing since they have left. Autopilot makes a failed one leave within seconds.
+fn removed(facts: &Facts<'_>) -> Vec<Finding> {
+    let count = facts.servers.iter().filter(|row| row.in_raft).count();
+    let expected = facts.servers.iter().filter(|row| row.in_raft).filter_map(|row| row.expects).min().unwrap_or(0);
+    let is_removed = |state: &&MemberState| {
+        let is_peer = facts.servers.iter().any(|row| row.in_raft && row.node == state.name);
+        is_server(state) && state.status == MemberStatus::Left && !is_peer
+    };
+    let evidence = t!(
+        "it has left, or autopilot has removed it after a failure: {count} of {expected} servers remain",
+        count,
+        expected
+    );
+    let finding = |state: &MemberState| Finding::new(Warning, &state.name, evidence.clone(), open_ports(&state.name));
+    facts.members.iter().map(|it| it.state).filter(|_| count < expected).filter(is_removed).map(finding).collect()
 }
 
 pub(super) fn dead_peer(facts: &Facts<'_>) -> Vec<Finding> {

@@ -255,6 +255,15 @@ fn an_unreachable_server_comes_with_the_blocked_path() {
         |it| it.agent(1).is_forwarding_stuck = true,
         &[(Warning, "srv-1: one way only: it leads, but requests through srv-2")],
     );
+    let removed = |expects| {
+        move |it: &mut Cluster| {
+            it.members[2].status = MemberStatus::Left;
+            it.servers.truncate(2);
+            it.servers[0].expects = Some(expects);
+        }
+    };
+    check(id, removed(3), &[(Warning, "srv-3: it has left, or autopilot has removed it after a failure: 2 of 3")]);
+    check(id, removed(2), &[]);
     // Without a token, only `/v1/status` answers.
     check(id, |it| it.agent(2).leader = Some(Ok(String::new())), &[(Warning, "srv-3: it runs and has no leader")]);
     let alone = |it: &mut Cluster| {

@@ -283,7 +283,7 @@ fn draw_list(scene: &Scene<'_>, kind: Kind, address: &ListAddress, page: &ListPa
             (lists(scene, kind))
             div .actions { a href=(scene.links.page(&["acls", kind.path(), "create"])) aria-keyshortcuts="n" { (t!("Create")) } }
         }
-        (elements::filter(scene, &[], address, page, if kind == Kind::Token { "policy=web" } else { "" }))
+        (elements::filter(scene, &[], address, page, &elements::FilterHelp { example: if kind == Kind::Token { "policy=web" } else { "" }, fields: "name description id accessor policy policies role roles service node rules" }))
         (elements::table(kind.columns(), address, "name", rows.iter().map(|row| draw_row(scene, kind, row))))
         @if rows.is_empty() { p .empty { (t!("none")) } }
         (elements::pager(address, page.matched))

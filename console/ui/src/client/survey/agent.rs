@@ -14,8 +14,8 @@ use shared_time::WallTime;
 
 use super::{ALIVE, Asked, Depth, REQUEST_LIMIT, Run};
 use crate::client::agent_self::parse_identity;
-use crate::client::past_events;
 use crate::client::request_error::{classify, summary};
+use crate::client::{metrics, past_events};
 use crate::clock;
 use crate::connection::ConnectionError;
 use crate::model::member::serf_status;
@@ -236,7 +236,9 @@ async fn read_resources(Contact { asked, itself, .. }: &Contact<'_>, facts: &mut
     if is_server {
         let (metrics, host) =
             tokio::join!(asked.get("/v1/agent/metrics").json(), asked.get("/v1/agent/host").json::<Value>());
-        facts.sync_ms = asked.or_gap("syncs of the Raft log", "agent:read", metrics).as_ref().and_then(sync_ms);
+        facts.sync_ms = asked
+            .or_gap("syncs of the Raft log", "agent:read", metrics)
+            .and_then(|it: Value| metrics::sample(&it).sync_ms);
         facts.disk = asked.or_gap("disks", "operator:read", host).and_then(|host| {
             let disk = &host["Disk"];
             let path = disk["path"].as_str()?.to_owned();
@@ -250,14 +252,6 @@ fn gauge(text: &str, name: &str) -> Option<f64> {
     let mut lines = text.lines().filter(|line| !line.starts_with('#'));
     let line = lines.find(|line| line.split(['{', ' ']).next().is_some_and(|series| series.ends_with(name)))?;
     line.rsplit(' ').next()?.parse().ok().filter(|value: &f64| value.is_finite())
-}
-
-/// The mean time to store entries, of a leader or a follower.
-fn sync_ms(metrics: &Value) -> Option<f64> {
-    const SYNCS: [&str; 2] = [".raft.leader.dispatchLog", ".raft.rpc.appendEntries.storeLogs"];
-    let is_sync =
-        |sample: &&Value| sample["Name"].as_str().is_some_and(|name| SYNCS.iter().any(|it| name.ends_with(it)));
-    metrics["Samples"].as_array()?.iter().filter(is_sync).filter_map(|sample| sample["Mean"].as_f64()).reduce(f64::max)
 }
 
 #[cfg(test)]

@@ -75,6 +75,7 @@ pub fn draft(model: &Model) -> Result<Draft, DraftError> {
         original: text,
         index: value.modify_index,
         flags: value.flags,
+        warning: None,
     };
     // The previous attempt to write this key failed.
     if let Some(unwritten) = model.keys.draft.as_ref().filter(|unwritten| unwritten.key == draft.key) {

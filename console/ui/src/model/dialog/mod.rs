@@ -4,6 +4,7 @@
 pub mod key_values;
 pub mod maintenance;
 pub mod raft_servers;
+pub mod tasks;
 
 use maintenance::ServiceInstance;
 use serde::{Deserialize, Serialize};
@@ -20,11 +21,12 @@ use super::operation::Operation;
 use super::panes::Pane;
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::connection::{Destination, Identity};
+use crate::job::InstanceAt;
 use crate::msg::Screen;
 
 /// Maximum length of a text field in bytes; longer input is ignored.
 const TEXT_MAX: usize = 200;
-/// The same for the addresses of a join.
+/// The same for the addresses of a join, and the text of a task.
 const ADDRESSES_TEXT_MAX: usize = 1_000;
 /// Confirmations within this time after a change of the dialog are ignored, because the user cannot have read it.
 /// The keys may have been meant for the screen below, pasted text for another window.
@@ -78,6 +80,10 @@ pub struct Dialog {
     /// Service instance on the selected row. Maintenance affects it unless `is_whole_node` is set.
     pub service: Option<ServiceInstance>,
     pub is_whole_node: bool,
+    /// The instances to deregister, as they were chosen when the dialog opened.
+    pub instances: Vec<InstanceAt>,
+    /// It shows the steps of [`Model::task`].
+    pub shows_task: bool,
     /// Turns maintenance mode on, not off.
     pub enables: bool,
     pub reason: String,
@@ -98,6 +104,7 @@ impl Dialog {
     pub fn new(kind: OperationKind, subject: String) -> Self {
         let focus = match kind {
             OperationKind::Join | OperationKind::CreateKey => Field::Address,
+            OperationKind::Task(task) if tasks::words(task).1.is_some() => Field::Address,
             OperationKind::Transfer | OperationKind::WriteKey => Field::Do,
             _ => Field::Cancel,
         };
@@ -115,6 +122,8 @@ impl Dialog {
             target: None,
             service: None,
             is_whole_node: false,
+            instances: Vec::new(),
+            shows_task: false,
             enables: true,
             reason: String::new(),
             blocked_reason: None,
@@ -140,9 +149,12 @@ impl Dialog {
             },
             OperationKind::Transfer => &[Field::Target, Field::Cancel, Field::Do],
             OperationKind::CreateKey => &[Field::Address, Field::Cancel, Field::Do],
-            OperationKind::Prune | OperationKind::RemovePeer | OperationKind::WriteKey | OperationKind::DeleteKey => {
-                &[Field::Cancel, Field::Do]
-            }
+            OperationKind::Task(task) if tasks::words(task).1.is_some() => &[Field::Address, Field::Cancel, Field::Do],
+            OperationKind::Prune
+            | OperationKind::RemovePeer
+            | OperationKind::WriteKey
+            | OperationKind::DeleteKey
+            | OperationKind::Task(_) => &[Field::Cancel, Field::Do],
         }
     }
 
@@ -184,7 +196,11 @@ impl Dialog {
         if self.takes_reason() && self.focus != Field::Address {
             self.focus = Field::Reason;
         }
-        let most = if self.kind == OperationKind::Join { ADDRESSES_TEXT_MAX } else { TEXT_MAX };
+        let most = if matches!(self.kind, OperationKind::Join | OperationKind::Task(_)) {
+            ADDRESSES_TEXT_MAX
+        } else {
+            TEXT_MAX
+        };
         match self.text_field() {
             None => InsertResult::NoTextField,
             Some(text) if text.len() + more.len() > most => InsertResult::TooLong,
@@ -259,7 +275,8 @@ impl Dialog {
             | OperationKind::Maintain
             | OperationKind::CreateKey
             | OperationKind::WriteKey
-            | OperationKind::DeleteKey => None,
+            | OperationKind::DeleteKey
+            | OperationKind::Task(_) => None,
             OperationKind::RemovePeer => impact::leaving(&model.servers, &self.server, true),
             OperationKind::Leave => impact::leaving(&model.servers, &self.subject, false),
             OperationKind::ForceLeave | OperationKind::Prune => impact::leaving(&model.servers, &self.subject, true),
@@ -268,6 +285,9 @@ impl Dialog {
 
     /// Confirmation required by the current state of the cluster.
     pub fn required_confirmation(&self, model: &Model) -> Confirmation {
+        if self.instances.len() > 1 {
+            return Confirmation::Words(self.instances.len().to_string());
+        }
         let member = model.members.find(Pool::Lan, &self.subject);
         let impact = self.cost(model);
         let target = Target {
@@ -302,6 +322,7 @@ impl Dialog {
             OperationKind::CreateKey | OperationKind::WriteKey | OperationKind::DeleteKey => {
                 key_values::blocked_reason(self, model)
             }
+            OperationKind::Task(task) => tasks::blocked_reason(model, self, task),
         };
         if self.operation_id.is_some() {
             return;
@@ -353,6 +374,7 @@ impl Dialog {
             OperationKind::CreateKey | OperationKind::WriteKey | OperationKind::DeleteKey => {
                 (active, key_values::request(self, model))
             }
+            OperationKind::Task(_) => return (active, Vec::new()),
         };
         (to, vec![request])
     }
@@ -437,6 +459,8 @@ pub fn selected_member(model: &Model) -> Option<String> {
         Pane::Attention => model.attention.selected()?.member.clone(),
         Pane::Checks => model.checks.selected().map(|check| check.node.clone()),
         Pane::Instances => model.instances.selected().map(|row| row.node.clone()),
+        Pane::Sessions => model.access.selected_session(Pane::Sessions).map(|session| session.node.clone()),
+        Pane::Metrics | Pane::Tokens | Pane::Policies => None,
         Pane::Elections | Pane::Events | Pane::RecentEvents | Pane::Services | Pane::Keys | Pane::Value => None,
     }
 }
@@ -445,6 +469,9 @@ pub fn selected_member(model: &Model) -> Option<String> {
 pub fn is_applicable(model: &Model, kind: OperationKind) -> bool {
     if kind == OperationKind::Join {
         return true;
+    }
+    if let OperationKind::Task(task) = kind {
+        return tasks::subject(model, task).is_ok();
     }
     if kind == OperationKind::Maintain {
         return maintenance::target(model)

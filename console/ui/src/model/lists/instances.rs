@@ -20,6 +20,11 @@ impl Rows for InstanceRows {
     type Key = InstanceKey;
 
     const COLUMNS: &'static [Column<Instance>] = &[
+        Column::<Instance>::new("", &[], (1, 1), |model, row| {
+            if model.instances.marked.contains(&row.key()) { "*" } else { "" }.into()
+        })
+        .title(|model| (!model.instances.marked.is_empty()).then_some("".into()))
+        .strong(),
         Column::<Instance>::new("NODE", &["node"], (6, 16), |_, row| row.node.as_str().into()).strong().searched(),
         // An ID that equals the service name adds nothing. If a node has several instances, only the ID tells them
         // apart.
@@ -59,7 +64,7 @@ impl Rows for InstanceRows {
             .optional()
             .rank(6),
     ];
-    const SORT: Option<usize> = Some(3);
+    const SORT: Option<usize> = Some(4);
 
     fn prepare(model: &mut Model) {
         if model.instances.texts.len() != model.instances.count() {

@@ -2,6 +2,7 @@
 //!
 //! A list implements [`Rows`]; [`List`] follows from it. `view::list` draws any of them.
 
+pub mod access;
 pub mod checks;
 pub mod column;
 pub mod elections;
@@ -39,7 +40,10 @@ pub fn of(pane: Pane) -> Option<&'static dyn List> {
         Pane::Checks => Some(&checks::CheckRows),
         Pane::Events => Some(&events::EventRows),
         Pane::Keys => Some(&keys::KeyRows),
-        Pane::RecentEvents | Pane::Value | Pane::Suspicions | Pane::RoundTrips | Pane::Compare => None,
+        Pane::Sessions => Some(&access::SessionRows),
+        Pane::Tokens => Some(&access::TokenRows),
+        Pane::Policies => Some(&access::PolicyRows),
+        Pane::Metrics | Pane::RecentEvents | Pane::Value | Pane::Suspicions | Pane::RoundTrips | Pane::Compare => None,
     }
 }
 

@@ -31,7 +31,7 @@ impl Rows for ServerRows {
             true => Value::Unknown,
             false => row.id.as_str().into(),
         })
-        .title(|model| on_raft(model, "ID"))
+        .title(|model| if_spacious(model, "ID"))
         .cut()
         .searched()
         .rank(6),
@@ -55,11 +55,11 @@ impl Rows for ServerRows {
             .title(|model| Some(if is_raft(model) { "LAST LOG" } else { "INDEX" }.into()))
             .right(),
         Column::<ServerRow>::new("COMMIT", &["commit"], (9, 13), |_, row| count(row, |it| it.commit))
-            .title(|model| on_raft(model, "COMMIT"))
+            .title(|model| if_spacious(model, "COMMIT"))
             .right()
             .rank(5),
         Column::<ServerRow>::new("APPLIED", &["applied"], (9, 13), |_, row| count(row, |it| it.applied))
-            .title(|model| on_raft(model, "APPLIED"))
+            .title(|model| if_spacious(model, "APPLIED"))
             .right()
             .rank(5),
         Column::<ServerRow>::new("LAG", &["lag", "behind"], (5, 9), |_, row| Value::known(row.behind, Value::Count))
@@ -86,7 +86,7 @@ impl Rows for ServerRows {
         Column::<ServerRow>::new("STABLE", &["stable"], (6, 6), |_, row| {
             Value::known(row.progress.stable_since, Value::Age)
         })
-        .title(|model| on_raft(model, "STABLE").filter(|_| any(model, |it| it.stable_since.is_some())))
+        .title(|model| if_spacious(model, "STABLE").filter(|_| any(model, |it| it.stable_since.is_some())))
         .right()
         .rank(4),
         Column::<ServerRow>::new("HEALTHY", &["healthy"], (10, 10), |model, row| match row.progress.healthy {
@@ -95,7 +95,7 @@ impl Rows for ServerRows {
             None => Value::Unknown,
         })
         .mark(|_, row| row.progress.healthy.map(|healthy| if healthy { Mark::Good } else { Mark::Failed }))
-        .title(|model| on_raft(model, "HEALTHY").filter(|_| any(model, |it| it.healthy.is_some())))
+        .title(|model| if_spacious(model, "HEALTHY").filter(|_| any(model, |it| it.healthy.is_some())))
         .rank(1),
         // Wide terminals have a pane for it.
         Column::<ServerRow>::new("IF LOST", &["if_lost"], (9, 9), |model, row| match impact(model, row) {
@@ -103,7 +103,9 @@ impl Rows for ServerRows {
             None => Value::Inapplicable,
         })
         .mark(|model, row| impact(model, row).map(|impact| short_consequence(impact).0))
-        .title(|model| on_overview(model, "IF LOST").filter(|_| model.layout() != Layout::Wide)),
+        .title(|model| {
+            on_overview(model, "IF LOST").filter(|_| model.layout() != Layout::Wide && model.shows_impacts())
+        }),
     ];
     /// By name.
     const SORT: Option<usize> = None;
@@ -144,6 +146,11 @@ fn is_raft(model: &Model) -> bool {
 
 fn on_raft(model: &Model, title: &'static str) -> Option<Cow<'static, str>> {
     is_raft(model).then_some(title.into())
+}
+
+/// On Raft, and on an Overview that has the room.
+fn if_spacious(model: &Model, title: &'static str) -> Option<Cow<'static, str>> {
+    (is_raft(model) || model.layout() == Layout::Wide && !model.shows_impacts()).then_some(title.into())
 }
 
 fn on_overview(model: &Model, title: &'static str) -> Option<Cow<'static, str>> {

@@ -5,6 +5,7 @@ mod star_report;
 use std::fs::{DirBuilder, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command};
 
@@ -148,6 +149,23 @@ fn has_input(input: &io::Stdin) -> bool {
 /// Drops the keys that were typed and not read.
 pub(crate) fn discard_input() {
     let _ = tcflush(io::stdin(), QueueSelector::IFlush);
+}
+
+/// The shell with this script. Unless it is attached, signals from the terminal do not reach it, and it cannot read there.
+pub(crate) fn shell(script: &str, is_attached: bool) -> Command {
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", script]);
+    if !is_attached {
+        command.process_group(0);
+    }
+    command
+}
+
+/// Options for a file that only its owner may read.
+pub(crate) fn secret_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o600);
+    options
 }
 
 /// Runs the editor as Git does: the variable may contain arguments. Returns its exit code.

@@ -8,7 +8,7 @@ use shared_time::WallTime;
 use super::{reject, show};
 use crate::model::dialog::{Dialog, key_values};
 use crate::model::key_values::Draft;
-use crate::model::{Model, StatusMessage};
+use crate::model::{Model, StatusMessage, value_syntax};
 use crate::msg::Effect;
 
 /// Opens the dialog for a new key or a deletion, or the editor for the selected key.
@@ -66,7 +66,7 @@ pub(in crate::update) fn edited(model: &mut Model, at: WallTime, result: Result<
                 text.pop();
             }
             if draft.index == 0 || text != draft.original {
-                draft.text = text;
+                (draft.warning, draft.text) = (value_syntax::regression(&draft.original, &text), text);
                 let dialog = Dialog::new(OperationKind::WriteKey, draft.key.clone());
                 show(model, dialog);
                 return true;

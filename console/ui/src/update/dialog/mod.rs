@@ -9,12 +9,13 @@ use shared_events::{Level, Pool};
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::{operation, panes};
+use super::{operation, panes, task};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::dialog::{self, Dialog, Field, InsertResult, maintenance, raft_servers};
 use crate::model::event_log::{Kind, NewEntry};
 use crate::model::operation::Operation;
 use crate::model::panes::Pane;
+use crate::model::task::TaskState;
 use crate::model::{Model, Overlay, StatusMessage};
 use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
 
@@ -26,6 +27,7 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
             return key_values::open(model, kind);
         }
         OperationKind::Maintain => return open_maintenance(model),
+        OperationKind::Task(task) => return task::open(model, task),
         _ => {}
     }
     let name = if kind == OperationKind::Join { Some(String::new()) } else { dialog::selected_member(model) };
@@ -135,6 +137,9 @@ fn probe_effect(model: &Model, probe: Option<AddressProbe>) -> Vec<Effect> {
 /// Handles a key in the open dialog.
 pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
     let Some(dialog) = &mut model.dialog else { return Vec::new() };
+    if dialog.shows_task {
+        return task_key(model, key);
+    }
     if dialog.operation_id.is_some() {
         if key == DialogKey::Confirm {
             close(model);
@@ -158,6 +163,17 @@ pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
         DialogKey::Confirm => return confirm(model),
     }
     after_edit(model, before)
+}
+
+/// Handles a key in a dialog that shows the steps of a task.
+fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
+    match (key, model.task.as_ref().map(|run| &run.state)) {
+        (DialogKey::Char('y'), Some(TaskState::Asking { .. })) => return task::proceed(model),
+        (DialogKey::Char('s'), _) => task::stop(model),
+        (DialogKey::Confirm, Some(TaskState::Ended { .. })) => close(model),
+        _ => {}
+    }
+    Vec::new()
 }
 
 fn char_key(model: &mut Model, c: char) -> Vec<Effect> {
@@ -261,6 +277,11 @@ fn confirm(model: &mut Model) -> Vec<Effect> {
         {
             send(model)
         }
+        Field::Address
+            if matches!(dialog.kind, OperationKind::Task(_)) && dialog.confirmation == Confirmation::Enter =>
+        {
+            send(model)
+        }
         Field::Pool | Field::Prune | Field::Target | Field::Scope => next_choice(model),
         Field::Address | Field::Reason => {
             dialog.move_focus(1);
@@ -307,6 +328,11 @@ fn send(model: &mut Model) -> Vec<Effect> {
     if dialog.kind == OperationKind::CreateKey {
         model.overlay = Overlay::None;
         return key_values::edit_new(model, dialog.address.trim());
+    }
+    if let OperationKind::Task(task) = dialog.kind {
+        let effects = task::begin(model, &dialog, task);
+        model.dialog = Some(Dialog { shows_task: true, ..dialog });
+        return effects;
     }
     let (to, requests) = dialog.requests(model);
     dialog.operation_id = Some(model.operations.next_id());

@@ -5,6 +5,7 @@ use shared_cluster::mark::Mark;
 use shared_text::t;
 
 use crate::change_request::Response;
+use crate::job::KeyChange;
 use crate::model::Model;
 use crate::model::operation::Operation;
 
@@ -22,6 +23,21 @@ pub(super) fn conflict(request: &ChangeRequest, response: &Response) -> Option<&
     }
 }
 
+/// The change that a request makes, to undo it later.
+pub(super) fn change(model: &Model, request: &ChangeRequest) -> Option<KeyChange> {
+    match request {
+        ChangeRequest::WriteKey { key, value, flags, index } => {
+            let before = model.keys.draft.as_ref().filter(|_| *index != 0).map(|draft| draft.original.clone().into());
+            Some(KeyChange { key: key.clone(), flags: *flags, before, after: Some(value.clone().into()) })
+        }
+        ChangeRequest::DeleteKey { key, index } => {
+            let value = model.keys.value.as_ref().filter(|value| value.key == *key && value.modify_index == *index)?;
+            Some(KeyChange { key: key.clone(), flags: value.flags, before: Some(value.value.clone()), after: None })
+        }
+        _ => None,
+    }
+}
+
 pub(super) fn follow(model: &mut Model, operation: &mut Operation) {
     if operation.accepted.is_none() {
         return super::expire(model, operation);
@@ -30,6 +46,6 @@ pub(super) fn follow(model: &mut Model, operation: &mut Operation) {
         ChangeRequest::DeleteKey { .. } => t!("deleted"),
         _ => t!("written"),
     };
-    model.keys.draft = None;
+    (model.keys.draft, model.keys.undo) = (None, model.keys.attempted.take());
     operation.end(model.now, Mark::Good, text.to_owned());
 }

@@ -52,6 +52,7 @@ pub(super) fn begin(model: &mut Model, dialog: &Dialog, to: &Destination, reques
     };
     operation.step(model.now, Mark::Candidate, t!("sent to {address}: {line}", address, line = request.line()));
     model.operations.begin(operation);
+    model.keys.attempted = key_values::change(model, request);
     id
 }
 
@@ -129,6 +130,8 @@ pub(super) fn advance(model: &mut Model) {
             OperationKind::CreateKey | OperationKind::WriteKey | OperationKind::DeleteKey => {
                 key_values::follow(model, &mut operation);
             }
+            // Tasks start no operations.
+            OperationKind::Task(_) => {}
         }
         if operation.finished.is_some()
             && let Some(last) = operation.last()

@@ -1,5 +1,6 @@
 //! Key handling and refreshing of the panes: one [`PaneHandler`] per pane, one file per screen.
 
+mod access;
 mod compare;
 mod events;
 mod key_values;
@@ -49,7 +50,7 @@ pub(super) fn handler(pane: Pane) -> &'static PaneHandler {
     match pane {
         Pane::Servers => &overview::SERVERS,
         Pane::Attention => &overview::ATTENTION,
-        Pane::Checks => &overview::CHECKS,
+        Pane::Checks => &services::CHECKS,
         Pane::RecentEvents => &overview::RECENT_EVENTS,
         Pane::Members => &members::MEMBERS,
         Pane::Replication => &raft::REPLICATION,
@@ -61,6 +62,10 @@ pub(super) fn handler(pane: Pane) -> &'static PaneHandler {
         Pane::Events => &events::EVENTS,
         Pane::Keys => &key_values::KEYS,
         Pane::Value => &key_values::VALUE,
+        Pane::Metrics => &PaneHandler::EMPTY,
+        Pane::Sessions => &access::SESSIONS,
+        Pane::Tokens => &access::TOKENS,
+        Pane::Policies => &access::POLICIES,
     }
 }
 

@@ -15,8 +15,8 @@ pub(super) static NETWORK: PaneHandler = PaneHandler {
     },
     // The selected row must be visible in both panes, so the lower one counts.
     height: |model| {
-        let (body, nodes) = (model.body_height(), model.network.nodes.len());
-        panes::network(body, nodes).min(body - panes::network(body, nodes))
+        let heights = panes::network(model);
+        [heights.suspicions, heights.round_trips].into_iter().filter(|height| *height > 0).min().unwrap_or(0)
     },
     // Borders, header and the line with the finding.
     overhead: |_, _| 4,

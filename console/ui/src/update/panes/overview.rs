@@ -1,7 +1,5 @@
 //! Key handling of the Overview's panes.
 
-use shared_cluster::change_request::quoted;
-
 use super::{PaneHandler, raft};
 use crate::model::Model;
 use crate::model::panes::{self, Layout};
@@ -22,17 +20,6 @@ pub(super) static ATTENTION: PaneHandler = PaneHandler {
         let row = model.attention.selected()?;
         Some(vec![row.what.clone(), row.subject.clone(), row.text.clone()])
     },
-    ..PaneHandler::EMPTY
-};
-
-pub(super) static CHECKS: PaneHandler = PaneHandler {
-    open: |model| model.checks.selected().is_some(),
-    height: |model| heights(model).attention,
-    row: |model| {
-        let check = model.checks.selected()?;
-        Some(vec![check.node.clone(), check.id.clone(), check.status.clone(), check.output.clone()])
-    },
-    command: |model| Some(("catalog services", format!(" -node={}", quoted(&model.checks.selected()?.node)))),
     ..PaneHandler::EMPTY
 };
 

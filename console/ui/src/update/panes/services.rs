@@ -23,7 +23,9 @@ pub(super) static SERVICES: PaneHandler = PaneHandler {
             model.instances.select_service(&selected.unwrap_or_default());
         }
     },
-    height: |model| if model.layout() == Layout::Wide { model.body_height() } else { services_height(model) + 1 },
+    height: |model| {
+        if model.layout() == Layout::Wide { panes::services_body(model) } else { services_height(model) + 1 }
+    },
     // Filter line, borders and header.
     overhead: |_, _| 4,
     row: |model| {
@@ -39,8 +41,8 @@ pub(super) static SERVICES: PaneHandler = PaneHandler {
 pub(super) static INSTANCES: PaneHandler = PaneHandler {
     open: |model| model.instances.selected().is_some(),
     height: |model| match model.layout() {
-        Layout::Wide => model.body_height(),
-        _ => model.body_height().saturating_sub(services_height(model)),
+        Layout::Wide => panes::services_body(model),
+        _ => panes::services_body(model).saturating_sub(services_height(model)),
     },
     // Filter line, borders, header and the details of the selected instance.
     overhead: |_, height| 4 + panes::instance_lines(height.saturating_sub(1)),
@@ -55,7 +57,18 @@ pub(super) static INSTANCES: PaneHandler = PaneHandler {
     ..PaneHandler::EMPTY
 };
 
+pub(super) static CHECKS: PaneHandler = PaneHandler {
+    open: |model| model.checks.selected().is_some(),
+    height: |model| panes::checks_height(model),
+    row: |model| {
+        let check = model.checks.selected()?;
+        Some(vec![check.node.clone(), check.id.clone(), check.status.clone(), check.output.clone()])
+    },
+    command: |model| Some(("catalog services", format!(" -node={}", quoted(&model.checks.selected()?.node)))),
+    ..PaneHandler::EMPTY
+};
+
 /// Height of the service table above the instances, without the filter line.
 fn services_height(model: &Model) -> u16 {
-    panes::services_height(model.body_height().saturating_sub(1), model.services.count())
+    panes::services_height(panes::services_body(model).saturating_sub(1), model.services.count())
 }

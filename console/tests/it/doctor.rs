@@ -1,0 +1,99 @@
+//! The verbs `doctor`, `wait`, `why` and `report`: their output and their exit codes.
+
+use serde_json::{Value, json};
+
+use crate::dev_agent::{DevAgent, TOKEN};
+use crate::fake_agent::FakeAgent;
+use crate::pty::run_without_terminal;
+use crate::tables::cluster;
+
+fn findings((code, text): (Option<i32>, String)) -> (Option<i32>, Vec<Value>) {
+    (code, serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}")))
+}
+
+#[track_caller]
+fn find<'a>(findings: &'a [Value], id: &str) -> &'a Value {
+    findings.iter().find(|it| it["id"] == id).unwrap_or_else(|| panic!("no {id} in {findings:#?}"))
+}
+
+#[test]
+fn a_healthy_agent_gets_advice_at_most() {
+    let (code, findings) = findings(DevAgent::start("").run(&["doctor", "--json"]));
+    assert_eq!(code, Some(0), "{findings:#?}");
+    let fields: Vec<&str> =
+        find(&findings, "no-failure-tolerance").as_object().expect("an object").keys().map(String::as_str).collect();
+    assert!(fields.len() == 5 && ["id", "severity", "subject", "evidence", "fix"].iter().all(|it| fields.contains(it)));
+}
+
+#[test]
+fn a_registration_that_acls_block_is_a_warning() {
+    let agent = DevAgent::start(r#"services { name = "web" }"#);
+    let (code, findings) = findings(agent.run(&["doctor", "--json"]));
+    let finding = find(&findings, "service-not-synced");
+    assert_eq!((code, &finding["severity"]), (Some(2), &json!("warning")));
+    assert!(finding["evidence"].as_str().is_some_and(|text| text.contains("ACLs block")), "{finding}");
+}
+
+#[test]
+fn what_the_token_hides_is_listed_as_not_checked() {
+    let agent = DevAgent::start("");
+    let (_, findings) = findings(run_without_terminal(&[], &["doctor", "--json", "--addr", &agent.address]));
+    assert!(find(&findings, "not-checked")["fix"].as_str().is_some_and(|text| text.contains("token")), "{findings:#?}");
+}
+
+#[test]
+fn a_failed_server_is_named_and_an_absent_agent_is_an_error() {
+    let fake = FakeAgent::new(cluster);
+    let (code, findings) = findings(run_without_terminal(&[], &["doctor", "--json", "--addr", &fake.address]));
+    assert_eq!((code, &find(&findings, "server-unreachable")["subject"]), (Some(2), &json!("srv-3")));
+    let (code, text) = run_without_terminal(&[], &["doctor", "--addr", "127.0.0.1:1"]);
+    assert!(code == Some(1) && text.contains("127.0.0.1:1 refused the connection"), "{code:?} {text}");
+}
+
+#[test]
+fn wait_ends_when_its_condition_holds_or_at_its_timeout() {
+    let agent = DevAgent::start("");
+    agent.put("agent/service/register", r#"{"Name": "web"}"#);
+    assert_eq!(agent.run(&["wait", "--leader", "--service", "web"]).0, Some(0));
+    for condition in [&["--can-lose", "1"][..], &["--service", "web", "--instances", "2"]] {
+        let (code, text) = agent.run(&[&["wait", "--timeout", "1s"], condition].concat());
+        assert!(code == Some(2) && text.contains("timed out"), "{code:?} {text}");
+    }
+    let (code, text) = agent.run(&["restart", "--exec", "true"]);
+    assert!(code == Some(1) && text.contains("fewer than three voters"), "{code:?} {text}");
+}
+
+#[test]
+fn why_agrees_with_the_agent_and_lists_have_no_secret() {
+    let agent = DevAgent::start("");
+    agent.put("acl/policy", r#"{"Name": "app", "Rules": "key_prefix \"app/\" { policy = \"read\" }"}"#);
+    agent.put("acl/role", r#"{"Name": "reader", "Policies": [{"Name": "app"}]}"#);
+    let token = agent.put("acl/token", r#"{"Description": "deploy", "Roles": [{"Name": "reader"}]}"#);
+    let accessor = token["AccessorID"].as_str().expect("an accessor");
+    for (permission, code, reason) in [
+        ("key:read app/db", 0, "the policy app grants it"),
+        ("key:write app/db", 2, r#"key "app/db" { policy = "write" }"#),
+        ("operator:read", 2, "the default policy decides"),
+        ("nonsense", 1, "type a permission"),
+    ] {
+        let (actual, text) = agent.run(&["why", accessor, permission]);
+        assert!(actual == Some(code) && text.contains(reason), "{permission}: {actual:?} {text}");
+    }
+    let (_, text) = agent.run(&["tokens", "--json"]);
+    assert!(text.contains(accessor) && text.contains("role:reader") && !text.contains(TOKEN), "{text}");
+}
+
+#[test]
+fn a_report_is_one_file_in_which_texts_stay_text() {
+    let agent = DevAgent::start("");
+    let check = json!({"Node": "db", "Address": "127.0.0.1", "Check": {"Name": "disk", "Status": "critical", "Output": format!("<script src=x> {TOKEN}")}});
+    agent.put("catalog/register", &check.to_string());
+    let file = agent.directory.path().join("report.html");
+    let arguments = ["report", file.to_str().expect("a path"), "--since", "30m"];
+    assert_eq!(agent.run(&arguments).0, Some(0));
+    let page = std::fs::read_to_string(&file).expect("the report");
+    assert!(["<svg", "check-failing", "&lt;script"].iter().all(|part| page.contains(part)), "{page}");
+    assert!(["<script", "<link", "href=", TOKEN].iter().all(|part| !page.contains(part)), "{page}");
+    let (code, text) = agent.run(&arguments);
+    assert!(code == Some(1) && text.contains("exists"), "{code:?} {text}");
+}

@@ -1,0 +1,30 @@
+//! Watches sessions, tokens and policies while their screen is open.
+
+use super::agent_session::AgentSession;
+use super::blocking_query::BlockingQuery;
+use super::selection;
+use crate::connection::ConnectionError;
+use crate::msg::{CatalogWatch, Source};
+use crate::polled::Polled;
+
+pub(super) async fn follow(session: &AgentSession) -> ConnectionError {
+    let query = |source| BlockingQuery::new(session, source);
+    let sessions = |watch: &CatalogWatch| watch.has_sessions.then_some(());
+    let tokens = |watch: &CatalogWatch| watch.has_tokens.then_some(());
+    let get = |path: &'static str| move |(): &()| session.get(path);
+    let sessions =
+        selection::follow(session, query(Source::Sessions), sessions, get("/v1/session/list"), |(), rows| {
+            Polled::Sessions(rows)
+        });
+    let policies = selection::follow(session, query(Source::Policies), tokens, get("/v1/acl/policies"), |(), rows| {
+        Polled::Policies(rows)
+    });
+    let tokens = selection::follow(session, query(Source::Tokens), tokens, get("/v1/acl/tokens"), |(), rows| {
+        Polled::Tokens(rows)
+    });
+    tokio::select! {
+        reason = sessions => reason,
+        reason = tokens => reason,
+        reason = policies => reason,
+    }
+}

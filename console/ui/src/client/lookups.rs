@@ -1,0 +1,87 @@
+//! Reads what only an open overlay shows.
+
+use std::path::PathBuf;
+
+use serde_json::Value;
+use shared_api::acl::Policy;
+use shared_client::{Client, Error, Settings};
+use shared_text::t;
+
+use super::REQUEST_TIMEOUT;
+use super::request_error::classify;
+use crate::clock;
+use crate::job::{Details, Lookup};
+use crate::model::key_values::NAMES_MAX;
+use crate::recording::Recording;
+
+/// Lines of a lookup that a popup shows.
+const LINES_MAX: usize = 500;
+
+/// An error becomes a line. A replay has no agent.
+pub(super) async fn find(settings: Option<&Settings>, recordings: Vec<PathBuf>, lookup: Lookup) -> Details {
+    if let Lookup::CheckHistory { node, checks } = lookup {
+        return tokio::task::spawn_blocking(move || check_history(&recordings, &node, &checks))
+            .await
+            .unwrap_or_default();
+    }
+    let Some(settings) = settings else { return Vec::new() };
+    match ask(settings, &lookup).await {
+        Ok(details) => details,
+        // The palette does without them.
+        Err(_) if lookup == Lookup::Keys => Vec::new(),
+        Err(error) => vec![("?".to_owned(), format!("{} {}", settings.address, classify(&error).text()))],
+    }
+}
+
+async fn ask(settings: &Settings, lookup: &Lookup) -> Result<Details, Error> {
+    let client = Client::new(settings)?;
+    let get = |path: &str| client.get(path).query("stale", "").within(REQUEST_TIMEOUT);
+    let labelled = |label: &str, values: Vec<String>| -> Details {
+        let values = if values.is_empty() { vec![t!("none").to_owned()] } else { values };
+        values.into_iter().take(LINES_MAX).map(|value| (label.to_owned(), value)).collect()
+    };
+    Ok(match lookup {
+        Lookup::Node(name) => {
+            let node: Value = get(&format!("/v1/catalog/node/{name}")).json().await?;
+            let services = node["Services"].as_object().into_iter().flatten();
+            let services = services
+                .map(|(id, it)| format!("{}  {id}  :{}", it["Service"].as_str().unwrap_or_default(), it["Port"]));
+            let meta = node["Node"]["Meta"].as_object().into_iter().flatten();
+            let meta =
+                meta.filter_map(|(key, value)| Some(format!("{key}={}", value.as_str().filter(|it| !it.is_empty())?)));
+            [labelled(t!("service"), services.collect()), labelled(t!("metadata"), meta.collect())].concat()
+        }
+        // Consul has no way from a session to its keys but through all of them.
+        Lookup::Locks(id) => {
+            let keys: Vec<HeldKey> = get("/v1/kv/").query("recurse", "").json_if_found().await?.unwrap_or_default();
+            labelled(t!("holds"), keys.into_iter().filter(|it| it.session == *id).map(|it| it.key).collect())
+        }
+        Lookup::Rules(id) => {
+            let policy: Policy = get(&format!("/v1/acl/policy/{id}")).json().await?;
+            policy.rules.lines().take(LINES_MAX).map(|line| (String::new(), line.replace('\t', "  "))).collect()
+        }
+        Lookup::Keys => {
+            let keys: Vec<String> = get("/v1/kv/").query("keys", "").json_if_found().await?.unwrap_or_default();
+            keys.into_iter().take(NAMES_MAX).map(|key| (String::new(), key)).collect()
+        }
+        Lookup::CheckHistory { .. } => Vec::new(),
+    })
+}
+
+/// A key without its value.
+#[derive(Default, serde::Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct HeldKey {
+    key: String,
+    session: String,
+}
+
+/// The changes of these checks, newest first.
+fn check_history(recordings: &[PathBuf], node: &str, checks: &[String]) -> Details {
+    let Some(recording) = recordings.iter().find_map(|path| Recording::open(path).ok()) else { return Vec::new() };
+    let head = t!("status changes since {time}", time = clock::format_local(recording.start()));
+    let changes = recording.check_changes(node, checks).into_iter().rev().take(LINES_MAX);
+    let lines =
+        changes.map(|(at, id, status)| (String::new(), format!("{}  {status:8}  {id}", clock::format_local(at))));
+    std::iter::once((t!("recorded").to_owned(), head)).chain(lines).collect()
+}

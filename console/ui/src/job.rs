@@ -1,0 +1,91 @@
+//! Jobs and lookups: work that the model hands to the client, as plain data.
+
+use serde::{Deserialize, Serialize};
+use shared_cluster::mark::Mark;
+
+/// One step of a [task](crate::model::task). It may take many requests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Job {
+    /// Transfers the leadership to the voter with this Raft ID.
+    Transfer {
+        to: String,
+    },
+    /// Runs the operator's command for a server. With `is_attached`, it gets the terminal.
+    Exec {
+        command: String,
+        node: String,
+        address: String,
+        limit_us: u64,
+        is_attached: bool,
+    },
+    Snapshot {
+        file: String,
+    },
+    Keyring(KeyringStep),
+    Deregister(Vec<InstanceAt>),
+    /// `from` is a key, or a folder with a `/` at its end. With `removes`, the originals are deleted afterwards.
+    CopyKeys {
+        from: String,
+        to: String,
+        removes: bool,
+    },
+    ExportKeys {
+        from: String,
+        file: String,
+    },
+    Undo(KeyChange),
+    EndSession {
+        id: String,
+    },
+    /// `question` names a permission, as in `key:write app/db`.
+    ExplainToken {
+        accessor: String,
+        question: String,
+    },
+}
+
+/// The lines about a finished job. It has failed if one has [`Mark::Failed`].
+pub type Outcome = Vec<(Mark, String)>;
+
+/// The new key is in no message: only the client has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyringStep {
+    Install,
+    Use,
+    RemoveOthers,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstanceAt {
+    pub node: String,
+    pub id: String,
+    /// The HTTP address of the node's agent, if that lives.
+    pub agent: Option<String>,
+}
+
+/// A change of a key. `None` is no key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyChange {
+    pub key: String,
+    pub flags: u64,
+    pub before: Option<Vec<u8>>,
+    pub after: Option<Vec<u8>>,
+}
+
+/// Data that only the open overlay shows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lookup {
+    /// The services and the metadata of a node.
+    Node(String),
+    /// The keys that the session with this ID holds.
+    Locks(String),
+    /// The rules of the policy with this ID.
+    Rules(String),
+    /// The names of all keys, for the palette.
+    Keys,
+    /// The status changes of these checks in the recording of this machine.
+    CheckHistory { node: String, checks: Vec<String> },
+}
+
+/// Labels and values.
+pub type Details = Vec<(String, String)>;

@@ -1,0 +1,150 @@
+//! The figures of the connected agents over the last hour, and the charts that combine them.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::{Deserialize, Serialize};
+use shared_text::{format, t};
+use shared_time::WallTime;
+
+/// Agents aggregate their metrics over this time.
+pub const INTERVAL_S: u32 = 10;
+/// A sample stands for its interval, and for the delay of the next poll.
+const COVERED_US: u64 = 13_000_000;
+const SAMPLES_MAX: usize = 360;
+const NODES_MAX: usize = 16;
+/// A new console stretches its few samples over the chart no further than this.
+const SPAN_US_MIN: u64 = 120_000_000;
+
+/// One interval of one agent. `None`: it has not measured this.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Sample {
+    pub commit_ms: Option<f64>,
+    pub sync_ms: Option<f64>,
+    pub sync_max_ms: Option<f64>,
+    pub requests_per_s: f64,
+    pub writes_per_s: f64,
+    pub blocking_queries: Option<f64>,
+    pub memory_bytes: Option<f64>,
+}
+
+/// A row of [`CHARTS`].
+#[derive(Clone, Copy, Debug)]
+pub struct Chart {
+    /// Its column in exports.
+    pub field: &'static str,
+    pub title: fn() -> &'static str,
+    pub value: fn(&Sample) -> Option<f64>,
+    /// The agents' values are added; otherwise the highest counts.
+    pub is_sum: bool,
+    pub text: fn(f64) -> String,
+}
+
+fn time(ms: f64) -> String {
+    format::rtt((ms * 1_000.0) as u64)
+}
+
+fn rate(per_second: f64) -> String {
+    format::rate(per_second) + "/s"
+}
+
+pub const CHARTS: [Chart; 6] = [
+    Chart { field: "commit_ms", title: || t!("Commit time"), value: |it| it.commit_ms, is_sum: false, text: time },
+    Chart { field: "sync_ms", title: || t!("Sync time"), value: |it| it.sync_ms, is_sum: false, text: time },
+    Chart {
+        field: "writes_per_s",
+        title: || t!("Writes"),
+        value: |it| Some(it.writes_per_s),
+        is_sum: true,
+        text: rate,
+    },
+    Chart {
+        field: "requests_per_s",
+        title: || t!("HTTP requests"),
+        value: |it| Some(it.requests_per_s),
+        is_sum: true,
+        text: rate,
+    },
+    Chart {
+        field: "blocking_queries",
+        title: || t!("Blocking queries"),
+        value: |it| it.blocking_queries,
+        is_sum: true,
+        text: |count| format::count(count as u64),
+    },
+    Chart {
+        field: "memory_bytes",
+        title: || t!("Memory"),
+        value: |it| it.memory_bytes,
+        is_sum: false,
+        text: |bytes| format!("{} MiB", format::count(bytes as u64 >> 20)),
+    },
+];
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Metrics {
+    /// By node, oldest first.
+    samples: BTreeMap<String, VecDeque<(WallTime, Sample)>>,
+}
+
+impl Metrics {
+    pub fn add(&mut self, node: String, at: WallTime, sample: Sample) {
+        let hour_us = SAMPLES_MAX as u64 * u64::from(INTERVAL_S) * 1_000_000;
+        self.samples.retain(|_, samples| samples.back().is_some_and(|(last, _)| at.micros_since(*last) < hour_us));
+        if self.samples.len() >= NODES_MAX && !self.samples.contains_key(&node) {
+            return;
+        }
+        let samples = self.samples.entry(node).or_default();
+        // The clock was set back.
+        samples.retain(|(known, _)| *known < at);
+        if samples.len() >= SAMPLES_MAX {
+            samples.pop_front();
+        }
+        samples.push_back((at, sample));
+    }
+
+    /// The newest sample of each agent.
+    pub fn latest(&self) -> impl Iterator<Item = (&str, WallTime, &Sample)> {
+        self.samples.iter().filter_map(|(node, samples)| samples.back().map(|(at, it)| (node.as_str(), *at, it)))
+    }
+
+    /// The time that the charts cover, up to `now`.
+    pub fn span_us(&self, now: WallTime) -> u64 {
+        let first = self.samples.values().filter_map(|samples| samples.front()).map(|(at, _)| *at).min();
+        first.map_or(0, |at| now.micros_since(at) + COVERED_US).max(SPAN_US_MIN)
+    }
+
+    /// The chart's value for the time from `start` to `end`: that of its highest interval, so that no peak is lost.
+    pub fn value(&self, chart: &Chart, start: WallTime, end: WallTime) -> Option<f64> {
+        let of_node = |samples: &VecDeque<(WallTime, Sample)>| {
+            // A sample describes the time before its arrival. The newest one also stands until the next is due.
+            let first = samples.partition_point(|(at, _)| *at < start).min(samples.len().saturating_sub(1));
+            let last = samples.partition_point(|(at, _)| *at < end).min(samples.len().saturating_sub(1));
+            let is_near = |at: WallTime| at.micros_since(end).max(start.micros_since(at)) <= COVERED_US;
+            let near = samples.iter().take(last + 1).skip(first).filter(|(at, _)| is_near(*at));
+            near.filter_map(|(_, sample)| (chart.value)(sample)).reduce(f64::max)
+        };
+        self.samples.values().filter_map(of_node).reduce(|a, b| if chart.is_sum { a + b } else { a.max(b) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agents_are_combined_and_gaps_stay_empty() {
+        let second = |s: i64| WallTime::from_micros(s * 1_000_000);
+        let mut metrics = Metrics::default();
+        for (node, at, value) in [("a", 10, 1.0), ("b", 11, 2.0), ("a", 20, 5.0), ("a", 100, 3.0)] {
+            metrics.add(
+                node.into(),
+                second(at),
+                Sample { sync_ms: Some(value), writes_per_s: value, ..Sample::default() },
+            );
+        }
+        let at = |chart: usize, start, end| metrics.value(&CHARTS[chart], second(start), second(end));
+        assert_eq!([at(1, 5, 6), at(2, 5, 6), at(1, 5, 95)], [Some(2.0), Some(3.0), Some(5.0)]);
+        assert_eq!([at(1, 50, 51), at(1, 105, 106), at(1, 120, 121), at(0, 5, 6)], [None, Some(3.0), None, None]);
+    }
+}

@@ -1,0 +1,59 @@
+//! Notices when an edit turns valid JSON, HCL or YAML into something that is not.
+
+use shared_text::t;
+use yaml_rust2::parser::{Event, Parser};
+
+/// Whether a text is a document of one language, and else why not. A plain word or number is a document of none.
+type Check = fn(&str) -> Result<bool, String>;
+
+/// JSON comes first, since it is valid in the other two.
+const LANGUAGES: [(&str, Check); 3] = [("JSON", json), ("HCL", hcl), ("YAML", yaml)];
+
+/// The warning, if `before` is valid in a language and `after` is not.
+pub fn regression(before: &str, after: &str) -> Option<String> {
+    let (language, check) = LANGUAGES.into_iter().find(|(_, check)| check(before) == Ok(true))?;
+    check(after).err().map(|error| t!("it was valid {language}, and is no longer: {error}", language, error))
+}
+
+fn json(text: &str) -> Result<bool, String> {
+    serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(|error| error.to_string())?;
+    Ok(text.trim_start().starts_with(['{', '[']))
+}
+
+fn hcl(text: &str) -> Result<bool, String> {
+    shared_hcl::parse(text).map(|keys| !keys.is_empty()).map_err(|error| error.to_string())
+}
+
+/// Reads the events only, so that aliases are not expanded.
+fn yaml(text: &str) -> Result<bool, String> {
+    let (mut parser, mut has_structure) = (Parser::new_from_str(text), false);
+    loop {
+        match parser.next_token().map_err(|error| error.to_string())?.0 {
+            Event::StreamEnd => return Ok(has_structure),
+            Event::MappingStart(..) | Event::SequenceStart(..) => has_structure = true,
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::regression;
+
+    #[track_caller]
+    fn check(before: &str, after: &str, expected: Option<&str>) {
+        let warning = regression(before, after);
+        assert_eq!(warning.as_ref().and_then(|text| text.split([' ', ',']).nth(3)), expected, "{warning:?}");
+    }
+
+    #[test]
+    fn only_a_lost_syntax_is_a_warning() {
+        check(r#"{"a": 1}"#, r#"{"a": 1,}"#, Some("JSON"));
+        check(r#"{"a": 1}"#, r#"{"a": 2}"#, None);
+        check("a = 1\nb { c = \"d\" }", "a = 1\nb { c = \"d }", Some("HCL"));
+        check("a: 1\nb:\n  - c", "a: 1\n b: [c", Some("YAML"));
+        check("a: 1", "a: 2", None);
+        check("42", "forty {", None);
+        check("{broken", "{still broken", None);
+    }
+}

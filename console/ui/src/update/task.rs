@@ -1,0 +1,175 @@
+//! Runs a task: begins it, takes the outcomes of its jobs and the answers of the operator, and decides the next step.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_events::Level;
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::{dialog, discovery};
+use crate::job::{Job, KeyringStep, Outcome};
+use crate::model::Model;
+use crate::model::dialog::{Dialog, tasks};
+use crate::model::event_log::{Kind, NewEntry};
+use crate::model::rollout::Move;
+use crate::model::task::{TaskRun, TaskState};
+use crate::msg::Effect;
+
+/// Opens the dialog of a task, or that of the one that still runs.
+pub(super) fn open(model: &mut Model, task: Task) -> Vec<Effect> {
+    let dialog = match (model.task.as_ref().filter(|run| !run.has_ended()), tasks::subject(model, task)) {
+        (Some(run), _) => Dialog { shows_task: true, ..Dialog::new(OperationKind::Task(run.task), String::new()) },
+        (None, Err(why)) => return dialog::reject(model, why.to_owned()),
+        (None, Ok((subject, address))) => {
+            let instances = if task == Task::Deregister { tasks::instances(model) } else { Vec::new() };
+            Dialog { address, instances, ..Dialog::new(OperationKind::Task(task), subject) }
+        }
+    };
+    dialog::show(model, dialog);
+    Vec::new()
+}
+
+/// Begins the task of a confirmed dialog.
+pub(super) fn begin(model: &mut Model, dialog: &Dialog, task: Task) -> Vec<Effect> {
+    let rollout = (task == Task::Restart).then(|| tasks::rollout(model, dialog).ok()).flatten();
+    let job = tasks::first_job(model, dialog, task);
+    model.task = Some(TaskRun::new(task, rollout));
+    if task == Task::Deregister {
+        model.instances.marked.clear();
+    }
+    job.map_or_else(Vec::new, |job| run(model, job))
+}
+
+fn run(model: &mut Model, job: Job) -> Vec<Effect> {
+    set_state(model, TaskState::Running(job.clone()));
+    // A server from the member list may lack the token.
+    let agent = if model.has_access_control() { discovery::given_agent(model) } else { model.active };
+    vec![Effect::Run { agent, job }]
+}
+
+fn set_state(model: &mut Model, state: TaskState) {
+    if let Some(run) = &mut model.task {
+        run.state = state;
+    }
+}
+
+fn step(model: &mut Model, mark: Mark, text: String) {
+    let (at, Some(run)) = (model.now, &mut model.task) else { return };
+    let level = if matches!(mark, Mark::Failed | Mark::Warning) { Level::Warn } else { Level::Info };
+    // The log is part of the history, which has no names of keys and no rules.
+    if matches!(run.task, Task::Restart | Task::Snapshot | Task::RotateKey | Task::Deregister) {
+        model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text: text.clone() });
+    }
+    run.step(at, mark, text);
+    model.dirty = true;
+}
+
+fn end(model: &mut Model, has_failed: bool) {
+    let remaining = model.task.as_ref().and_then(|run| run.rollout.as_ref()).map(|it| it.remaining().join(" "));
+    if let Some(remaining) = remaining.filter(|remaining| !remaining.is_empty()) {
+        step(model, Mark::Warning, t!("stopped; not restarted: {remaining}", remaining));
+    }
+    set_state(model, TaskState::Ended { at: model.now, has_failed });
+}
+
+pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> bool {
+    model.now = model.now.max(at);
+    let state = model.task.as_ref().map(|run| run.state.clone());
+    let has_failed = outcome.iter().any(|(mark, _)| *mark == Mark::Failed);
+    outcome.into_iter().for_each(|(mark, text)| step(model, mark, text));
+    let ask = |question: &str, step| TaskState::Asking { question: question.to_owned(), job: Some(Job::Keyring(step)) };
+    match state {
+        _ if has_failed => end(model, true),
+        Some(TaskState::Running(Job::Keyring(KeyringStep::Install))) => {
+            set_state(model, ask(t!("Next: all members encrypt with the new key."), KeyringStep::Use));
+        }
+        Some(TaskState::Running(Job::Keyring(KeyringStep::Use))) => {
+            let question = t!("Last: remove the other keys. An agent that is down now cannot return with its own.");
+            set_state(model, ask(question, KeyringStep::RemoveOthers));
+        }
+        Some(TaskState::Running(Job::Transfer { .. })) => set_state(model, TaskState::Waiting),
+        Some(TaskState::Running(Job::Exec { .. })) => restarted(model),
+        Some(TaskState::Running(Job::Undo(_))) => {
+            model.keys.undo = None;
+            end(model, false);
+        }
+        _ => end(model, false),
+    }
+    true
+}
+
+fn restarted(model: &mut Model) {
+    if let Some(rollout) = model.task.as_mut().and_then(|run| run.rollout.as_mut()) {
+        rollout.restarted();
+    }
+    set_state(model, TaskState::Waiting);
+}
+
+/// The operator answers the question of the task.
+pub fn proceed(model: &mut Model) -> Vec<Effect> {
+    match model.task.as_ref().map(|run| run.state.clone()) {
+        Some(TaskState::Asking { job: Some(job), .. }) => return run(model, job),
+        Some(TaskState::Asking { job: None, .. }) => restarted(model),
+        _ => {}
+    }
+    Vec::new()
+}
+
+/// Ends the task between two jobs.
+pub fn stop(model: &mut Model) {
+    if model.task.as_ref().is_some_and(|run| matches!(run.state, TaskState::Waiting | TaskState::Asking { .. })) {
+        step(model, Mark::Warning, t!("stopped by you").to_owned());
+        end(model, true);
+    }
+}
+
+/// Lets a rolling restart go on.
+pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
+    let waiting = model.task.as_ref().filter(|run| run.state == TaskState::Waiting);
+    let Some(mut rollout) = waiting.and_then(|run| run.rollout.clone()) else { return Vec::new() };
+    let next = rollout.next(model);
+    let (command, limit_us, is_attached) = (rollout.command.clone(), rollout.limit_us, rollout.is_attached);
+    let Some(task) = &mut model.task else { return Vec::new() };
+    task.rollout = Some(rollout);
+    match next {
+        Move::Wait(why) => {
+            let text = t!("waiting: {why}", why);
+            let mut recent = task.steps.iter().rev().take_while(|step| step.mark == Mark::Quiet);
+            if !why.is_empty() && recent.all(|step| step.text != text) {
+                step(model, Mark::Quiet, text);
+            }
+        }
+        Move::Returned(node) => {
+            step(model, Mark::Good, t!("{node} is healthy, and the cluster can lose a server", node))
+        }
+        Move::Transfer { to, id } => {
+            step(model, Mark::Candidate, t!("transferring the leadership to {to}", to));
+            return run(model, Job::Transfer { to: id });
+        }
+        Move::Restart { node, address, is_leading } => {
+            if is_leading {
+                step(
+                    model,
+                    Mark::Warning,
+                    t!("this version cannot transfer the leadership: there will be an election").to_owned(),
+                );
+            }
+            step(model, Mark::Candidate, t!("restarting {node} ({address})", node, address));
+            let Some(command) = command else {
+                let question = t!("Restart or upgrade {node} now. Go on when its process has started again.", node);
+                set_state(model, TaskState::Asking { question, job: None });
+                return Vec::new();
+            };
+            return run(model, Job::Exec { command, node, address, limit_us, is_attached });
+        }
+        Move::Done => {
+            step(model, Mark::Good, t!("all servers are done").to_owned());
+            end(model, false);
+        }
+        Move::Stop(why) => {
+            step(model, Mark::Failed, why);
+            end(model, true);
+        }
+    }
+    Vec::new()
+}

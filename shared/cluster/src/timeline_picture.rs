@@ -1,0 +1,105 @@
+//! The timeline as SVG, for the report and the web view.
+//!
+//! Colours come from the page: each shape has the class of its mark, and the current colour.
+
+use maud::{Markup, html};
+use shared_text::{format, t};
+use shared_time::WallTime;
+
+use crate::timeline::{Phase, Timeline};
+
+const WIDTH: f64 = 1_000.0;
+const LABELS: f64 = 130.0;
+const ROW: f64 = 24.0;
+/// Terms that are closer to the one before get no label.
+const TERM_GAP: f64 = 34.0;
+const NAME_CHARS_MAX: usize = 16;
+const PHASES: [Phase; 6] =
+    [Phase::Leader, Phase::Follower, Phase::Candidate, Phase::NoLeader, Phase::CutOff, Phase::Down];
+
+/// The class, the thickness and the word of a phase. The thickness tells it without colour.
+fn look(phase: Phase) -> (&'static str, f64, &'static str) {
+    match phase {
+        Phase::Leader => ("leader", 14.0, t!("leads")),
+        Phase::Follower => ("good", 4.0, t!("follows")),
+        Phase::Candidate => ("candidate", 18.0, t!("candidate")),
+        Phase::NoLeader => ("unknown", 2.0, t!("no leader")),
+        Phase::CutOff => ("warning", 7.0, t!("cut off")),
+        Phase::Down => ("failed", 10.0, t!("down")),
+        Phase::Unknown => ("unknown", 0.0, "?"),
+    }
+}
+
+fn bar(class: &str, (left, right): (f64, f64), middle: f64, thickness: f64, title: &str) -> Markup {
+    html! {
+        rect class=(class) fill="currentColor" x=(left) y=(middle - thickness / 2.0) width=((right - left).max(2.0)) height=(thickness) {
+            title { (title) }
+        }
+    }
+}
+
+fn label(class: &str, x: f64, middle: f64, anchor: &str, text: &str) -> Markup {
+    html! { text class=(class) fill="currentColor" font-size="12" x=(x) y=(middle + 4.0) text-anchor=(anchor) { (text) } }
+}
+
+/// Draws the time from `start` to `end`. Times are in UTC.
+pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Markup {
+    let span = end.micros_since(start).max(1) as f64;
+    let x = |at: WallTime| (LABELS + (WIDTH - LABELS - 2.0) * at.min(end).micros_since(start) as f64 / span).round();
+    let middle = |row: usize| ROW * (row as f64 + 0.5);
+    let (outages, terms, axis, legend) = (timeline.len(), timeline.len() + 1, timeline.len() + 2, timeline.len() + 3);
+    let mut labelled = f64::MIN;
+    let mut has_room = |at: f64| (at - labelled >= TERM_GAP).then(|| labelled = at).is_some();
+    let tick = |part: i64| WallTime::from_micros(start.micros() + end.micros_since(start).cast_signed() / 4 * part);
+    html! {
+        svg .timeline role="img" aria-label=(t!("the role of each server over time")) viewBox=(format!("0 0 {WIDTH} {}", middle(legend) + ROW / 2.0)) {
+            @for (row, (node, intervals)) in timeline.nodes().enumerate() {
+                (label("", 0.0, middle(row), "start", &format::clean(node).chars().take(NAME_CHARS_MAX).collect::<String>()))
+                @for (at, interval) in intervals.iter().enumerate().filter(|(_, it)| it.phase != Phase::Unknown) {
+                    @let until = intervals.get(at + 1).map_or(end, |next| next.at);
+                    @let (class, thickness, word) = look(interval.phase);
+                    @if until >= start { (bar(class, (x(interval.at), x(until)), middle(row), thickness, &format!("{word}, {}", interval.at))) }
+                }
+            }
+            (label("faint", 0.0, middle(outages), "start", t!("no writes")))
+            @for (from, to) in timeline.outages().filter(|(_, to)| *to >= start) {
+                (bar("failed", (x(from), x(to)), middle(outages), 14.0, &format::millis(to.micros_since(from) / 1_000)))
+            }
+            (label("faint", 0.0, middle(terms), "start", t!("term")))
+            @for (term, at) in timeline.terms.iter().filter(|(_, at)| **at >= start && has_room(x(**at))) {
+                (label("", x(*at).min(WIDTH - TERM_GAP / 2.0), middle(terms), "middle", &term.to_string()))
+            }
+            (label("faint", 0.0, middle(axis), "start", "UTC"))
+            @for (part, anchor) in (0..).zip(["start", "middle", "middle", "middle", "end"]) {
+                (label("faint", x(tick(part)), middle(axis), anchor, &format::clock(tick(part), 0)))
+            }
+            @for (at, (class, thickness, word)) in (0..).zip(PHASES.map(look)) {
+                @let left = LABELS + 130.0 * f64::from(at);
+                (bar(class, (left, left + 20.0), middle(legend), thickness, word))
+                (label("faint", left + 26.0, middle(legend), "start", word))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn phases_are_cut_to_the_span_and_names_stay_text() {
+        let (mut timeline, at) = (Timeline::default(), WallTime::from_micros);
+        timeline.record("<b>", at(0), Phase::Down);
+        timeline.record("<b>", at(50), Phase::Follower);
+        timeline.record_leader("<b>", 7, at(150), false);
+        let picture = svg(&timeline, at(100), at(200)).into_string();
+        let bars: Vec<&str> =
+            picture.split("<rect ").skip(1).filter_map(|it| it.split(" height").next()).take(2).collect();
+        let expected = [
+            r#"class="good" fill="currentColor" x="130" y="10" width="434""#,
+            r#"class="leader" fill="currentColor" x="564" y="5" width="434""#,
+        ];
+        assert_eq!(bars, expected);
+        assert!(picture.contains(">&lt;b&gt;<") && picture.contains(">7<"), "{picture}");
+    }
+}
