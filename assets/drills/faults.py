@@ -1,0 +1,342 @@
+"""One function for each fault. It plants the fault, and returns the agent that the doctor asks."""
+
+import base64
+import glob
+import signal
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from lab.hosts import address
+
+from .cluster import ACL, CLIENT, OPERATOR, SERVERS, TOKEN, Cluster, until
+
+KEEP_DEAD = {"autopilot": {"cleanup_dead_servers": False}}
+# An election of HashiCorp's servers takes a second then, not ten.
+QUICK = {"performance": {"raft_multiplier": 1}}
+KEYS = [base64.b64encode(bytes([byte]) * 32).decode() for byte in (1, 2)]
+SLOW_SYNC = ["strace", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e"]
+
+
+@dataclass(frozen=True)
+class Fault:
+    name: str
+    rule: str
+    plant: Callable[[Cluster], str]
+    # A part of the finding's subject or evidence.
+    words: str
+    # Why it cannot be planted on HashiCorp's agents.
+    only_ours: str
+
+
+FAULTS: list[Fault] = []
+
+
+def fault(rule: str, words: str = "", only_ours: str = "") -> Callable[[Callable[[Cluster], str]], None]:
+    return lambda plant: FAULTS.append(Fault(plant.__name__.replace("_", "-"), rule, plant, words, only_ours))
+
+
+def two_of_three(cluster: Cluster, settings: dict[str, object]) -> str:
+    for host in SERVERS[:2]:
+        cluster.configure(host, settings)
+        cluster.start(host)
+    return "n1"
+
+
+@fault("bootstrap-waiting", "2 are here")
+def server_missing(cluster: Cluster) -> str:
+    return two_of_three(cluster, {})
+
+
+@fault("bootstrap-waiting")
+def server_missing_with_acls(cluster: Cluster) -> str:
+    cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
+    return two_of_three(cluster, dict(ACL))
+
+
+@fault("no-leader", "no quorum")
+def majority_killed(cluster: Cluster) -> str:
+    cluster.form()
+    for host in SERVERS[1:]:
+        cluster.stop(host)
+    return "n1"
+
+
+def two_bootstraps(cluster: Cluster) -> str:
+    return two_of_three(cluster, {"bootstrap": True, "bootstrap_expect": 0})
+
+
+fault("two-leaders")(two_bootstraps)
+fault("bootstrap-flag", "n1, n2")(two_bootstraps)
+
+
+@fault("no-known-servers")
+def lone_client(cluster: Cluster) -> str:
+    cluster.configure(CLIENT, {})
+    cluster.start(CLIENT)
+    return CLIENT
+
+
+@fault("server-unreachable")
+def server_cut_off(cluster: Cluster) -> str:
+    cluster.form()
+    lost, other = cluster.followers()
+    cluster.lab.partition([[lost]])
+    return other
+
+
+@fault("server-unreachable", "no ")
+def server_cut_off_with_acls(cluster: Cluster) -> str:
+    cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
+    cluster.form(ACL)
+    lost, _ = cluster.followers()
+    cluster.drop([lost], [*SERVERS, CLIENT])
+    cluster.drop([*SERVERS, CLIENT], [lost])
+    return lost
+
+
+@fault("server-unreachable", "only its Raft port")
+def raft_port_blocked(cluster: Cluster) -> str:
+    cluster.form()
+    lost, other = cluster.followers()
+    cluster.drop(SERVERS, [lost], "ipproto tcp dport 8300")
+    cluster.drop([lost], SERVERS, "ipproto tcp dport 8300")
+    return other
+
+
+@fault("server-unreachable", "one way only")
+def leader_blocked_one_way(cluster: Cluster) -> str:
+    cluster.form()
+    leader = cluster.leader()
+    cluster.drop(SERVERS, [leader], "ipproto tcp dport 8300")
+    return leader
+
+
+def follower_killed(cluster: Cluster) -> str:
+    cluster.form(KEEP_DEAD)
+    lost, other = cluster.followers()
+    cluster.stop(lost)
+    return other
+
+
+fault("no-failure-tolerance", "2 of 3")(follower_killed)
+fault("dead-raft-peer")(follower_killed)
+
+
+@fault("member-failed", CLIENT)
+def client_killed(cluster: Cluster) -> str:
+    cluster.form()
+    cluster.stop(CLIENT)
+    return "n1"
+
+
+@fault("even-voters")
+def fourth_server(cluster: Cluster) -> str:
+    cluster.form(n4={"server": True})
+    return "n1"
+
+
+def slow_follower(cluster: Cluster, delay: str) -> str:
+    cluster.form()
+    slow, other = cluster.followers()
+    cluster.stop(slow, signal.SIGTERM)
+    cluster.start(slow, [*SLOW_SYNC, f"inject=fsync,fdatasync:delay_enter={delay}"])
+    url = f"http://{address(other)}:8500/v1/kv/load[1-1000000]"
+    cluster.spawn("load", OPERATOR, ["curl", "-so", "/dev/null", "--rate", "200/s", "-X", "PUT", "-d", "1", url])
+    return other
+
+
+@fault("slow-disk")
+def slow_syncs(cluster: Cluster) -> str:
+    return slow_follower(cluster, "150ms")
+
+
+@fault("follower-lagging")
+def very_slow_syncs(cluster: Cluster) -> str:
+    return slow_follower(cluster, "2s")
+
+
+@fault("membership-mismatch", "missing in the catalog")
+def member_deregistered(cluster: Cluster) -> str:
+    cluster.form()
+    time.sleep(4)
+    cluster.ask("catalog/deregister", body={"Node": CLIENT})
+    return "n1"
+
+
+@fault("duplicate-identity", "two agents have this name")
+def name_used_twice(cluster: Cluster) -> str:
+    cluster.form()
+    cluster.configure(OPERATOR, {"node_name": CLIENT})
+    cluster.start(OPERATOR)
+    cluster.console_flags = ["--addr", address(OPERATOR)]
+    return "n1"
+
+
+def blocked_by_acls(cluster: Cluster) -> None:
+    cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
+    cluster.form(ACL, n4={"services": [{"name": "web", "port": 80}]})
+
+
+@fault("service-not-synced", "ACLs block")
+def service_without_token(cluster: Cluster) -> str:
+    blocked_by_acls(cluster)
+    return CLIENT
+
+
+@fault("node-not-synced", CLIENT)
+def agent_without_token(cluster: Cluster) -> str:
+    blocked_by_acls(cluster)
+    return "n1"
+
+
+@fault("orphaned-catalog-entry", "ghost")
+def node_without_agent(cluster: Cluster) -> str:
+    cluster.form()
+    cluster.ask("catalog/register", body={"Node": "ghost", "Address": "172.20.20.99", "Service": {"Service": "web"}})
+    return "n1"
+
+
+@fault("disk-nearly-full", "n3")
+def root_nearly_full(cluster: Cluster) -> str:
+    root = cluster.directory / "root"
+    root.mkdir()
+    script = f"""mount -t tmpfs -o size=10m none {root} && cd {root} && fallocate -l 9700k filler
+        for it in /*; do [ -d $it ] && mkdir .$it && mount --rbind $it .$it; done
+        exec chroot . "$@" """
+    cluster.configure("n3", {})
+    cluster.start("n3", ["unshare", "--mount", "sh", "-c", script, "sh"])
+    cluster.form()
+    return "n1"
+
+
+@fault("descriptors-near-limit", CLIENT)
+def connections_held(cluster: Cluster) -> str:
+    cluster.configure(
+        CLIENT, {"telemetry": {"prometheus_retention_time": "1m"}, "limits": {"http_max_conns_per_client": 900}}
+    )
+    cluster.start(CLIENT, ["prlimit", "--nofile=1000:1000"])
+    cluster.form()
+    connect = "socket.create_connection(('127.0.0.1', 8500))"
+    hold = f"import socket, time; held = [{connect} for _ in range(820)]; time.sleep(99)"
+    cluster.spawn("holder", CLIENT, ["python3", "-c", hold])
+    return "n1"
+
+
+@fault("frequent-elections", "process ends")
+def leader_killed_thrice(cluster: Cluster) -> str:
+    cluster.form(KEEP_DEAD | QUICK)
+    cluster.record("n1")
+    for _ in range(3):
+        leader = cluster.leader()
+        cluster.stop(leader)
+        until("another server leads", lambda: cluster.leader() != leader)  # noqa: B023
+        time.sleep(3)
+        cluster.start(leader)
+        time.sleep(5)
+        cluster.settle()
+    return "n1"
+
+
+@fault("wrong-suspicions", CLIENT)
+def lossy_client(cluster: Cluster) -> str:
+    cluster.form()
+    cluster.record("n1")
+    cluster.drop(SERVERS, [CLIENT], "ipproto udp dport 8301")
+    cluster.drop([CLIENT], SERVERS, "ipproto tcp dport 8301")
+    return "n1"
+
+
+@fault("clock-skew", CLIENT, only_ours="Go reads the clock without the C library, and hosts of a lab share one")
+def clock_ahead(cluster: Cluster) -> str:
+    library = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")[0]
+    cluster.configure(CLIENT, {})
+    cluster.start(CLIENT, ["env", f"LD_PRELOAD={library}", "FAKETIME=+90", "FAKETIME_DONT_FAKE_MONOTONIC=1"])
+    cluster.form()
+    return "n1"
+
+
+def ttl_check(cluster: Cluster) -> None:
+    cluster.form(n4={"services": [{"name": "web", "check": {"ttl": "1h"}}]})
+
+
+@fault("check-flapping", "web")
+def check_toggled(cluster: Cluster) -> str:
+    ttl_check(cluster)
+    cluster.record("n1")
+    for status in ("pass", "fail", "pass", "fail", "pass"):
+        cluster.ask(f"agent/check/{status}/service:web", CLIENT, "")
+        time.sleep(3)
+    return "n1"
+
+
+@fault("check-failing", "web")
+def check_critical(cluster: Cluster) -> str:
+    ttl_check(cluster)
+    return "n1"
+
+
+@fault("version-skew")
+def client_of_the_other_program(cluster: Cluster) -> str:
+    cluster.configure(CLIENT, {})
+    cluster.start(CLIENT, agent=cluster.env["OTHER_AGENT"])
+    cluster.form()
+    return "n1"
+
+
+@fault("keyring-rotation-unfinished")
+def second_key(cluster: Cluster) -> str:
+    cluster.form({"encrypt": KEYS[0]})
+    cluster.run("n1", cluster.agent, "keyring", "-install", KEYS[1])
+    return "n1"
+
+
+@fault("certificate-expiring")
+def short_certificate(cluster: Cluster) -> str:
+    certificate, key = str(cluster.directory / "cert.pem"), str(cluster.directory / "key.pem")
+    request = ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "10", "-subj", "/CN=n1"]
+    cluster.run("n1", "openssl", *request, "-out", certificate, "-keyout", key)
+    cluster.form({"cert_file": certificate, "key_file": key, "ports": {"https": 8501}})
+    cluster.env["CONSUL_HTTP_SSL_VERIFY"] = "false"
+    return f"https://{address('n1')}:8501"
+
+
+@fault("token-expiring", "deploy")
+def short_token(cluster: Cluster) -> str:
+    blocked_by_acls(cluster)
+    until("a token", lambda: cluster.ask("acl/token", body={"Description": "deploy", "ExpirationTTL": "2h"}))
+    return "n1"
+
+
+def open_lab(cluster: Cluster) -> str:
+    cluster.form({"enable_script_checks": True})
+    return "n1"
+
+
+fault("script-checks-open")(open_lab)
+fault("unprotected", "no ACLs, no gossip key, no TLS")(open_lab)
+
+
+@fault("large-value", "app/blob")
+def large_value(cluster: Cluster) -> str:
+    cluster.form()
+    (cluster.directory / "blob").write_bytes(b"x" * 500_000)
+    cluster.ask("kv/app/blob", body=f"@{cluster.directory / 'blob'}")
+    return "n1"
+
+
+def fifth_agent(cluster: Cluster, settings: dict[str, object]) -> str:
+    cluster.form()
+    cluster.configure(OPERATOR, settings)
+    cluster.start(OPERATOR)
+    return "n1"
+
+
+@fault("loopback-advertised")
+def advertises_loopback(cluster: Cluster) -> str:
+    return fifth_agent(cluster, {"advertise_addr": "127.0.0.1"})
+
+
+@fault("node-name-invalid")
+def underscore_in_name(cluster: Cluster) -> str:
+    return fifth_agent(cluster, {"node_name": "web_1"})
