@@ -48,13 +48,14 @@ def try_fault(make: Maker, fault: Fault, is_verbose: bool) -> str:
         findings: list[dict[str, Any]] = []
 
         def look(at: str) -> str | None:
+            time.sleep(1)
             findings[:], seconds = doctor(cluster, at)
             found = (it for it in findings if it["id"] == fault.rule and fault.words in it["subject"] + it["evidence"])
             return next((f"{it['severity']}, {seconds:.1f} s" for it in found), None)
 
         try:
             at = fault.plant(cluster)
-            result = until("the finding", lambda: look(at) or time.sleep(1), 75)
+            result = until("the finding", lambda: look(at), 75)
         except TimeoutError as error:
             result = f"MISSED ({error})"
         if is_verbose or result.startswith("MISSED"):

@@ -38,6 +38,7 @@ fn a_registration_that_acls_block_is_a_warning() {
 fn what_the_token_hides_is_listed_as_not_checked() {
     let agent = DevAgent::start("");
     let (_, findings) = findings(run_without_terminal(&[], &["doctor", "--json", "--addr", &agent.address]));
+    assert!(findings.iter().any(|it| it["evidence"] == "ACLs hide them"), "{findings:#?}");
     assert!(find(&findings, "not-checked")["fix"].as_str().is_some_and(|text| text.contains("token")), "{findings:#?}");
 }
 

@@ -118,3 +118,25 @@ fn a_name_that_could_be_an_option_or_shell_text_is_refused_before_anything_runs(
         assert_eq!(Rollout::plan(&model, &[], None, 1), Err(PlanError::UnsafeName(name.into())));
     }
 }
+
+#[test]
+fn a_resumed_restart_waits_for_the_server_that_the_last_one_lost() {
+    let mut restart = Restart::begin();
+    assert_eq!(restart.next_server().as_deref(), Some("srv-2"));
+    restart.finish(Mark::Good);
+    restart.set_status(1, MemberStatus::Failed);
+    assert_eq!(restart.after(70), None);
+    restart.scenario.press("esc");
+    restart.confirm();
+    assert_eq!(restart.after(20), None);
+    assert_shows(&mut restart.scenario, &["waiting: srv-2 is not a healthy server yet"]);
+}
+
+#[test]
+fn a_command_that_restarts_nothing_is_noticed() {
+    let mut restart = Restart::begin();
+    assert_eq!(restart.next_server().as_deref(), Some("srv-2"));
+    restart.finish(Mark::Good);
+    assert_eq!(restart.next_server().as_deref(), Some("srv-3"));
+    assert_shows(&mut restart.scenario, &["srv-2 is healthy, but no restart was seen"]);
+}

@@ -198,6 +198,12 @@ impl Observer {
             || is_known && (has_health || !raft.has_leader() || raft.is_view_partial())
     }
 
+    fn has_all_metrics(&self) -> bool {
+        let live = self.model.agents.iter().filter(|agent| matches!(agent.connection, ConnectionState::Live { .. }));
+        self.model.poll_errors.contains_key(&Source::Metrics)
+            || self.has_all_reports() && self.model.metrics.latest().count() >= live.count()
+    }
+
     fn is_complete(&self) -> bool {
         let needed: &[Source] = match self.model.screen {
             Screen::Members => &[Source::Coordinates, Source::Registrations],
@@ -214,6 +220,7 @@ impl Observer {
         self.model.is_live()
             && always.iter().chain(needed).all(|source| self.seen.contains(source))
             && !is_counting
+            && (self.model.screen != Screen::Metrics || self.has_all_metrics())
             && (self.model.screen != Screen::Raft || self.is_raft_complete())
             && (self.model.screen != Screen::Services || self.model.services.services_to_count().is_empty())
     }

@@ -84,6 +84,9 @@ pub fn report(target: &Target, table: Table, recordings: &[PathBuf], is_json: bo
     if model.is_filtered_by_acls(table.pane) {
         remark("the list is incomplete: ACLs hide rows that the token may not read");
     }
+    if table.pane == Pane::Sessions && model.has_access_control() && model.access.sessions.rows.is_empty() {
+        remark("there are no sessions, or the token lacks session:read");
+    }
     // The agent's own report is more complete.
     if table.pane == Pane::Elections
         && model.raft.elections.is_empty()

@@ -44,13 +44,19 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
         }
         if let Some(name) = &options.service {
             let limit = Duration::from_micros(deadline.micros_since(clock::now())).clamp(PERIOD * 5, REQUEST_TIMEOUT);
-            states.push(observer.block_on(service(&clients, name, options.instances.unwrap_or(1), limit))?);
+            let (holds, state) = observer.block_on(service(&clients, name, options.instances.unwrap_or(1), limit))?;
+            let is_partial = !holds && observer.model.has_access_control();
+            states.push((
+                holds,
+                if is_partial { state + "; ACLs hide those without service:read and node:read" } else { state },
+            ));
         }
         let (now, holds) = (clock::now(), states.iter().all(|(holds, _)| *holds));
         held_since = held_since.or(Some(now)).filter(|_| holds);
         // The first reports may be from before a server stopped.
         let settling = options.can_lose.map_or(0, |_| settling_us(&observer.model.servers));
-        if now >= deadline || held_since.is_some_and(|since| now.micros_since(since) >= settling) {
+        // A condition that holds at the time-out gets its time to settle.
+        if now >= deadline && !holds || held_since.is_some_and(|since| now.micros_since(since) >= settling) {
             let state = states.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("; ");
             let waited_ms = now.micros_since(began) / 1_000;
             let text = match (options.json, holds) {

@@ -29,12 +29,15 @@ pub(super) fn text(findings: &[Finding], agents: usize) -> String {
     }
     if !gaps.is_empty() {
         let _ = writeln!(text, "not checked");
-        for Finding { subject, evidence, fix, .. } in &gaps {
-            let _ = writeln!(text, "  {subject}: {}\n    {fix}", clean(evidence));
+        for Finding { severity, subject, evidence, fix, .. } in &gaps {
+            let note = if *severity == Severity::Advice { String::new() } else { format!(" ({})", severity.word()) };
+            let _ = writeln!(text, "  {subject}{note}: {}\n    {fix}", clean(evidence));
         }
         text.push('\n');
     }
-    let count = |severity| found.iter().filter(|finding| finding.severity == severity).count();
+    // A serious gap decides the exit code, so it counts.
+    let counted = || found.iter().chain(gaps.iter().filter(|gap| gap.severity != Severity::Advice));
+    let count = |severity| counted().filter(|finding| finding.severity == severity).count();
     let (critical, warning, advice) = (count(Severity::Critical), count(Severity::Warning), count(Severity::Advice));
     let summary = format!(
         "critical {critical}, warning {warning}, advice {advice}, not checked {}; agents that answered: {agents}",
@@ -54,8 +57,8 @@ mod tests {
         findings.push(finding(NOT_CHECKED, "tokens"));
         let text = text(&findings, 3);
         assert_eq!((text.matches("member-failed").count(), text.contains('\x1b')), (PRINTED_MAX, false));
-        let end = "2 more of this kind: --json lists them\n\nnot checked\n  tokens: why\n    how\n\n\
-                   critical 0, warning 12, advice 0, not checked 1; agents that answered: 3\n";
+        let end = "2 more of this kind: --json lists them\n\nnot checked\n  tokens (warning): why\n    how\n\n\
+                   critical 0, warning 13, advice 0, not checked 1; agents that answered: 3\n";
         assert!(text.ends_with(end), "{text}");
     }
 }

@@ -7,8 +7,9 @@ use shared_cluster::server::{ServerRow, settling_us};
 use shared_text::{format, t};
 use shared_time::WallTime;
 
-use super::Model;
 use super::dialog::raft_servers::version_without_transfer;
+use super::{Agent, Model};
+use crate::connection::AgentId;
 use crate::status::are_votes_known;
 
 /// Another server is down, not only late with a report, after this time.
@@ -30,6 +31,10 @@ pub struct Rollout {
     leader: Option<String>,
     bystanders: Vec<String>,
     has_transferred: bool,
+    /// The start of the process of `current` before its restart, if its agent reports that.
+    started: Option<WallTime>,
+    /// `current` was seen down or with a new process.
+    has_restarted: bool,
     waiting_since: Option<WallTime>,
     steady_since: Option<WallTime>,
     trouble_since: Option<WallTime>,
@@ -39,8 +44,11 @@ pub struct Rollout {
 pub enum Move {
     /// For this reason.
     Wait(String),
-    /// This server is back.
-    Returned(String),
+    /// This server is back. Without `was_seen`, nothing has shown that it was away.
+    Returned {
+        node: String,
+        was_seen: bool,
+    },
     Transfer {
         to: String,
         id: String,
@@ -105,6 +113,8 @@ impl Rollout {
             leader: None,
             bystanders: Vec::new(),
             has_transferred: false,
+            started: None,
+            has_restarted: false,
             waiting_since: None,
             steady_since: None,
             trouble_since: None,
@@ -120,6 +130,15 @@ impl Rollout {
     pub fn restarted(&mut self) {
         let Self { pending, current, .. } = self;
         pending.retain(|server| Some(server) != current.as_ref());
+    }
+
+    /// Looks for a sign of the current restart, also while its command runs.
+    pub fn observe(&mut self, model: &Model) {
+        let Some((node, _)) = &self.current else { return };
+        let is_away =
+            |agent: &Agent| agent.lost_at.is_some() || self.started.is_some_and(|at| agent.started > Some(at));
+        let is_up = model.servers.iter().any(|row| row.node == *node && is_healthy(row));
+        self.has_restarted |= !is_up || agent_of(model, node).is_some_and(is_away);
     }
 
     /// Decides between two jobs.
@@ -139,8 +158,13 @@ impl Rollout {
             None if steady_us < settling_us(&model.servers) => return Move::Wait(String::new()),
             None => {}
         }
-        if let Some((node, _)) = self.current.take() {
-            return Move::Returned(node);
+        if let Some((node, votes)) = self.current.take() {
+            if self.has_restarted || self.started.is_none() {
+                return Move::Returned { node, was_seen: self.has_restarted };
+            }
+            let why = t!("{node} has not been restarted: its process is the same", node);
+            self.pending.insert(0, (node, votes));
+            return Move::Stop(why);
         }
         (self.waiting_since, self.steady_since) = (None, None);
         self.begin_next(model)
@@ -164,7 +188,8 @@ impl Rollout {
         let others = model.servers.iter().filter(|row| row.node != next.0 && row.up == Some(true));
         self.bystanders = others.map(|row| row.node.clone()).collect();
         self.leader = Some(leader.to_owned()).filter(|_| !is_leading);
-        self.current = Some(next.clone());
+        self.started = agent_of(model, &next.0).filter(|agent| agent.lost_at.is_none()).and_then(|agent| agent.started);
+        (self.current, self.has_restarted) = (Some(next.clone()), false);
         Move::Restart { node: next.0, address, is_leading }
     }
 
@@ -195,15 +220,23 @@ impl Rollout {
                 .iter()
                 .any(|row| row.node == *node && row.in_raft && is_healthy(row) && (!votes || row.vote == Some(true)))
         };
-        let missing = self.current.iter().chain(&self.pending).find(|server| !is_back(server));
+        let missing =
+            self.current.iter().chain(&self.pending).find(|server| !is_back(server)).map(|(node, _)| node.as_str());
+        // Also one that an earlier run has left behind.
+        let missing =
+            missing.or_else(|| model.servers.iter().find(|row| row.in_raft && !is_healthy(row)).map(ServerRow::name));
         match (model.verdict(), missing) {
             _ if !model.is_live() => Some(t!("no agent answers").to_owned()),
             (verdict, _) if verdict.has_writes() != Some(true) => Some(t!("there is no leader").to_owned()),
-            (_, Some((node, _))) => Some(t!("{node} is not a healthy server yet", node)),
+            (_, Some(node)) => Some(t!("{node} is not a healthy server yet", node)),
             (Verdict::Ok(quorum), None) if quorum.spare() > 0 => None,
             _ => Some(t!("the cluster cannot lose a server").to_owned()),
         }
     }
+}
+
+fn agent_of<'a>(model: &'a Model, node: &str) -> Option<&'a Agent> {
+    (0..).zip(&model.agents).find(|(id, _)| model.node_of(AgentId(*id)) == node).map(|(_, agent)| agent)
 }
 
 fn is_healthy(row: &ServerRow) -> bool {

@@ -125,6 +125,10 @@ pub fn stop(model: &mut Model) {
 
 /// Lets a rolling restart go on.
 pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
+    if let Some(mut run) = model.task.take() {
+        run.rollout.iter_mut().for_each(|rollout| rollout.observe(model));
+        model.task = Some(run);
+    }
     let waiting = model.task.as_ref().filter(|run| run.state == TaskState::Waiting);
     let Some(mut rollout) = waiting.and_then(|run| run.rollout.clone()) else { return Vec::new() };
     let next = rollout.next(model);
@@ -139,7 +143,10 @@ pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
                 step(model, Mark::Quiet, text);
             }
         }
-        Move::Returned(node) => {
+        Move::Returned { node, was_seen: false } => {
+            step(model, Mark::Warning, t!("{node} is healthy, but no restart was seen: check its uptime", node));
+        }
+        Move::Returned { node, .. } => {
             step(model, Mark::Good, t!("{node} is healthy, and the cluster can lose a server", node))
         }
         Move::Transfer { to, id } => {

@@ -254,6 +254,9 @@ pub(super) fn order(scene: Scene<'_>, pane: Pane) -> Vec<Piece<'static>> {
         let counts = t!("{shown} of {count}", shown = list.len(model), count = list.total(model));
         pieces.push(piece(format!("   {counts}  "), theme.part(Part::Text)));
         pieces.push(piece(format!("/{}", settings.filter.text), theme.part(Part::Key)));
+        if let Some(field) = settings.filter.fields().flatten().find(|field| !list.has_field(model, field)) {
+            pieces.push(piece(format!("  {}", t!("unknown field {field}", field)), theme.mark(Mark::Warning)));
+        }
     }
     pieces
 }

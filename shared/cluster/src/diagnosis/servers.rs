@@ -4,7 +4,7 @@ use shared_events::{MemberState, MemberStatus};
 use shared_text::t;
 
 use super::Severity::{Critical, Warning};
-use super::{AgentFacts, Facts, Finding, joined, names};
+use super::{AgentFacts, Facts, Finding, MemberReport, joined, names};
 use crate::change_request::quoted;
 use crate::mark::Mark;
 use crate::member::{is_server, is_up, status_word};
@@ -131,7 +131,8 @@ fn without_requests(facts: &Facts<'_>) -> Option<Finding> {
 /// Servers that are missing since they have left. Autopilot makes a failed one leave within seconds.
 fn removed(facts: &Facts<'_>) -> Vec<Finding> {
     let count = facts.servers.iter().filter(|row| row.in_raft).count();
-    let expected = facts.servers.iter().filter(|row| row.in_raft).filter_map(|row| row.expects).min().unwrap_or(0);
+    let expects = |it: &MemberReport<'_>| it.state.tags.get("expect")?.parse::<usize>().ok();
+    let expected = facts.members.iter().filter_map(expects).min().unwrap_or(0);
     let is_removed = |state: &&MemberState| {
         let is_peer = facts.servers.iter().any(|row| row.in_raft && row.node == state.name);
         is_server(state) && state.status == MemberStatus::Left && !is_peer
@@ -142,7 +143,14 @@ fn removed(facts: &Facts<'_>) -> Vec<Finding> {
         expected
     );
     let finding = |state: &MemberState| Finding::new(Warning, &state.name, evidence.clone(), open_ports(&state.name));
-    facts.members.iter().map(|it| it.state).filter(|_| count < expected).filter(is_removed).map(finding).collect()
+    facts
+        .members
+        .iter()
+        .map(|it| it.state)
+        .filter(|_| (1..expected).contains(&count))
+        .filter(is_removed)
+        .map(finding)
+        .collect()
 }
 
 pub(super) fn dead_peer(facts: &Facts<'_>) -> Vec<Finding> {

@@ -255,11 +255,11 @@ fn an_unreachable_server_comes_with_the_blocked_path() {
         |it| it.agent(1).is_forwarding_stuck = true,
         &[(Warning, "srv-1: one way only: it leads, but requests through srv-2")],
     );
-    let removed = |expects| {
+    let removed = |expects: usize| {
         move |it: &mut Cluster| {
             it.members[2].status = MemberStatus::Left;
             it.servers.truncate(2);
-            it.servers[0].expects = Some(expects);
+            it.members[0].tags.insert("expect".into(), format!("{expects}"));
         }
     };
     check(id, removed(3), &[(Warning, "srv-3: it has left, or autopilot has removed it after a failure: 2 of 3")]);

@@ -52,7 +52,10 @@ pub(super) async fn run(
     let problem = match status {
         Ok(Ok(status)) if status.success() => return Ok(t!("the command for {node} has succeeded", node)),
         Ok(status) => status.map_err(JobError::Start)?.to_string(),
-        Err(_) => t!("no end within {time}", time = format::millis(shared_time::millis(limit))),
+        Err(_) => t!(
+            "no end within {time}, and what it has started may still run",
+            time = format::millis(shared_time::millis(limit))
+        ),
     };
     Err(JobError::Refused(t!("the command for {node} has failed: {problem} {output}", node, problem, output)))
 }

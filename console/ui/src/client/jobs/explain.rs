@@ -28,6 +28,10 @@ impl Permission {
         let access = [Access::Read, Access::List, Access::Write].into_iter().find(|access| access.name() == word)?;
         let (kind, rest) = (at.0, text[at.1..].trim_start_matches('\'').trim());
         let name = rest.strip_prefix("on \"").and_then(|rest| rest.split('"').next()).unwrap_or(rest.trim_matches('"'));
+        // The empty name is written `""`.
+        if access == Access::List && kind != "key" || rest.is_empty() && Resource::named(kind).is_some() {
+            return None;
+        }
         Some(match Resource::named(kind) {
             Some(resource) => Self::Named(resource, name.to_owned(), access),
             None => Self::Scope(Scope::named(kind)?, access),
@@ -148,7 +152,9 @@ mod tests {
         let error = "Permission denied: token with AccessorID '1' lacks permission 'key:write' on \"app/a b\" in partition \"x\"";
         assert_eq!(Permission::parse(error), write);
         assert_eq!(Permission::parse("operator:read"), Some(Permission::Scope(Scope::Operator, Access::Read)));
-        assert_eq!([Permission::parse("key:eat x"), Permission::parse("Permission denied")], [None, None]);
+        for invalid in ["key:eat x", "Permission denied", "operator:list", "service:list web", "key:write"] {
+            assert_eq!(Permission::parse(invalid), None, "{invalid}");
+        }
     }
 
     #[test]

@@ -19,6 +19,12 @@ fn path(key: &str) -> String {
     format!("/v1/kv/{key}")
 }
 
+/// A transaction can write other names.
+fn is_addressable(key: &str) -> bool {
+    key.strip_suffix('/').unwrap_or(key).split('/').all(|part| !matches!(part, "" | "." | ".."))
+        && !key.contains(char::is_control)
+}
+
 /// One key, or all of a folder.
 async fn read(client: &Client, name: &str) -> Result<Vec<KvPair>, JobError> {
     let request = client.get(&path(name)).query_some("recurse", name.ends_with('/').then_some(""));
@@ -42,6 +48,11 @@ pub(super) async fn copy(client: &Client, from: &str, to: &str, removes: bool) -
         pairs.iter().find(|it| it.session.is_some()),
     ) {
         _ if pairs.is_empty() => Some(t!("{from} no longer exists", from)),
+        _ if let Some(pair) =
+            pairs.iter().find(|pair| !is_addressable(&pair.key) || !is_addressable(&target(pair))) =>
+        {
+            Some(t!("Consul's API cannot address {key} or its copy; nothing was written", key = pair.key))
+        }
         _ if pairs.len() > COPIES_MAX => {
             Some(t!("more than {count} keys: use `kv export` and `kv import`", count = COPIES_MAX))
         }
@@ -87,7 +98,7 @@ pub(super) async fn undo(
     KeyChange { key, flags, before, after }: KeyChange,
 ) -> Result<String, JobError> {
     let now = read(client, &key).await?.into_iter().find(|pair| pair.key == key);
-    if now.as_ref().map(|pair| &pair.value[..]) != after.as_deref() {
+    if now.as_ref().map(|pair| (&pair.value[..], pair.flags)) != after.as_deref().map(|value| (value, flags)) {
         return Err(JobError::Refused(t!("somebody else has changed {key} meanwhile", key)));
     }
     let request = match before {

@@ -8,10 +8,34 @@ use shared_time::WallTime;
 use super::agent::Contact;
 use super::{Depth, values};
 
+/// The built-in policies that read everything.
+const READ_ALL: [&str; 2] = ["global-management", "builtin/global-read-only"];
+
 pub(super) async fn examine(here: &Contact<'_>, survey: &mut Survey) {
     if here.asked.run.depth == Depth::Whole {
-        (survey.keyring, survey.tokens, survey.values) =
-            tokio::join!(keyring(here), tokens(here), values::sizes(&here.asked));
+        (survey.keyring, survey.tokens, survey.values, ()) =
+            tokio::join!(keyring(here), tokens(here), values::sizes(&here.asked), hidden_rows(here));
+    }
+}
+
+/// Lists leave out what the token may not read, and most versions do not say so.
+async fn hidden_rows(Contact { asked, itself, .. }: &Contact<'_>) {
+    if itself["DebugConfig"]["ACLsEnabled"] == false {
+        return;
+    }
+    let reads_all = |token: &Token| token.policies.iter().any(|it| READ_ALL.contains(&it.name.as_str()));
+    match asked.get("/v1/acl/token/self").json::<Token>().await {
+        Ok(token) if reads_all(&token) => {}
+        Err(error) if error.status() == Some(401) => {}
+        _ => {
+            let fix = "only a token with `global-management` or `builtin/global-read-only` is known to see all";
+            asked.run.gaps.borrow_mut().add(
+                "services, checks and keys that the token may not read",
+                "ACLs hide them",
+                "",
+                fix,
+            );
+        }
     }
 }
 

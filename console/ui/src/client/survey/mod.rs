@@ -80,7 +80,9 @@ impl Asked<'_> {
             Ok(value) => return Some(value),
             Err(error) => error,
         };
-        let (why, fix) = match error.status() {
+        // Consul: the keyring's refusal has status 500.
+        let is_denied = matches!(&error, Error::Status { body, .. } if body.contains("denied by ACLs"));
+        let (why, fix) = match error.status().map(|code| if is_denied { 403 } else { code }) {
             Some(401 | 403) if self.is_anonymous => ("no token was sent to".to_owned(), "add `--send-token`"),
             Some(401 | 403) => (format!("the token lacks {permission} at"), "give a token that has it"),
             _ => (format!("no usable answer ({}) from", classify(&error)), "run it again"),

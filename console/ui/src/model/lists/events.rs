@@ -20,12 +20,12 @@ pub struct EventRows;
 
 const COLUMNS: &[Column<Entry>] = &[
     Column::<Entry>::new("TIME", &["time"], (8, 12), |_, row| Value::Clock(row.at)).faint(),
-    Column::<Entry>::new("FROM", &["from"], (6, 14), |_, row| (&*row.node).into()).strong().searched(),
+    Column::<Entry>::new("FROM", &["from", "node"], (6, 14), |_, row| (&*row.node).into()).strong().searched(),
     Column::<Entry>::new("KIND", &["kind"], (7, 7), |_, row| kind_word(row).into())
         .mark(|_, row| Some(row.mark))
         .rank(1),
     Column::<Entry>::new("LEVEL", &["level"], (5, 5), |_, row| level_word(row.level).into()).optional().rank(2),
-    Column::<Entry>::new("WHAT", &["text"], (20, 20), |_, row| (&*row.text).into()).searched().grows(),
+    Column::<Entry>::new("WHAT", &["text", "what", "event"], (20, 20), |_, row| (&*row.text).into()).searched().grows(),
     // How often the entry was repeated.
     Column::<Entry>::new("", &["times"], (0, 6), |_, row| match row.times {
         0 | 1 => Value::Empty,

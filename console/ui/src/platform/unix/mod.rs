@@ -151,13 +151,14 @@ pub(crate) fn discard_input() {
     let _ = tcflush(io::stdin(), QueueSelector::IFlush);
 }
 
-/// The shell with this script. Unless it is attached, signals from the terminal do not reach it, and it cannot read there.
+/// The shell with this script. `C-c` does not reach it. Unless it is attached, it cannot read from the terminal.
 pub(crate) fn shell(script: &str, is_attached: bool) -> Command {
     let mut command = Command::new("/bin/sh");
-    command.args(["-c", script]);
-    if !is_attached {
-        command.process_group(0);
-    }
+    match is_attached {
+        // Its children inherit this, so that `C-c` does not cut an upgrade short.
+        true => command.args(["-c", &format!("trap '' INT\n{script}")]),
+        false => command.args(["-c", script]).process_group(0),
+    };
     command
 }
 
