@@ -34,6 +34,7 @@ log(
 )
 # The first sync races with the leader's own registration.
 log("n1", ["entering leader state", "Synced node info"], timeout=40)
+wait(http("n1", "GET /v1/catalog/node/alpha"), until="lan_ipv4")
 log("n1", ["Started DNS server: address=127.0.0.1:8600 network=udp"])
 log("n1", ["Started HTTP server: address=127.0.0.1:8500 network=tcp"])
 log("n1", ["Consul agent running!|Agent running!"])
