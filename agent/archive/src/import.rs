@@ -45,6 +45,8 @@ pub struct Unused {
     pub service_mesh: u64,
     /// Keys whose names are no UTF-8 text.
     pub keys: u64,
+    /// Nodes, services and checks that were imported from other clusters.
+    pub of_peers: u64,
 }
 
 impl Unused {
@@ -69,6 +71,12 @@ impl Unused {
         }
         if self.keys > 0 {
             parts.push(format!("it does not show keys whose names are not UTF-8 ({})", self.keys));
+        }
+        if self.of_peers > 0 {
+            parts.push(format!(
+                "it does not show the nodes and services of peered clusters ({} records)",
+                self.of_peers
+            ));
         }
         if parts.is_empty() {
             return None;
@@ -125,6 +133,9 @@ struct Import<'a> {
 impl Import<'_> {
     fn add(&mut self, record: Record, value: &[u8]) -> Result<(), RecordError> {
         match record {
+            Record::Registration(registration) if !registration.peer_name.is_empty() => {
+                self.keep(kind::REGISTRATION, value)
+            }
             Record::Registration(registration) => self.register(*registration)?,
             Record::Key(entry) => self.add_key(entry, value)?,
             Record::Session(session) => {
@@ -183,6 +194,7 @@ impl Import<'_> {
         let unused = &mut self.contents.unused;
         match kind {
             kind::KEY => unused.keys += 1,
+            kind::REGISTRATION => unused.of_peers += 1,
             kind if kind::ACCESS_CONTROL.contains(&kind) => unused.access_control += 1,
             kind if kind::SERVICE_MESH.contains(&kind) => unused.service_mesh += 1,
             _ => {}

@@ -41,10 +41,11 @@ impl TokenKind {
         }
     }
 
-    /// The kind with this name, which may be the one before Consul 1.4.
+    /// The kind with this name, which may be the one before Consul 1.4 or from 1.11 on.
     pub fn parse(name: &str) -> Option<Self> {
         let name = match name {
             "acl_token" => "default",
+            "agent_recovery" => "agent_master",
             old => old.strip_prefix("acl_").and_then(|name| name.strip_suffix("_token")).unwrap_or(old),
         };
         Self::ALL.into_iter().find(|kind| kind.name() == name)

@@ -39,6 +39,8 @@ pub enum MethodError {
     UnknownMethod(String),
     #[error("Connect must be enabled in order to use this endpoint")]
     ConnectDisabled,
+    #[error("cluster peering is not supported")]
+    Peering,
     #[error("ACL support disabled")]
     AclDisabled,
     #[error("Must provide service name")]
@@ -88,7 +90,8 @@ pub struct CommonArgs {
     /// Nanoseconds.
     pub(crate) max_stale_duration: i64,
     require_consistent: bool,
-    filter: String,
+    pub(crate) filter: String,
+    peer_name: String,
     pub source: Source,
     node_meta_filters: Option<NodeMeta>,
 }
@@ -126,6 +129,9 @@ impl Incoming {
     /// `lan` has the coordinates by which rows are sorted.
     pub fn new(backend: &Backend, lan: &Gossip, arguments: Bytes) -> Result<Self, MethodError> {
         let args: CommonArgs = decode(&arguments)?;
+        if !args.peer_name.is_empty() {
+            return Err(MethodError::Peering);
+        }
         let backend = backend.with_sent_token(args.token.as_str()).in_datacenter(&args.datacenter);
         Ok(Self { backend, args, lan: lan.clone(), arguments })
     }

@@ -15,7 +15,7 @@ use tracing::{debug, warn};
 
 use super::CheckTask;
 use super::probes::docker::Docker;
-use super::probes::{alias, connect, grpc, http, script};
+use super::probes::{alias, connect, grpc, http, http2, script};
 use super::status::{Decision, Thresholds, TtlTimer};
 
 /// The pause of a remote alias after a failed read, plus up to as much again.
@@ -37,7 +37,8 @@ pub(super) async fn run(check: Check, probe: Probe, timer: Option<watch::Receive
 }
 
 async fn probe_periodically(check: &Check, probe: &Probe, task: &CheckTask) {
-    let mut thresholds = Thresholds::new(check.success_before_passing, check.failures_before_critical);
+    let mut thresholds =
+        Thresholds::new(check.success_before_passing, check.failures_before_warning, check.failures_before_critical);
     // Consul: a random first delay, so that checks that start together do not run together.
     let mut pause = check.interval().mul_f64(SmallRng::from_os_rng().random());
     loop {
@@ -45,8 +46,10 @@ async fn probe_periodically(check: &Check, probe: &Probe, task: &CheckTask) {
         let (status, output) = run_probe(check, probe, task).await;
         let decision = thresholds.decide(status);
         log_decision(&check.id, status, decision);
-        if decision == Decision::Report {
-            task.report(status, output);
+        match decision {
+            Decision::Report => task.report(status, output),
+            Decision::Warn => task.report(CheckStatus::Warning, output),
+            Decision::NotYetPassing { .. } | Decision::NotYetCritical { .. } => {}
         }
         pause = check.interval();
     }
@@ -63,9 +66,11 @@ async fn run_probe(check: &Check, probe: &Probe, task: &CheckTask) -> (CheckStat
             docker.run(&check.id, args, limit, task.output_max).await
         }
         Probe::Http(check) => http::run(clients, check, limit, task.output_max).await,
-        Probe::Tcp { address } => connect::tcp(address, limit).await,
+        Probe::Tcp { address, tls: None } => connect::tcp(address, limit).await,
+        Probe::Tcp { address, tls: Some(tls) } => connect::tls(clients, address, tls, limit).await,
+        Probe::H2Ping { address, tls } => http2::ping(clients, address, tls.as_ref(), limit).await,
         Probe::Udp { address } => connect::udp(address, limit).await,
-        Probe::Grpc { target, tls, tls_skip_verify } => grpc::run(clients, target, *tls, *tls_skip_verify, limit).await,
+        Probe::Grpc { target, tls } => grpc::run(clients, target, tls.as_ref(), limit).await,
         Probe::Ttl { .. } | Probe::Alias { .. } | Probe::Fixed => std::future::pending().await,
     }
 }
@@ -75,6 +80,7 @@ fn log_decision(id: &str, status: CheckStatus, decision: Decision) {
     let name = status.as_str();
     match (decision, status) {
         (Decision::Report, CheckStatus::Critical) => warn!(target: "agent", check = %id, "Check is now critical"),
+        (Decision::Warn, _) => warn!(target: "agent", check = %id, "Check is now warning"),
         (Decision::Report, _) => debug!(target: "agent", check = %id, status = name, "Check status updated"),
         (Decision::NotYetPassing { count, threshold }, _) => {
             warn!(target: "agent", check = %id, status = name, success_count = count, success_threshold = threshold,

@@ -10,6 +10,7 @@ use shared_time::Moment;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Thresholds {
     success_before_passing: u32,
+    failures_before_warning: u32,
     failures_before_critical: u32,
     successes: u32,
     failures: u32,
@@ -19,6 +20,8 @@ pub struct Thresholds {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     Report,
+    /// Report a failure as a warning: there are too few yet for critical.
+    Warn,
     /// Keep the old status: `count` successive successes are fewer than the threshold.
     NotYetPassing {
         count: u32,
@@ -33,10 +36,18 @@ pub enum Decision {
 
 impl Thresholds {
     /// Values below 1 mean 1. Consul: the first result counts at once.
-    pub fn new(success_before_passing: i64, failures_before_critical: i64) -> Self {
-        let [successes, failures] =
-            [success_before_passing, failures_before_critical].map(|given| u32::try_from(given).unwrap_or(0));
-        Self { success_before_passing: successes, failures_before_critical: failures, successes, failures }
+    pub fn new(success_before_passing: i64, failures_before_warning: i64, failures_before_critical: i64) -> Self {
+        let [successes, warning, failures] =
+            [success_before_passing, failures_before_warning, failures_before_critical]
+                .map(|given| u32::try_from(given).unwrap_or(0));
+        let failures_before_warning = if warning == 0 { failures } else { warning };
+        Self {
+            success_before_passing: successes,
+            failures_before_warning,
+            failures_before_critical: failures,
+            successes,
+            failures,
+        }
     }
 
     /// Consul: a warning counts as a success.
@@ -44,7 +55,11 @@ impl Thresholds {
         if result == CheckStatus::Critical {
             (self.successes, self.failures) = (0, self.failures.saturating_add(1));
             let (count, threshold) = (self.failures, self.failures_before_critical);
-            return if count >= threshold { Decision::Report } else { Decision::NotYetCritical { count, threshold } };
+            return match count {
+                _ if count >= threshold => Decision::Report,
+                _ if count >= self.failures_before_warning => Decision::Warn,
+                _ => Decision::NotYetCritical { count, threshold },
+            };
         }
         (self.successes, self.failures) = (self.successes.saturating_add(1), 0);
         let (count, threshold) = (self.successes, self.success_before_passing);
@@ -108,7 +123,7 @@ mod tests {
 
     #[track_caller]
     fn check(thresholds: (i64, i64), results: &[CheckStatus], expected: &[Decision]) {
-        let mut counts = Thresholds::new(thresholds.0, thresholds.1);
+        let mut counts = Thresholds::new(thresholds.0, 0, thresholds.1);
         let decisions: Vec<_> = results.iter().map(|result| counts.decide(*result)).collect();
         assert_eq!(decisions, expected);
     }
@@ -124,6 +139,14 @@ mod tests {
         let failed = |count| NotYetCritical { count, threshold: 3 };
         check((0, 3), &[Passing, Critical, Critical, Critical], &[Report, failed(1), failed(2), Report]);
         check((0, 3), &[Critical, Critical, Passing, Critical], &[Report, Report, Report, failed(1)]);
+    }
+
+    #[test]
+    fn failures_are_warnings_before_they_are_critical() {
+        let mut counts = Thresholds::new(0, 2, 4);
+        let decisions = [Passing, Critical, Critical, Critical, Critical].map(|result| counts.decide(result));
+        let early = Decision::NotYetCritical { count: 1, threshold: 4 };
+        assert_eq!(decisions, [Decision::Report, early, Decision::Warn, Decision::Warn, Decision::Report]);
     }
 
     #[test]

@@ -201,9 +201,17 @@ fn check(check: &Check) -> Value {
         "OutputMaxSize": check.output_max_size,
         "SuccessBeforePassing": check.success_before_passing,
         "FailuresBeforeCritical": check.failures_before_critical,
+        "FailuresBeforeWarning": check.failures_before_warning,
+        "TLSServerName": check.tls_server_name,
+        "DisableRedirects": check.disable_redirects,
+        "TCPUseTLS": check.tcp_use_tls,
+        "H2PING": check.h2ping,
     });
     if let Some(fields) = body.as_object_mut() {
         fields.retain(|_, value| !shared_go::unmarshal::is_zero(value) && *value != "0s");
+    }
+    if !check.h2ping.is_empty() {
+        body["H2PingUseTLS"] = (!check.h2ping_is_plain).into();
     }
     body
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use agent_codec::is_default;
 use agent_store::command::{CheckFields, CheckStatus, Secret, ServiceFields};
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +60,20 @@ pub struct Check {
     /// Successive results that are needed to change the status; values below 1 mean 1.
     pub success_before_passing: i64,
     pub failures_before_critical: i64,
+    /// 0: as many as before it turns critical.
+    #[serde(skip_serializing_if = "is_default")]
+    pub failures_before_warning: i64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls_server_name: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub disable_redirects: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub tcp_use_tls: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub h2ping: String,
+    /// Consul: the ping uses TLS unless that is turned off.
+    #[serde(skip_serializing_if = "is_default")]
+    pub h2ping_is_plain: bool,
     /// Writes the check to the catalog. Empty: a token of the agent does.
     #[serde(skip_serializing_if = "Secret::is_empty")]
     pub token: Secret,
@@ -77,14 +92,18 @@ pub enum Probe {
     Http(Http),
     Tcp {
         address: String,
+        tls: Option<Tls>,
+    },
+    H2Ping {
+        address: String,
+        tls: Option<Tls>,
     },
     Udp {
         address: String,
     },
     Grpc {
         target: String,
-        tls: bool,
-        tls_skip_verify: bool,
+        tls: Option<Tls>,
     },
     /// Requests report the status; without one in time it is critical.
     Ttl {
@@ -104,7 +123,16 @@ pub struct Http {
     pub method: String,
     pub header: BTreeMap<String, Vec<String>>,
     pub body: String,
-    pub tls_skip_verify: bool,
+    /// For `https`.
+    pub tls: Tls,
+    pub disable_redirects: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tls {
+    /// Empty: the host of the target.
+    pub server_name: String,
+    pub skip_verify: bool,
 }
 
 /// An invalid definition of a check, with Consul's text.
@@ -122,6 +150,8 @@ pub enum CheckError {
     NoTtl,
     #[error("MaxOutputMaxSize must be positive")]
     NegativeOutputSize,
+    #[error("FailuresBeforeWarning can't be higher than FailuresBeforeCritical")]
+    WarningAfterCritical,
 }
 
 impl Check {
@@ -140,7 +170,8 @@ impl Check {
 
     /// Consul: why the definition is invalid.
     pub fn fault(&self) -> Option<CheckError> {
-        let connects = [&self.http, &self.tcp, &self.udp, &self.grpc].iter().any(|target| !target.is_empty());
+        let connects =
+            [&self.http, &self.tcp, &self.udp, &self.grpc, &self.h2ping].iter().any(|target| !target.is_empty());
         let is_periodic = self.is_script() || connects;
         if !self.interval.is_zero() && !self.ttl.is_zero() {
             Some(CheckError::IntervalAndTtl)
@@ -154,6 +185,8 @@ impl Check {
             Some(CheckError::NoTtl)
         } else if self.output_max_size < 0 {
             Some(CheckError::NegativeOutputSize)
+        } else if self.failures_before_warning > self.failures_before_critical.max(0) {
+            Some(CheckError::WarningAfterCritical)
         } else {
             None
         }
@@ -167,6 +200,7 @@ impl Check {
             Probe::Ttl { .. } => "ttl",
             Probe::Tcp { .. } => "tcp",
             Probe::Udp { .. } => "udp",
+            Probe::H2Ping { .. } => "h2ping",
             Probe::Alias { .. } => "alias",
             Probe::Docker { .. } => "docker",
             Probe::Script { .. } => "script",
@@ -177,6 +211,7 @@ impl Check {
 
     /// Consul: if fields of several types are given, the first of these counts.
     pub fn probe(&self) -> Probe {
+        let tls = || Tls { server_name: self.tls_server_name.clone(), skip_verify: self.tls_skip_verify };
         if !self.ttl.is_zero() {
             Probe::Ttl { ttl: self.ttl }
         } else if !self.http.is_empty() {
@@ -185,15 +220,17 @@ impl Check {
                 method: if self.method.is_empty() { "GET".to_owned() } else { self.method.clone() },
                 header: self.header.clone(),
                 body: self.body.clone(),
-                tls_skip_verify: self.tls_skip_verify,
+                tls: tls(),
+                disable_redirects: self.disable_redirects,
             })
         } else if !self.tcp.is_empty() {
-            Probe::Tcp { address: self.tcp.clone() }
+            Probe::Tcp { address: self.tcp.clone(), tls: self.tcp_use_tls.then(tls) }
         } else if !self.udp.is_empty() {
             Probe::Udp { address: self.udp.clone() }
         } else if !self.grpc.is_empty() {
-            let (tls, tls_skip_verify) = (self.grpc_use_tls, self.tls_skip_verify);
-            Probe::Grpc { target: self.grpc.clone(), tls, tls_skip_verify }
+            Probe::Grpc { target: self.grpc.clone(), tls: self.grpc_use_tls.then(tls) }
+        } else if !self.h2ping.is_empty() {
+            Probe::H2Ping { address: self.h2ping.clone(), tls: (!self.h2ping_is_plain).then(tls) }
         } else if self.is_script() {
             match self.docker_container_id.clone() {
                 container if container.is_empty() => Probe::Script { args: self.args.clone() },

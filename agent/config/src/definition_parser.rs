@@ -9,7 +9,7 @@ use agent_store::command::{CheckStatus, Secret, ServiceFields};
 use serde_json::{Value, json};
 use shared_go::unmarshal::is_zero;
 
-use super::definition_schema::{CHECK, CHECKS, SERVICE, SERVICES};
+use super::definition_schema::{CHECK, CHECKS, SERVICES};
 use super::errors::Form;
 use super::key::{Key, Support};
 use super::table::NO_MESH;
@@ -17,7 +17,9 @@ use super::validate::{MetadataError, metadata_error};
 use super::values::Values;
 use super::{Checks, Notice};
 use crate::check_definition::{Check, CheckError, assign_to_service};
-use crate::service_definition::{ServiceDefinition, WeightError, validate_weights, with_ip_family_tags};
+use crate::service_definition::{
+    PortsError, ServiceDefinition, WeightError, validate_ports, validate_weights, with_ip_family_tags,
+};
 
 /// Consul's text.
 const NO_LOCAL_SCRIPTS: &str = "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or \
@@ -27,8 +29,8 @@ const NO_LOCAL_SCRIPTS: &str = "Scripts are disabled on this agent; to enable, c
 enum DefinitionError {
     #[error("Failed to register service \"\": Service name missing")]
     NoServiceName,
-    #[error("service {service}: {key} is not supported yet")]
-    UnsupportedServiceKey { service: String, key: &'static str },
+    #[error("service {service}: {cause}")]
+    Ports { service: String, cause: PortsError },
     #[error("service {service}: invalid port: {port}")]
     Port { service: String, port: Value },
     #[error("service {service}: invalid port in tagged_addresses")]
@@ -122,9 +124,6 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, Definition
     if name.is_empty() {
         return Err(DefinitionError::NoServiceName);
     }
-    if let Some(key) = unsupported_key(value, SERVICE) {
-        return Err(DefinitionError::UnsupportedServiceKey { service: name, key });
-    }
     let port = port(&value["port"])
         .ok_or_else(|| DefinitionError::Port { service: name.clone(), port: value["port"].clone() })?;
     let meta: BTreeMap<_, _> = (value["meta"].as_object().into_iter().flatten())
@@ -157,6 +156,7 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, Definition
         name,
         ..ServiceFields::default()
     };
+    validate_ports(&fields).map_err(|cause| DefinitionError::Ports { service: fields.name.clone(), cause })?;
     let checks = service_checks(value, &fields, scripts)?;
     let token = Secret::from(text(value, "token"));
     Ok(ServiceDefinition { fields, checks, token: Secret::default() }.with_token(&token))
@@ -238,6 +238,12 @@ fn check(value: &Value) -> Result<Check, DefinitionError> {
         output_max_size: number("output_max_size"),
         success_before_passing: number("success_before_passing"),
         failures_before_critical: number("failures_before_critical"),
+        failures_before_warning: number("failures_before_warning"),
+        tls_server_name: text(value, "tls_server_name"),
+        disable_redirects: is("disable_redirects"),
+        tcp_use_tls: is("tcp_use_tls"),
+        h2ping: text(value, "h2ping"),
+        h2ping_is_plain: value["h2ping_use_tls"] == false,
         token: Secret::from(text(value, "token")),
         name,
     })

@@ -16,8 +16,6 @@ pub(super) const SERVICES: &str = "services";
 /// The same for checks that are defined outside of services.
 pub(super) const CHECKS: &str = "checks";
 
-const LATER: &str = "it is a feature of later Consul releases that is not implemented yet";
-
 #[rustfmt::skip]
 pub(super) const SERVICE: &[Key] = &[
     works("address", Text, "(the node's address)", "Address of the service."),
@@ -27,14 +25,15 @@ pub(super) const SERVICE: &[Key] = &[
     works("enable_tag_override", Bool, "false", "Keeps tags that others changed in the catalog."),
     works("id", Text, "(same as name)", "ID of the service, unique on this agent."),
     ignored("kind", Text, NO_MESH),
-    enterprise("locality", Block),
+    works("locality", Block, "", "Where the service runs, for its clients."),
     works("meta", TextMap, "", "Metadata of the service."),
     works("name", Text, "(required)", "Name of the service."),
     enterprise("namespace", Text),
     enterprise("partition", Text),
     works("port", Int, "0", "Port of the service."),
+    works("ports", Block, "", "Several named ports, instead of port."),
     ignored("proxy", Block, NO_MESH),
-    refused("socket_path", Text, LATER),
+    works("socket_path", Text, "", "Unix socket of the service, for its clients."),
     works("tagged_addresses", Block, "", "Further addresses of the service, by tag."),
     works("tags", TextList, "", "Tags of the service."),
     works("token", Text, "", "Token that writes the service to the catalog; \
@@ -46,6 +45,19 @@ pub(super) const SERVICE: &[Key] = &[
 pub(super) const TAGGED_ADDRESS: &[Key] = &[
     works("address", Text, "", "Address under this tag."),
     works("port", Int, "0", "Port under this tag."),
+];
+
+#[rustfmt::skip]
+pub(super) const NAMED_PORT: &[Key] = &[
+    works("default", Bool, "false", "DNS answers with this port; exactly one has it."),
+    works("name", Text, "(required)", "Selects it in DNS, as in `web.service.NAME.port.consul`."),
+    works("port", Int, "(required)", "The port."),
+];
+
+#[rustfmt::skip]
+pub(super) const LOCALITY: &[Key] = &[
+    works("region", Text, "", "Region of the service."),
+    works("zone", Text, "", "Zone of the service."),
 ];
 
 #[rustfmt::skip]
@@ -63,15 +75,15 @@ pub(super) const CHECK: &[Key] = &[
     works("body", Text, "", "Body of the HTTP request."),
     works("deregister_critical_service_after", Duration, "0s",
         "Removes the service after it was critical for this long, at least 1m; 0s for never."),
-    refused("disable_redirects", Bool, LATER),
+    works("disable_redirects", Bool, "false", "A redirect is not followed, and is critical."),
     works("docker_container_id", Text, "",
         "Container to run args in, through Docker's API at `DOCKER_HOST` or its usual socket."),
     works("failures_before_critical", Int, "0", "Failures in a row before it turns critical; the first result counts."),
-    refused("failures_before_warning", Int, LATER),
+    works("failures_before_warning", Int, "(same as failures_before_critical)", "Failures in a row before it turns warning."),
     works("grpc", Text, "", "Target of a gRPC health check, as `host:port/service`."),
     works("grpc_use_tls", Bool, "false", "Connects with TLS for the gRPC health check."),
-    refused("h2ping", Text, LATER),
-    refused("h2ping_use_tls", Bool, LATER),
+    works("h2ping", Text, "", "Address to send an HTTP/2 ping to, as `host:port`."),
+    works("h2ping_use_tls", Bool, "true", "Connects with TLS for the HTTP/2 ping."),
     works("header", Block, "", "Headers of the HTTP request; each has a list of values."),
     works("http", Text, "", "URL to request."),
     works("id", Text, "(same as name)", "ID of the check, unique on this agent."),
@@ -80,7 +92,7 @@ pub(super) const CHECK: &[Key] = &[
     works("name", Text, "", "Name of the check."),
     enterprise("namespace", Text),
     works("notes", Text, "", "Text for people."),
-    refused("os_service", Text, LATER),
+    refused("os_service", Text, "it checks a service of Windows"),
     works("output_max_size", Int, "(same as check_output_max_size)", "Maximum bytes of output to keep."),
     enterprise("partition", Text),
     works("service_id", Text, "", "ID of the service that the check belongs to."),
@@ -88,9 +100,9 @@ pub(super) const CHECK: &[Key] = &[
     works("status", Text, "critical", "State before the first result: passing, warning or critical."),
     works("success_before_passing", Int, "0", "Successes in a row before it turns passing; the first result counts."),
     works("tcp", Text, "", "Address to connect to, as `host:port`."),
-    refused("tcp_use_tls", Bool, LATER),
+    works("tcp_use_tls", Bool, "false", "The TLS handshake must succeed too."),
     works("timeout", Duration, "(30s for scripts, otherwise 10s)", "Longest time that one run may take."),
-    refused("tls_server_name", Text, LATER),
+    works("tls_server_name", Text, "(the host)", "Name to send in the TLS handshake, and to verify."),
     works("tls_skip_verify", Bool, "false", "Accepts any TLS certificate."),
     works("token", Text, "(that of the service, or of the agent)", "Token that writes the check to the catalog."),
     works("ttl", Duration, "", "The check turns critical when no report arrives for this long."),
@@ -186,6 +198,10 @@ impl<'a> Reader<'a> {
             "check" => reader.block(path, value, Self::check),
             "checks" => reader.list(path, value, Self::check).map(Value::Array),
             "weights" => reader.block(path, value, |reader, path, object| reader.flat(path, object, WEIGHTS)),
+            "locality" => reader.block(path, value, |reader, path, object| reader.flat(path, object, LOCALITY)),
+            "ports" => {
+                reader.list(path, value, |reader, path, object| reader.flat(path, object, NAMED_PORT)).map(Value::Array)
+            }
             "tagged_addresses" => reader.block(path, value, Self::tagged_addresses),
             _ => Some(value.clone()),
         })

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use shared_go::flags;
 
 use super::agent_flags::{OTHER_FLAGS, SETTING_FLAGS};
-use super::definition_schema::{CHECK, SERVICE, TAGGED_ADDRESS, WEIGHTS};
+use super::definition_schema::{CHECK, LOCALITY, NAMED_PORT, SERVICE, TAGGED_ADDRESS, WEIGHTS};
 use super::join_provider::{self, PROVIDERS, Provider};
 use super::key::{Key, Kind, Support};
 use super::lookup;
@@ -105,7 +105,14 @@ fn expected_rows() -> Vec<String> {
         matches!(support, Support::Unneeded(_) | Support::Enterprise | Support::Deprecated | Support::Ignored(_))
     });
     let mut rows: Vec<String> = works.map(|key| key_row("", key)).collect();
-    let definitions = [("", SERVICE), ("tagged_addresses.TAG.", TAGGED_ADDRESS), ("weights.", WEIGHTS), ("", CHECK)];
+    let definitions = [
+        ("", SERVICE),
+        ("locality.", LOCALITY),
+        ("ports[].", NAMED_PORT),
+        ("tagged_addresses.TAG.", TAGGED_ADDRESS),
+        ("weights.", WEIGHTS),
+        ("", CHECK),
+    ];
     rows.extend(definitions.iter().flat_map(|(prefix, table)| table.iter().map(move |key| key_row(prefix, key))));
     rows.extend(PROVIDERS.iter().flat_map(provider_rows));
     rows.extend(flag_rows());
@@ -121,7 +128,7 @@ fn the_page_has_a_row_for_each_key_and_flag() {
     let surplus: Vec<_> = page.iter().filter(|row| !expected.iter().any(|known| known == *row)).copied().collect();
     assert!(
         missing.is_empty() && surplus.is_empty(),
-        "assets/docs/configuration.md differs from the tables in agent/workers/src/config.\n\nAdd these rows to the page:\n{}\n\n\
+        "assets/docs/configuration.md differs from the tables in agent/config/src.\n\nAdd these rows to the page:\n{}\n\n\
          Remove these rows from the page, or add their keys to table.rs:\n{}\n",
         missing.join("\n"),
         surplus.join("\n"),
@@ -146,7 +153,7 @@ fn the_page_lists_the_keys_that_a_reload_applies() {
 
 #[test]
 fn keys_are_sorted_and_their_defaults_have_their_type() {
-    assert!(KEYS.is_sorted_by_key(|key| key.path), "sort the rows of agent/workers/src/config/table.rs by path");
+    assert!(KEYS.is_sorted_by_key(|key| key.path), "sort the rows of agent/config/src/table.rs by path");
     for key in KEYS {
         for default in [key.default_value(false), key.default_value(true)].into_iter().filter(|text| !text.is_empty()) {
             let is_valid = match key.kind {

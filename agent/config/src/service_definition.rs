@@ -64,3 +64,34 @@ pub fn with_ip_family_tags(
     }
     tagged
 }
+/// Invalid named ports, with Consul's texts.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PortsError {
+    #[error("Cannot set both Port and Ports")]
+    WithPort,
+    #[error("Ports.Name cannot be empty")]
+    NoName,
+    #[error("Ports.Port must be greater than zero")]
+    NoPort,
+    #[error("Ports.Name {0:?} has to be unique")]
+    Repeated(String),
+    #[error("Only one port can be marked as default")]
+    SeveralDefaults,
+    #[error("One of the Ports must be marked as Default")]
+    NoDefault,
+}
+
+pub fn validate_ports(service: &ServiceFields) -> Result<(), PortsError> {
+    let (ports, mut names) = (&service.options.ports, std::collections::HashSet::new());
+    let repeated = ports.iter().find(|it| !names.insert(it.name.to_lowercase()));
+    Err(match ports.iter().filter(|it| it.default).count() {
+        _ if ports.is_empty() => return Ok(()),
+        _ if service.port != 0 => PortsError::WithPort,
+        _ if ports.iter().any(|it| it.name.trim().is_empty()) => PortsError::NoName,
+        _ if ports.iter().any(|it| it.port == 0) => PortsError::NoPort,
+        _ if let Some(port) = repeated => PortsError::Repeated(port.name.clone()),
+        0 => PortsError::NoDefault,
+        1 => return Ok(()),
+        _ => PortsError::SeveralDefaults,
+    })
+}

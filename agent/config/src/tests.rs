@@ -473,7 +473,10 @@ fn invalid_services_are_refused_with_the_text_of_consul() {
         r#""name":"web","check":{"args":["true"],"interval":"1s"}"#,
         "Failed to register service \"web\": Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or 'enable_local_script_checks' to true",
     );
-    listed(r#""name":"web","socket_path":"/s""#, "service web: socket_path is not supported yet");
+    listed(
+        r#""name":"web","ports":[{"name":"http","port":80}]"#,
+        "service web: One of the Ports must be marked as Default",
+    );
 }
 
 #[test]

@@ -100,8 +100,14 @@ pub(super) async fn delete_role(_: &Context, mut incoming: Incoming) -> Answered
     delete(&incoming, AclCommand::DeleteRole { id: id::parse(&role_id, "acl role")? }).await
 }
 
-pub(super) async fn bootstrap(_: &Context, incoming: Incoming) -> Answered {
-    let token = apply(&incoming.backend, Bootstrap { accessor: Uuid::new_v4(), secret: Uuid::new_v4() }).await?;
+pub(super) async fn bootstrap(_: &Context, mut incoming: Incoming) -> Answered {
+    #[derive(Default, Deserialize)]
+    #[serde(rename_all = "PascalCase", default)]
+    struct Args {
+        bootstrap_secret: String,
+    }
+    let write = Bootstrap::new(&incoming.take_arguments::<Args>()?.bootstrap_secret).map_err(MethodError::rejected)?;
+    let token = apply(&incoming.backend, write).await?;
     Ok(encode(&Token::from(&token.map_err(MethodError::rejected)?)))
 }
 

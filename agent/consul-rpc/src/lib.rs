@@ -3,14 +3,19 @@
 //! `agent-rpc` accepts the connections and recognises them by their first byte. `connection` has the streams of one, and
 //! `table` finds the function for a method. Plain reads answer themselves, in the backend's table of calls. What servers
 //! here do not have is refused with the text that a client expects: it waits for an answer without a time limit.
+//!
+//! Clients from Consul 1.10 on watch the health of services by gRPC on the same port: `grpc` and `subscription`.
 
 mod access_control;
 mod connection;
+mod grpc;
 mod legacy_policy;
 mod methods;
 mod operator;
+mod protobuf;
 mod request;
 mod snapshot;
+mod subscription;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -47,6 +52,7 @@ pub fn handler(context: Context, tasks: &Tasks) -> ConsulHandler {
         Box::pin(async move {
             match connection.protocol {
                 ConsulProtocol::Multiplexed => connection::serve(connection, &context, &streams, &tasks).await,
+                ConsulProtocol::Grpc => grpc::serve(connection, &context, &streams, &tasks).await,
                 ConsulProtocol::Snapshot => snapshot::serve(connection, &context).await,
             }
         })

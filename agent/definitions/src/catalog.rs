@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use agent_config::metadata_error;
-use agent_config::service_definition::validate_weights;
+use agent_config::service_definition::{validate_ports, validate_weights};
 use agent_store::command::{CheckFields, CheckStatus, Deregistration, NodeFields, Registration, ServiceFields};
 use shared_api::service_options::ServiceOptions;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
 
-use super::service_schema::CATALOG_SERVICE;
+use super::service_schema::{CATALOG_SERVICE, ENTERPRISE, MESH, PEERING};
 use super::{DefinitionError, check, mesh};
 
 pub static REGISTRATION: Struct = Struct {
@@ -28,6 +28,9 @@ pub static REGISTRATION: Struct = Struct {
         field("Check", GoType::Struct(&CHECK)),
         field("Checks", GoType::List("structs.HealthChecks", &GoType::Struct(&CHECK))),
         field("SkipNodeUpdate", GoType::Bool),
+        field("Locality", GoType::Unsupported("only services have a locality here")),
+        field("Partition", ENTERPRISE),
+        field("PeerName", PEERING),
         field("CreateIndex", INDEX),
         field("ModifyIndex", INDEX),
         field("Token", TEXT),
@@ -50,6 +53,10 @@ pub(super) static CHECK: Struct = Struct {
         field("ServiceTags", TEXT_LIST),
         field("Type", TEXT),
         field("Definition", GoType::Struct(&check::DEFINITION)),
+        field("ExposedPort", MESH),
+        field("Namespace", ENTERPRISE),
+        field("Partition", ENTERPRISE),
+        field("PeerName", PEERING),
         field("CreateIndex", INDEX),
         field("ModifyIndex", INDEX),
     ],
@@ -65,6 +72,8 @@ pub static DEREGISTRATION: Struct = Struct {
         field("Node", TEXT),
         field("ServiceID", TEXT),
         field("CheckID", GoType::Text("types.CheckID")),
+        field("Namespace", ENTERPRISE),
+        field("Partition", ENTERPRISE),
         field("Token", TEXT),
     ],
 };
@@ -130,7 +139,8 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
         };
     }
     // Over HTTP the decoder has refused these already. HashiCorp's clients pass them on.
-    let tagged = fields.object_map("TaggedAddresses").into_iter().map(|(_, at)| at.number::<i64>("Port"));
+    let tagged = fields.object_map("TaggedAddresses").into_iter().map(|(_, at)| at).chain(fields.objects("Ports"));
+    let tagged = tagged.map(|at| at.number::<i64>("Port"));
     if let Some(port) = tagged.chain([fields.number::<i64>("Port")]).find(|port| u16::try_from(*port).is_err()) {
         return reject(format!("Invalid Port: {port} is not in the range 0 to 65535"));
     }
@@ -161,6 +171,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
         address,
         ..ServiceFields::default()
     };
+    validate_ports(&service).map_err(|error| DefinitionError::Invalid(error.to_string()))?;
     mesh::apply(fields, "", &mut service);
     match mesh::fault(&service) {
         Some(fault) => reject(fault),

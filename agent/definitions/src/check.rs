@@ -28,6 +28,14 @@ pub(super) static DEFINITION: Struct = Struct {
         field("AliasNode", TEXT),
         field("AliasService", TEXT),
         field("TTL", GoType::Duration),
+        field("TLSServerName", TEXT),
+        field("DisableRedirects", GoType::Bool),
+        field("TCPUseTLS", GoType::Bool),
+        field("UDP", TEXT),
+        field("H2PING", TEXT),
+        field("H2PingUseTLS", GoType::Bool),
+        field("OSService", TEXT),
+        field("SessionName", GoType::Unsupported("checks that follow a session are not supported")),
     ],
 };
 
@@ -58,6 +66,10 @@ fn infer_kind(fields: &Map<String, Value>) -> &'static str {
         "ttl"
     } else if has("TCP") && is_repeated {
         "tcp"
+    } else if has("UDP") && is_repeated {
+        "udp"
+    } else if has("H2PING") && is_repeated {
+        "h2ping"
     } else if has("AliasNode") || has("AliasService") {
         "alias"
     } else if has("ScriptArgs") && has("DockerContainerID") && is_repeated {

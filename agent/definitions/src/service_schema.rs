@@ -8,6 +8,27 @@ use super::mesh::{CONNECT, PROXY};
 
 const PORT: GoType = GoType::Integer("int", 0, u16::MAX as i128);
 
+/// The types of fields that current libraries send, and that may only be empty here.
+pub const ENTERPRISE: GoType = GoType::Unsupported("it is a feature of Consul Enterprise");
+pub const PEERING: GoType = GoType::Unsupported("cluster peering is not supported");
+pub(super) const MESH: GoType = GoType::Unsupported("the service mesh is not supported");
+
+const PORTS: GoType = GoType::List("structs.ServicePorts", &GoType::Struct(&NAMED_PORT));
+
+static NAMED_PORT: Struct = Struct {
+    name: "ServicePort",
+    go_type: "structs.ServicePort",
+    decoding: Decoding::Inline,
+    fields: &[field("Name", TEXT), field("Port", PORT), field("Default", GoType::Bool)],
+};
+
+static LOCALITY: Struct = Struct {
+    name: "Locality",
+    go_type: "structs.Locality",
+    decoding: Decoding::Inline,
+    fields: &[field("Region", TEXT), field("Zone", TEXT)],
+};
+
 /// A service as the catalog and transactions take it.
 pub(super) static CATALOG_SERVICE: Struct = Struct {
     name: "NodeService",
@@ -26,6 +47,12 @@ pub(super) static CATALOG_SERVICE: Struct = Struct {
         field("EnableTagOverride", GoType::Bool),
         field("Proxy", GoType::Struct(&PROXY)),
         field("Connect", GoType::Struct(&CONNECT)),
+        field("Ports", PORTS),
+        aliased("SocketPath", &["socket_path"], TEXT),
+        field("Locality", GoType::Struct(&LOCALITY)),
+        field("Namespace", ENTERPRISE),
+        field("Partition", ENTERPRISE),
+        field("PeerName", PEERING),
         field("CreateIndex", INDEX),
         field("ModifyIndex", INDEX),
     ],
@@ -82,6 +109,15 @@ macro_rules! check_fields {
             field("OutputMaxSize", INT),
             field("SuccessBeforePassing", INT),
             field("FailuresBeforeCritical", INT),
+            field("FailuresBeforeWarning", INT),
+            aliased("TLSServerName", &["tls_server_name"], TEXT),
+            aliased("DisableRedirects", &["disable_redirects"], GoType::Bool),
+            aliased("TCPUseTLS", &["tcp_use_tls"], GoType::Bool),
+            field("H2PING", TEXT),
+            aliased("H2PingUseTLS", &["h2ping_use_tls"], GoType::Bool),
+            aliased("OSService", &["os_service"], GoType::Unsupported("checks of Windows services are not supported")),
+            field("Namespace", ENTERPRISE),
+            field("Partition", ENTERPRISE),
         ]
     };
 }
@@ -126,5 +162,10 @@ pub static AGENT_SERVICE: Struct = Struct {
         aliased("EnableTagOverride", &["enable_tag_override"], GoType::Bool),
         field("Proxy", GoType::Struct(&PROXY)),
         field("Connect", GoType::Struct(&CONNECT)),
+        field("Ports", PORTS),
+        aliased("SocketPath", &["socket_path"], TEXT),
+        field("Locality", GoType::Struct(&LOCALITY)),
+        field("Namespace", ENTERPRISE),
+        field("Partition", ENTERPRISE),
     ],
 };

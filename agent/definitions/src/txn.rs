@@ -5,9 +5,10 @@ use bytes::Bytes;
 use shared_api::txn::TxnError;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, JsonError, Struct, TEXT, TEXT_MAP, field, parse_list};
 
+use super::service_schema::{ENTERPRISE, PEERING};
 use super::{DefinitionError, catalog};
 
-const OPERATIONS_MAX: usize = 64;
+const OPERATIONS_MAX: usize = 128;
 
 static OPERATIONS: GoType = GoType::List("api.TxnOps", &GoType::Struct(&OPERATION));
 
@@ -35,6 +36,7 @@ static KV: Struct = Struct {
         field("Index", INDEX),
         field("Session", TEXT),
         field("Namespace", TEXT),
+        field("Partition", ENTERPRISE),
     ],
 };
 
@@ -56,6 +58,8 @@ static NODE_FIELDS: Struct = Struct {
         field("Datacenter", TEXT),
         field("TaggedAddresses", TEXT_MAP),
         field("Meta", TEXT_MAP),
+        field("Partition", ENTERPRISE),
+        field("PeerName", PEERING),
         field("CreateIndex", INDEX),
         field("ModifyIndex", INDEX),
     ],
@@ -161,6 +165,7 @@ pub fn parse_kv(fields: &Fields, verb: &str, value: Bytes) -> Parsed {
     }
     let command = match verb {
         GET => return Ok(TxnOp::Read(TxnRead::Get { key })),
+        "get-or-empty" => return Ok(TxnOp::Read(TxnRead::GetOrEmpty { key })),
         "get-tree" => return Ok(TxnOp::Read(TxnRead::GetTree { prefix: key })),
         "check-index" => return Ok(TxnOp::Read(TxnRead::CheckIndex { key, index })),
         "check-session" => return Ok(TxnOp::Read(TxnRead::CheckSession { key, session })),

@@ -75,6 +75,18 @@ impl AnswerConfig {
     }
 }
 
+/// The instances that have a port of this name, each with that as its only port.
+pub(super) fn at_port(instances: &[InstanceHealth], name: &str) -> Vec<InstanceHealth> {
+    let narrowed = |instance: &InstanceHealth| {
+        let port = instance.service.fields.options.ports.iter().find(|it| it.name.eq_ignore_ascii_case(name))?.port;
+        let mut instance = instance.clone();
+        let fields = &mut std::sync::Arc::make_mut(&mut instance.service).fields;
+        (fields.port, fields.options.ports) = (port, Vec::new());
+        Some(instance)
+    };
+    instances.iter().filter_map(narrowed).collect()
+}
+
 impl AnswerBuilder<'_> {
     pub(super) fn node(&self, found: Option<&NodeServices>) -> Response {
         let record_type = self.request.record_type;
@@ -277,7 +289,7 @@ impl AnswerBuilder<'_> {
         let Response { answers, additionals, .. } = &mut *response;
         for instance in instances {
             let fields = &instance.service.fields;
-            if !seen.insert((&instance.node.fields.name, &fields.address, fields.port)) {
+            if !seen.insert((&instance.node.fields.name, &fields.address, fields.default_port())) {
                 continue;
             }
             is_truncated = answers.len() == answers_max;
@@ -394,7 +406,7 @@ impl AnswerBuilder<'_> {
     }
 
     fn srv_record(&self, instance: &InstanceHealth, ttl: u32, target: Name) -> Record {
-        let port = instance.service.fields.port;
+        let port = instance.service.fields.default_port();
         let data = Data::Srv { priority: 1, weight: weight(instance), port, target };
         Record { owner: self.request.name.clone(), ttl, data }
     }

@@ -31,6 +31,8 @@ pub(super) enum Lookup {
     Service {
         service: String,
         tag: Option<String>,
+        /// The name of one of its ports.
+        port: Option<String>,
         datacenter: String,
     },
     Node {
@@ -107,8 +109,13 @@ impl Zone {
         let labels = name.labels_as_text();
         let Some(rest) = self.strip_domain(&labels) else { return false };
         let rest: Vec<&str> = rest.iter().map(|label| &**label).collect();
-        match *rest.strip_suffix(&[&*self.datacenter]).unwrap_or(&rest) {
-            [] | ["service" | "node" | "addr" | "query"] => true,
+        let mut rest = rest.strip_suffix(&[&*self.datacenter]).unwrap_or(&rest);
+        for pair in [[&*self.datacenter, "dc"], ["default", "ap"], ["default", "ns"]] {
+            rest = rest.strip_suffix(&pair).unwrap_or(rest);
+        }
+        match *rest {
+            [] | ["service" | "node" | "addr" | "query" | "dc" | "ap" | "ns" | "port"] => true,
+            [_, "port"] | ["service", _, "port"] => true,
             // RFC 2782. Without a keyword, only SRV queries find the whole name.
             [tag] | [tag, "service" | "query"] if tag.starts_with('_') => true,
             [service, tag] => service.starts_with('_') && tag.starts_with('_'),
@@ -154,24 +161,32 @@ impl Zone {
     }
 
     fn service(&self, parts: &[Label<'_>], suffixes: &[Label<'_>]) -> Option<Lookup> {
+        let (port, suffixes) = match suffixes {
+            [name, keyword, rest @ ..] if keyword == "port" => (Some(name.to_string()), rest),
+            _ => (None, suffixes),
+        };
         let datacenter = self.datacenter(suffixes)?;
         if let [service, tag] = parts
             && let (Some(service), Some(tag)) = (service.strip_prefix('_'), tag.strip_prefix('_'))
         {
             // Consul: `_tcp` and an empty tag do not filter.
             let tag = Some(tag).filter(|tag| !matches!(*tag, "tcp" | "")).map(str::to_owned);
-            return Some(Lookup::Service { service: service.to_owned(), tag, datacenter });
+            return Some(Lookup::Service { service: service.to_owned(), tag, port, datacenter });
         }
         let (service, tag) = parts.split_last()?;
         let tag = Some(tag.join(".")).filter(|tag| !tag.is_empty());
-        Some(Lookup::Service { service: service.to_string(), tag, datacenter })
+        Some(Lookup::Service { service: service.to_string(), tag, port, datacenter })
     }
 
-    /// The datacenter named by the labels after the keyword, or the agent's. None for more than one label.
+    /// The datacenter named by the labels after the keyword, or the agent's. None if they name anything else.
     fn datacenter(&self, suffixes: &[Label<'_>]) -> Option<String> {
         match suffixes {
             [] => Some(self.datacenter.clone()),
             [datacenter] => Some(datacenter.to_string()),
+            [datacenter, keyword] if keyword == "dc" => Some(datacenter.to_string()),
+            [name, keyword, rest @ ..] if name == "default" && (keyword == "ns" || keyword == "ap") => {
+                self.datacenter(rest)
+            }
             _ => None,
         }
     }

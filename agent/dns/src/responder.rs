@@ -23,7 +23,7 @@ use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 use shared_time::Moment;
 
-use super::answer::{AnswerBuilder, AnswerConfig, authoritative, instance_alias, node_alias};
+use super::answer::{AnswerBuilder, AnswerConfig, at_port, authoritative, instance_alias, node_alias};
 use super::cache::{ServiceCache, ServiceInstances};
 use super::counters::Counters;
 use super::domain::Name;
@@ -301,10 +301,12 @@ impl Responder {
         }
         Ok(Some(match lookup {
             Lookup::Service { service, .. } if service.is_empty() => return Err(Error::NoServiceName),
-            Lookup::Service { service, tag, .. } => {
+            Lookup::Service { service, tag, port, .. } => {
                 let found = self.service(live, &service, tag).await?;
                 let aliases = self.resolve_aliases(live, found.aliases.iter().map(String::as_str), depth).await;
-                AnswerBuilder { aliases: &aliases, ..builder }.service(&service, &found.instances, &mut self.rng())
+                let named = port.map(|name| at_port(&found.instances, &name));
+                let instances = named.as_deref().unwrap_or(&found.instances);
+                AnswerBuilder { aliases: &aliases, ..builder }.service(&service, instances, &mut self.rng())
             }
             Lookup::Node { .. } if !AnswerBuilder::answers_node(request.record_type) => {
                 authoritative(ResponseCode::NoError)

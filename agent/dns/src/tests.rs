@@ -24,7 +24,7 @@ fn zone() -> Zone {
 }
 
 fn service(service: &str, tag: Option<&str>, datacenter: &str) -> Lookup {
-    Lookup::Service { service: service.into(), tag: tag.map(Into::into), datacenter: datacenter.into() }
+    Lookup::Service { service: service.into(), tag: tag.map(Into::into), port: None, datacenter: datacenter.into() }
 }
 
 fn node(node: &str, datacenter: &str) -> Lookup {
@@ -46,6 +46,13 @@ fn names_are_parsed_as_consul_parses_them() {
     check_name("a.b.node.dc1.consul", A, node("a.b", "dc1"));
     check_name("service.web.node.consul", A, node("service.web", "dc1"));
     check_name("web1.node.dc1.x.consul", A, Lookup::Invalid);
+    check_name("web1.node.dc2.dc.consul", A, node("web1", "dc2"));
+    check_name("web.service.default.ns.default.ap.dc2.dc.consul", A, service("web", None, "dc2"));
+    check_name("web.service.other.ns.consul", A, Lookup::Invalid);
+    check_name("web.service.east.peer.consul", A, Lookup::Invalid);
+    let port =
+        Lookup::Service { service: "web".into(), tag: None, port: Some("admin".into()), datacenter: "dc1".into() };
+    check_name("web.service.admin.port.consul", SRV, port);
     check_name("node.consul", A, Lookup::Invalid);
     check_name("web.service.consul", A, service("web", None, "dc1"));
     check_name("web.service.alt.example", A, service("web", None, "dc1"));

@@ -22,6 +22,8 @@ use Schema::{Bool, Fields, List, Map, Number, Text, TextList};
 const MODE: Schema = Fields(&[("Mode", Text)]);
 const ADDRESS: Schema = Fields(&[("Address", Text), ("Port", Number)]);
 const WEIGHTS: Schema = Fields(&[("Passing", Number), ("Warning", Number)]);
+const PORT: Schema = Fields(&[("Name", Text), ("Port", Number), ("Default", Bool)]);
+const LOCALITY: Schema = Fields(&[("Region", Text), ("Zone", Text)]);
 const CONNECT: Schema = Fields(&[("Native", Bool)]);
 const UPSTREAM: Schema = Fields(&[
     ("DestinationType", Text),
@@ -49,6 +51,21 @@ const PROXY: Schema = Fields(&[
     ("Expose", Fields(&[("Checks", Bool), ("Paths", List(&EXPOSED))])),
 ]);
 
+/// A member of a gossip pool.
+pub static MEMBER: Schema = Fields(&[
+    ("Name", Text),
+    ("Addr", Text),
+    ("Port", Number),
+    ("Tags", Map(&Text)),
+    ("Status", Number),
+    ("ProtocolMin", Number),
+    ("ProtocolMax", Number),
+    ("ProtocolCur", Number),
+    ("DelegateMin", Number),
+    ("DelegateMax", Number),
+    ("DelegateCur", Number),
+]);
+
 /// A node.
 pub static NODE: Schema = Fields(NODE_FIELDS);
 const NODE_FIELDS: &[(&str, Schema)] = &[
@@ -73,6 +90,9 @@ const SERVICE_FIELDS: &[(&str, Schema)] = &[
     ("Port", Number),
     ("Weights", WEIGHTS),
     ("EnableTagOverride", Bool),
+    ("Ports", List(&PORT)),
+    ("SocketPath", Text),
+    ("Locality", LOCALITY),
     ("Proxy", PROXY),
     ("Connect", CONNECT),
 ];
@@ -95,6 +115,9 @@ pub static SERVICE_NODE: Schema = Fields(&[
     ("ServiceMeta", Map(&Text)),
     ("ServicePort", Number),
     ("ServiceEnableTagOverride", Bool),
+    ("ServicePorts", List(&PORT)),
+    ("ServiceSocketPath", Text),
+    ("ServiceLocality", LOCALITY),
     ("ServiceProxy", PROXY),
     ("ServiceConnect", CONNECT),
 ]);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use agent_backend::Status;
+use agent_filter::{Filter, MEMBER};
 use agent_gossip::{ForceLeaveOutcome, Gossip};
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
@@ -198,11 +199,14 @@ pub(super) async fn members(request: ApiRequest) -> Result<Response, ErrorRespon
         Some(&request.context.lan)
     };
     let token = request.authorizer().await?;
+    let filter = request.params.non_empty("filter").map(|text| Filter::compile(text, &MEMBER));
+    let filter = filter.transpose().map_err(Error::InvalidFilter)?;
+    let matches = |row: &AgentMember| filter.as_ref().is_none_or(|filter| filter.matches(&serde_json::json!(row)));
     let rows = pool.map(|pool| {
         let members = pool.members();
         let members = members.borrow();
         let is_readable = |member: &&MemberState| token.allows(Resource::Node, &member.name, Access::Read);
-        members.iter().filter(is_readable).map(convert::member).collect::<Vec<AgentMember>>()
+        members.iter().filter(is_readable).map(convert::member).filter(matches).collect::<Vec<AgentMember>>()
     });
     response::json(&request, &rows)
 }

@@ -1,5 +1,5 @@
-//! The permissions that changes of this agent's services and checks need. Consul: with access control, a change of something
-//! that is not registered is an error, but a token that is unknown is refused first.
+//! The permissions that changes of this agent's services and checks need. Consul: an unknown token is
+//! refused before an unknown ID.
 
 use agent_config::service_definition::ServiceDefinition;
 use agent_store::command::CheckFields;
@@ -37,8 +37,7 @@ impl ApiRequest {
         }
         let token = self.authorizer().await?;
         let Some(service) = self.context.local.service(id) else {
-            // Consul: the text shows the ID as a Go struct.
-            return Err(Error::RejectedByServer(format!("Unknown service {{{id:?} {{}}}}")));
+            return Err(Error::UnknownServiceId(id.to_owned()));
         };
         check_write(&token, Resource::Service, &service.name)
     }
@@ -61,7 +60,7 @@ impl ApiRequest {
         }
         let token = self.authorizer().await?;
         let Some(check) = self.check_with_id(id) else {
-            return Err(Error::RejectedByServer(format!("Unknown check {id:?}")));
+            return Err(Error::UnknownCheckId(id.to_owned()));
         };
         self.check_owner(&token, &check.service_id)
     }
@@ -74,7 +73,7 @@ impl ApiRequest {
         }
     }
 
-    fn check_with_id(&self, id: &str) -> Option<CheckFields> {
+    pub(super) fn check_with_id(&self, id: &str) -> Option<CheckFields> {
         self.context.local.checks().into_iter().map(|(check, _)| check).find(|check| check.id == id)
     }
 }

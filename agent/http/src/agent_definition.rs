@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use agent_config::check_definition::{Check, assign_to_service};
 use agent_config::metadata_error;
-use agent_config::service_definition::{ServiceDefinition, validate_weights, with_ip_family_tags};
+use agent_config::service_definition::{ServiceDefinition, validate_ports, validate_weights, with_ip_family_tags};
 use agent_definitions::mesh;
 use agent_store::command::{CheckStatus, ServiceFields};
 use shared_api::service_options::ServiceOptions;
@@ -64,6 +64,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
         options: ServiceOptions::from_consul(fields.as_map()),
         ..ServiceFields::default()
     };
+    validate_ports(&service).map_err(|error| invalid(error.to_string()))?;
     mesh::apply(fields, "service", &mut service);
     if let Some(fault) = mesh::fault(&service) {
         return Err(invalid(fault));
@@ -157,6 +158,12 @@ fn to_check(fields: &Fields) -> Check {
         output_max_size: fields.number("OutputMaxSize"),
         success_before_passing: fields.number("SuccessBeforePassing"),
         failures_before_critical: fields.number("FailuresBeforeCritical"),
+        failures_before_warning: fields.number("FailuresBeforeWarning"),
+        tls_server_name: fields.text("TLSServerName"),
+        disable_redirects: fields.bool("DisableRedirects"),
+        tcp_use_tls: fields.bool("TCPUseTLS"),
+        h2ping: fields.text("H2PING"),
+        h2ping_is_plain: !fields.str("H2PING").is_empty() && fields.get("H2PingUseTLS").is_some_and(|it| *it == false),
         ..Check::default()
     }
 }

@@ -42,11 +42,8 @@ pub(super) async fn deregister_service(request: ApiRequest) -> Result<Response, 
     if id.is_empty() {
         return Err(Error::MissingId("ServiceID missing").into());
     }
-    let existed = request.context.local.change(Change::DeregisterService(id)).await?;
-    if !existed {
-        // Consul: the text shows the ID as a Go struct.
-        let error = format!("Service {{{:?} {{}}}} does not exist", request.tail);
-        tracing::warn!(target: "agent", service = %request.tail, %error, "Failed to deregister service");
+    if !request.context.local.change(Change::DeregisterService(id.clone())).await? {
+        return Err(Error::UnknownServiceId(id).into());
     }
     synced(&request).await
 }
@@ -108,7 +105,9 @@ pub(super) async fn deregister_check(request: ApiRequest) -> Result<Response, Er
     if id.is_empty() {
         return Err(Error::MissingId("CheckID missing").into());
     }
-    request.context.local.change(Change::DeregisterCheck(id)).await?;
+    if !request.context.local.change(Change::DeregisterCheck(id.clone())).await? {
+        return Err(Error::UnknownCheckId(id).into());
+    }
     synced(&request).await
 }
 
@@ -139,7 +138,10 @@ async fn update_ttl(request: &ApiRequest, status: CheckStatus, output: String) -
     let id = request.tail.clone();
     request.check_check(&id).await?;
     let renewed = request.context.local.run_blocking(move |local| local.renew(&id, status, output)).await;
-    renewed.ok_or(Error::ShuttingDown)?.map_err(Error::from)?;
+    renewed.ok_or(Error::ShuttingDown)?.map_err(|error| match request.check_with_id(&request.tail) {
+        None if !request.tail.is_empty() => Error::UnknownTtlCheck { id: request.tail.clone() },
+        _ => error.into(),
+    })?;
     synced(request).await
 }
 

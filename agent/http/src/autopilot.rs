@@ -6,8 +6,8 @@ use agent_backend::calls::operator::AutopilotGet;
 use agent_store::command::{AutopilotCommand, AutopilotFields};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
-use serde_json::Value;
-use shared_api::operator::AutopilotConfiguration;
+use serde_json::{Map, Value, json};
+use shared_api::operator::{AutopilotConfiguration, OperatorHealth, ServerHealth};
 use shared_go::json as encode;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
 
@@ -72,6 +72,35 @@ pub(super) async fn health(request: ApiRequest) -> Result<Response, ErrorRespons
         return response::json(&request, &health);
     }
     Ok(response::text(StatusCode::TOO_MANY_REQUESTS, encode::encode(&health, request.is_pretty())?))
+}
+
+/// The health in the form of Consul 1.9, always with status 200.
+pub(super) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    request.check_consistency()?;
+    let OperatorHealth { healthy, failure_tolerance, servers } = request.backend.health().await?;
+    let server = |it: &ServerHealth| {
+        let status = if it.leader {
+            "leader"
+        } else if it.voter {
+            "voter"
+        } else {
+            "non-voter"
+        };
+        let fields = json!({
+            "ID": it.id, "Name": it.name, "Address": it.address, "NodeStatus": it.serf_status, "Version": it.version,
+            "LastContact": it.last_contact, "LastTerm": it.last_term, "LastIndex": it.last_index, "Healthy": it.healthy,
+            "StableSince": it.stable_since, "Status": status, "NodeType": "voter",
+        });
+        (it.id.clone(), fields)
+    };
+    let state = json!({
+        "Healthy": healthy,
+        "FailureTolerance": failure_tolerance,
+        "Servers": servers.iter().map(server).collect::<Map<_, _>>(),
+        "Leader": servers.iter().find(|it| it.leader).map_or("", |it| &it.id),
+        "Voters": servers.iter().filter(|it| it.voter).map(|it| &it.id).collect::<Vec<_>>(),
+    });
+    response::json(&request, &state)
 }
 
 /// Converts the body to a complete configuration: missing fields get Go's zero value.

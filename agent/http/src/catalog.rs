@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, ServiceNodes, has_tags};
+use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, MatchingServices, ServiceNodes, has_tags};
 use agent_backend::topology;
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_store::query as stored;
 use axum::response::Response;
+use futures_util::FutureExt;
 use shared_acl::{Access, Resource};
 use shared_api::catalog::{Node, NodeService, NodeServices, ServiceNode};
 
@@ -51,9 +52,24 @@ pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse
 pub(super) async fn services(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
     let render = |services, renderer: &RowRenderer| renderer.json(&services);
-    let call = ListServices { node_meta: request.node_meta() };
-    let read = CatalogRead { view: "names", call, schema: None, render: &render };
-    let mut response = request.read_rows(params, read).await?;
+    let (view, node_meta) = ("names", request.node_meta());
+    let mut response = match request.params.non_empty("filter") {
+        None => {
+            request
+                .read_rows(
+                    params,
+                    CatalogRead { view, call: ListServices { node_meta }, schema: None, render: &render },
+                )
+                .await?
+        }
+        Some(filter) => {
+            let call = MatchingServices { node_meta, filter: filter.to_owned() };
+            request
+                .read_rows(params, CatalogRead { view, call, schema: Some(&SERVICE_NODE), render: &render })
+                .boxed()
+                .await?
+        }
+    };
     insert_cache_header(&request, &mut response);
     Ok(response)
 }

@@ -200,6 +200,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/kv/"                                  GET PUT DELETE      : ByRequest     => kv::kv [FastPath RejectsNs],
     "/v1/operator/autopilot/configuration"     GET PUT             : ByRequest     => autopilot::configuration,
     "/v1/operator/autopilot/health"            GET                 : ByRequest     => autopilot::health,
+    "/v1/operator/autopilot/state"             GET                 : ByRequest     => autopilot::state,
     "/v1/operator/keyring"                     GET POST PUT DELETE : ByRequest     => keyring::keyring [IgnoresDc],
     "/v1/operator/raft/configuration"          GET                 : ByRequest     => operator::raft_configuration,
     "/v1/operator/raft/peer"                   DELETE              : ByRequest     => operator::raft_peer,

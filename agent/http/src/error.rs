@@ -4,6 +4,7 @@
 
 use agent_definitions::txn::BodyError;
 use agent_gossip::ForceLeaveError;
+use agent_local::RegistrationError;
 use axum::http::StatusCode;
 use shared_go::unmarshal::JsonError;
 
@@ -93,9 +94,16 @@ pub(super) enum Error {
     #[error("{0}")]
     MissingId(&'static str),
     #[error(transparent)]
-    Registration(#[from] agent_local::RegistrationError),
+    Registration(#[from] RegistrationError),
     #[error("unknown service ID: {0}")]
     UnknownService(String),
+    #[error("Unknown service ID {0:?}. Ensure that the service ID is passed, not the service name.")]
+    UnknownServiceId(String),
+    #[error("Unknown check ID {0:?}. Ensure that the check ID is passed, not the check name.")]
+    UnknownCheckId(String),
+    /// A report for an unknown check. Libraries look for either of the two texts, and then register it again.
+    #[error("{} CheckID {id:?} does not have associated TTL", Self::UnknownCheckId(id.clone()))]
+    UnknownTtlCheck { id: String },
     /// Not one of the tokens that an agent has.
     #[error("Token {0:?} is unknown")]
     UnknownToken(String),
@@ -112,9 +120,9 @@ pub(super) enum Error {
     BadRequest(String),
     #[error("Failed to create boolean expression evaluator: {0}")]
     InvalidFilter(agent_filter::Error),
-    /// `?ns=`, which only Consul Enterprise supports.
-    #[error("Bad request: Invalid query parameter: {0:?} - Namespaces are a Consul Enterprise feature")]
-    Namespace(&'static str),
+    /// A parameter, and the feature that it asks for.
+    #[error("Bad request: Invalid query parameter: {0:?} - {1} are a Consul Enterprise feature")]
+    Enterprise(&'static str, &'static str),
     /// A write to a feature of Consul that is not implemented yet.
     #[error("{0} are not supported by this agent yet")]
     NotImplemented(&'static str),
@@ -180,7 +188,10 @@ impl Error {
             Self::Backend(error) | Self::Restore(agent_backend::RestoreError::Backend(error)) => backend_status(error),
             Self::UnknownService(_)
             | Self::UnknownToken(_)
-            | Self::Registration(agent_local::RegistrationError::UnknownService(_))
+            | Self::UnknownServiceId(_)
+            | Self::UnknownCheckId(_)
+            | Self::UnknownTtlCheck { .. }
+            | Self::Registration(RegistrationError::UnknownService(_) | RegistrationError::UnknownServiceOfCheck(_))
             | Self::QueryNotFound(_)
             | Self::UnknownSession(_)
             | Self::IntentionNotFound
@@ -203,7 +214,7 @@ impl Error {
             | Self::InvalidDefinition(_)
             | Self::BadRequest(_)
             | Self::KeyNotText
-            | Self::Namespace(_)
+            | Self::Enterprise(..)
             | Self::SegmentInWan
             | Self::UnknownLogLevel(_) => StatusCode::BAD_REQUEST,
             Self::ValueTooLarge { .. }
@@ -213,12 +224,8 @@ impl Error {
             | Self::TxnBodyTooLarge(_)
             | Self::TxnBody(BodyError::TooManyOperations(_)) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::NotImplemented(_) => StatusCode::NOT_IMPLEMENTED,
-            Self::ShuttingDown | Self::Registration(agent_local::RegistrationError::ShuttingDown) => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
-            Self::NoMemory | Self::Registration(agent_local::RegistrationError::QueueFull) => {
-                StatusCode::TOO_MANY_REQUESTS
-            }
+            Self::ShuttingDown | Self::Registration(RegistrationError::ShuttingDown) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NoMemory | Self::Registration(RegistrationError::QueueFull) => StatusCode::TOO_MANY_REQUESTS,
             Self::InvalidNumber(_)
             | Self::UnknownPeer(..)
             | Self::MissingId(_)

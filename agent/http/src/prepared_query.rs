@@ -1,6 +1,7 @@
 //! `/v1/query…`: creates, changes, lists, explains and executes prepared queries.
 
 use agent_backend::calls::prepared_query::{QueryGet, QueryList};
+use agent_definitions::service_schema::{ENTERPRISE, PEERING};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_store::command::{PreparedQueryCommand, PreparedQueryFields};
 use axum::http::Method;
@@ -58,6 +59,10 @@ static SERVICE: Struct = Struct {
         field("NodeMeta", TEXT_MAP),
         field("ServiceMeta", TEXT_MAP),
         field("Connect", GoType::Bool),
+        field("Peer", PEERING),
+        field("SamenessGroup", ENTERPRISE),
+        field("Namespace", ENTERPRISE),
+        field("Partition", ENTERPRISE),
     ],
 };
 
@@ -65,7 +70,11 @@ static FAILOVER: Struct = Struct {
     name: "QueryDatacenterOptions",
     go_type: "structs.QueryDatacenterOptions",
     decoding: Decoding::Inline,
-    fields: &[field("NearestN", INT), field("Datacenters", TEXT_LIST)],
+    fields: &[
+        field("NearestN", INT),
+        field("Datacenters", TEXT_LIST),
+        field("Targets", GoType::Unsupported("name the datacenters in Failover.Datacenters")),
+    ],
 };
 
 static DNS: Struct = Struct {

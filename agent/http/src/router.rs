@@ -319,7 +319,6 @@ async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &Request
     let endpoint = &ENDPOINTS[at];
     let blocked = request.context.block_endpoints.iter().any(|prefix| path.starts_with(prefix.as_str()));
     let method_index = endpoint.methods.iter().position(|known| known == method);
-    let has_rejected_ns = endpoint.has(Flag::RejectsNs) && request.params.non_empty("ns").is_some();
     let result = if blocked {
         Err(Error::EndpointBlocked.into())
     } else if *method == Method::OPTIONS {
@@ -328,8 +327,10 @@ async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &Request
         let mut response = object.flatten().unwrap_or_else(response::empty);
         response::insert_allow(&mut response, &endpoint.allow());
         return response;
-    } else if method_index.is_some() && has_rejected_ns {
-        Err(Error::Namespace("ns").into())
+    } else if method_index.is_some()
+        && let Some(error) = unsupported_scope(endpoint, &request.params)
+    {
+        Err(error.into())
     } else if method_index.is_some() && !may_write(&request.context.allow_write_from, method, log.peer) {
         Err(Error::WriteRestricted.into())
     } else if method_index.is_some() && endpoint.has(Flag::AccessControl) && !request.backend.has_access_control() {
@@ -359,6 +360,20 @@ async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &Request
             response::error(&failure, &endpoint.allow())
         }
     }
+}
+
+/// The error for a parameter that names a namespace, partition or peer: the answer would be about other data.
+fn unsupported_scope(endpoint: &Endpoint, params: &Params) -> Option<Error> {
+    params.pairs().iter().filter(|(_, value)| !value.is_empty()).find_map(|(name, value)| match name.as_str() {
+        "ns" | "partition" if value.eq_ignore_ascii_case("default") => None,
+        "ns" if endpoint.has(Flag::RejectsNs) => Some(Error::Enterprise("ns", "Namespaces")),
+        "partition" => Some(Error::Enterprise("partition", "Partitions")),
+        "sameness-group" => Some(Error::Enterprise("sameness-group", "Sameness groups")),
+        "peer" => {
+            Some(Error::BadRequest("Invalid query parameter: \"peer\" - cluster peering is not supported".to_owned()))
+        }
+        _ => None,
+    })
 }
 
 /// Consul: the families of endpoints whose refusals of a token have the query headers.

@@ -33,8 +33,6 @@ struct Service {
     service: String,
     #[serde(default)]
     kind: String,
-    #[serde(default)]
-    socket_path: String,
     tags: Option<Vec<String>>,
     #[serde(default)]
     address: String,
@@ -131,6 +129,16 @@ struct Definition {
     deregister_critical_service_after: i64,
     success_before_passing: i64,
     failures_before_critical: i64,
+    failures_before_warning: i64,
+    #[serde(rename = "TLSServerName")]
+    tls_server_name: String,
+    disable_redirects: bool,
+    #[serde(rename = "TCPUseTLS")]
+    tcp_use_tls: bool,
+    #[serde(rename = "H2PING")]
+    h2ping: String,
+    #[serde(rename = "H2PingUseTLS")]
+    h2ping_use_tls: bool,
     output_max_size: i64,
 }
 
@@ -149,9 +157,6 @@ struct ReportFile {
 
 pub(super) fn service(text: &[u8]) -> Result<StoredService, FileError> {
     let ServiceFile { service: given, token } = parse(text)?;
-    if !given.socket_path.is_empty() {
-        return Err(FileError::SocketService { id: given.id });
-    }
     let weights = match given.weights {
         None => (1, 1),
         Some(given) => validate_weights(given.passing, given.warning)?,
@@ -210,6 +215,12 @@ pub(super) fn check(text: &[u8]) -> Result<Check, FileError> {
         output_max_size: given.output_max_size,
         success_before_passing: given.success_before_passing,
         failures_before_critical: given.failures_before_critical,
+        failures_before_warning: given.failures_before_warning,
+        tls_server_name: given.tls_server_name,
+        disable_redirects: given.disable_redirects,
+        tcp_use_tls: given.tcp_use_tls,
+        h2ping_is_plain: !given.h2ping.is_empty() && !given.h2ping_use_tls,
+        h2ping: given.h2ping,
         token,
     };
     match check.fault() {
@@ -329,11 +340,11 @@ mod tests {
 
     #[test]
     fn unsupported_registrations_are_refused_by_name() {
-        refused(service(br#"{"Service":{"ID":"s","Service":"s","SocketPath":"/s"}}"#), "Unix socket");
         refused(service(br#"{"Service":{"ID":"s","Service":"s","Port":70000}}"#), "70000");
         refused(service(b"{\"Service\":{\"ID\":\"s\""), "EOF");
-        let ping = br#"{"Check":{"CheckID":"c","Name":"c","Type":"h2ping"},"ChkType":{"H2PING":"a:1","Interval":5}}"#;
-        refused(check(ping), r#"check "c" is of type h2ping"#);
+        let of_windows =
+            br#"{"Check":{"CheckID":"c","Name":"c","Type":"os_service"},"ChkType":{"OSService":"a","Interval":5}}"#;
+        refused(check(of_windows), r#"check "c" is of type os_service"#);
         refused(
             report(br#"{"CheckID":"c","Output":"","Status":"well","Expires":1}"#),
             r#""well" is not a check status"#,

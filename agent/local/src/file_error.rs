@@ -16,8 +16,6 @@ pub(super) enum FileError {
     NewerFormat { format: u32, supported: u32 },
     #[error(transparent)]
     Json(#[from] serde_json::Error),
-    #[error("service {id:?} listens on a Unix socket, which cannot be registered")]
-    SocketService { id: String },
     #[error(transparent)]
     Weights(#[from] WeightError),
     #[error("check {id:?} is of type {kind}, which is not built")]

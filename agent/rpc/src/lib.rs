@@ -1,6 +1,6 @@
 //! Remote procedure calls between agents on port 8300: multiplexed over a few connections, each with a deadline.
 //!
-//! The first byte of a connection names its protocol. Consul uses 0 to 7, and the connections of its agents go to a
+//! The first byte of a connection names its protocol. Consul uses 0 to 9, and the connections of its agents go to a
 //! [`ConsulHandler`]; this one is [`wire::PROTOCOL`]. The root starts [`serve`] with a handler for each [`Service`], and
 //! gives a [`Pool`] to the modules that call other agents. Payloads are opaque here, except that `legacy` translates
 //! them for earlier versions. A connection that begins with a TLS handshake has the same protocol inside, so a server
@@ -150,11 +150,12 @@ pub enum ConsulProtocol {
     /// Calls, each on a stream of its own.
     Multiplexed = 4,
     Snapshot = 5,
+    Grpc = 8,
 }
 
 impl ConsulProtocol {
     fn of(byte: u8) -> Option<Self> {
-        [Self::Multiplexed, Self::Snapshot].into_iter().find(|protocol| *protocol as u8 == byte)
+        [Self::Multiplexed, Self::Snapshot, Self::Grpc].into_iter().find(|protocol| *protocol as u8 == byte)
     }
 }
 

@@ -146,6 +146,10 @@ impl Store {
             TxnRead::Get { key } => {
                 entry(key).cloned().map(TxnResult::Kv).ok_or_else(|| OpError::Missing(Subject::Key(key.clone())))?
             }
+            TxnRead::GetOrEmpty { key } => {
+                let empty = || Arc::new(KvEntry { key: key.clone(), ..KvEntry::default() });
+                TxnResult::Kv(entry(key).cloned().unwrap_or_else(empty))
+            }
             TxnRead::GetTree { prefix } => {
                 return Ok(self.kv.with_prefix(prefix).cloned().map(TxnResult::Kv).collect());
             }

@@ -78,7 +78,8 @@ impl World {
                 self.acknowledged[at].insert(id, port.to_string());
             }
             4..6 => {
-                self.put(at, &format!("/v1/agent/service/deregister/{id}"), "");
+                let answer = self.agent(at).put(&format!("/v1/agent/service/deregister/{id}"), "");
+                assert_eq!(answer.status, if is_there { 200 } else { 404 }, "{id}: {}", answer.body);
                 self.acknowledged[at].remove(&id);
             }
             6..9 if is_there => {

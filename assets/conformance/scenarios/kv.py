@@ -158,7 +158,7 @@ http("n1", "PUT /v1/txn", body=[{"KV": {"Verb": "set", "Key": "t/a", "Value": "!
 http("n1", "PUT /v1/txn", body=[{}])
 http("n1", "PUT /v1/txn", body=[])
 http("n1", "PUT /v1/txn", body="{", status=400)
-http("n1", "PUT /v1/txn", body=[{"KV": {"Verb": "get", "Key": "t/a"}}] * 65)
+http("n1", "PUT /v1/txn", body=[{"KV": {"Verb": "get", "Key": "t/a"}}] * 129, title="129 operations", status=413)
 http("n1", "PUT /v1/txn", status=200, body=[{"KV": {"Verb": "delete-tree", "Key": "t/"}}])
 http("n1", "GET /v1/txn", status=405)
 http("n1", "GET /v1/kv/t?recurse", status=404)

@@ -251,7 +251,7 @@ txn(
     see=lambda v: [len(v["Results"]), v["Errors"]],
     status=200,
 )
-txn(*[kv("set", f"more/{i:02}") for i in range(65)], title="65 operations", status=413)
+txn(*[kv("set", f"more/{i:02}") for i in range(129)], title="129 operations", status=413)
 http("n1", "GET /v1/kv/more?recurse", status=404)
 txn(kv("set", "big", Value="A" * 699052), title="a value of 512 KiB and more", status=413)
 txn(

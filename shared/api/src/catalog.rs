@@ -199,6 +199,9 @@ pub struct Registration {
     pub check: Option<HealthCheck>,
     pub checks: Option<Vec<HealthCheck>>,
     pub token: String,
+    /// The cluster that the node was imported from.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub peer_name: String,
     pub create_index: u64,
     pub modify_index: u64,
 }

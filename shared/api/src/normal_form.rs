@@ -79,7 +79,7 @@ fn objects<'a>(given: &'a Fields, name: &str) -> impl Iterator<Item = &'a Fields
 }
 
 /// Fields of a check's definition. Durations are given in nanoseconds.
-const DEFINITION: [&str; 18] = [
+const DEFINITION: [&str; 25] = [
     "Interval",
     "OutputMaxSize",
     "Timeout",
@@ -98,6 +98,13 @@ const DEFINITION: [&str; 18] = [
     "AliasNode",
     "AliasService",
     "TTL",
+    "TLSServerName",
+    "DisableRedirects",
+    "TCPUseTLS",
+    "UDP",
+    "H2PING",
+    "H2PingUseTLS",
+    "OSService",
 ];
 /// Its durations that Consul shows as a text such as `10s`.
 pub const SHOWN_DURATIONS: [&str; 3] = ["Interval", "Timeout", "DeregisterCriticalServiceAfter"];

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::encoding::is_default;
+use crate::encoding::{is_default, null_as_default};
 
 /// A row has the field, its name in Consul's services, and its name in `/v1/catalog/service/…`.
 /// Its attributes apply to those two forms.
@@ -45,6 +45,34 @@ macro_rules! service_options {
 service_options! {
     /// Anti-entropy keeps the tags that others changed in the catalog.
     enable_tag_override: bool = "EnableTagOverride", "ServiceEnableTagOverride";
+    /// Instead of the one port.
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "null_as_default")]
+    ports: Vec<NamedPort> = "Ports", "ServicePorts";
+    #[serde(skip_serializing_if = "is_default")]
+    socket_path: String = "SocketPath", "ServiceSocketPath";
+    #[serde(skip_serializing_if = "is_default")]
+    locality: Option<Box<Locality>> = "Locality", "ServiceLocality";
+}
+
+/// The aliases are the keys of configuration files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NamedPort {
+    #[serde(alias = "name", deserialize_with = "null_as_default")]
+    pub name: String,
+    #[serde(alias = "port", deserialize_with = "null_as_default")]
+    pub port: u16,
+    #[serde(alias = "default", deserialize_with = "null_as_default")]
+    pub default: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Locality {
+    #[serde(alias = "region", deserialize_with = "null_as_default")]
+    pub region: String,
+    #[serde(alias = "zone", deserialize_with = "null_as_default")]
+    pub zone: String,
 }
 
 impl ServiceOptions {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use agent_filter::{NODE, SERVICE, SERVICE_NODE};
+use agent_filter::{Filter, NODE, SERVICE, SERVICE_NODE};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::query::{Node, NodeHealth, NodeMeta, NodeServices, Service};
 use agent_store::{Store, Topic, fold_name};
@@ -18,7 +18,7 @@ use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
 use crate::permission::{Permission, reads_node, reads_service};
 use crate::{Error, ReadOptions, Reply};
 
-calls!(methods: [ListNodes, ListServices, CatalogNode, ServiceNodes, NodeInfo, NodeDump], composed: [AtAddress]);
+calls!(methods: [ListNodes, ListServices, CatalogNode, ServiceNodes, NodeInfo, NodeDump], composed: [AtAddress, MatchingServices]);
 
 /// Consul: the `MaxStaleDuration` with which anti-entropy reads its node, in nanoseconds.
 const SYNC_STALE_NS: i64 = 2_000_000_000;
@@ -106,8 +106,69 @@ impl ConsulMethod for ListServices {
     }
 
     async fn serve(incoming: Incoming) -> Answered {
-        let (meta, services) = incoming.read(Self { node_meta: incoming.args.node_meta() }).await?;
+        let node_meta = incoming.args.node_meta();
+        let (meta, services) = match incoming.filter(&SERVICE_NODE)?.is_empty() {
+            true => incoming.read(Self { node_meta }).await?,
+            false => incoming.read(MatchingServices { node_meta, filter: incoming.args.filter.clone() }).await?,
+        };
         Ok(meta.with("Services", &services))
+    }
+}
+
+/// Like [`ListServices`], of the instances that match a filter expression. An invalid one matches none.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct MatchingServices {
+    pub node_meta: NodeMeta,
+    pub filter: String,
+}
+
+impl MatchingServices {
+    fn names(&self, nodes: &[NodeHealth]) -> BTreeMap<String, Vec<String>> {
+        let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        let Ok(filter) = Filter::compile(&self.filter, &SERVICE_NODE) else { return names };
+        let has_meta =
+            |of: &&NodeHealth| self.node_meta.iter().all(|(key, value)| of.node.fields.meta.get(key) == Some(value));
+        for (node, service) in
+            nodes.iter().filter(has_meta).flat_map(|of| of.services.iter().map(move |it| (&of.node, it)))
+        {
+            if filter.matches(&serde_json::json!(api::ServiceNode::join((&**node).into(), (&**service).into()))) {
+                let tags = names.entry(service.fields.name.clone()).or_default();
+                tags.extend(service.fields.tags.iter().cloned());
+            }
+        }
+        for tags in names.values_mut() {
+            tags.sort_unstable();
+            tags.dedup();
+        }
+        names
+    }
+}
+
+impl Read for MatchingServices {
+    type Reply = BTreeMap<String, Vec<String>>;
+    const METHOD: &'static str = "Quorate.MatchingServices";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Rows(&[Resource::Service])
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Catalog
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        self.names(&store.node_dump())
+    }
+
+    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+        Ok(self.run(store).into_iter().filter(|(name, _)| reads_service(token, name)).collect())
+    }
+}
+
+impl Composed for MatchingServices {
+    /// Consul: servers before 1.14 ignore a filter in `Catalog.ListServices`.
+    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+        Ok(server.read(&NodeDump, options).await?.map(|nodes| self.names(&nodes)))
     }
 }
 
@@ -433,6 +494,8 @@ pub(super) struct ServiceArgs {
     service_address: String,
     connect: bool,
     ingress: bool,
+    /// 1: no critical instances; 2: only passing ones. Clients from Consul 1.19 on do not filter themselves.
+    pub(super) health_filter_type: u8,
 }
 
 impl ServiceArgs {

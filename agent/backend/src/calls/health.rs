@@ -259,8 +259,12 @@ impl ConsulMethod for ServiceHealth {
             return Err(MethodError::MissingService);
         }
         let (filter, tags) = (incoming.filter(&INSTANCE)?, args.tags());
-        let (tag, node_meta) = (tags.first().cloned(), incoming.args.node_meta());
-        let (meta, mut found) = incoming.read(Self { tag, node_meta, ..Self::of(&args.service_name) }).await?;
+        let (tag, node_meta, passing_only) =
+            (tags.first().cloned(), incoming.args.node_meta(), args.health_filter_type == 2);
+        let (meta, mut found) =
+            incoming.read(Self { tag, node_meta, passing_only, service: args.service_name.clone() }).await?;
+        let is_critical = |check: &Arc<Check>| check.fields.status == CheckStatus::Critical;
+        found.retain(|found| args.health_filter_type == 0 || !found.checks.iter().any(is_critical));
         found.retain(|found| !args.wants_mesh() && has_tags(&tags, &found.service.fields.tags));
         incoming.sort(&mut found, |found| &found.node.fields.name).await;
         Ok(meta.with("Nodes", &filter.select(found.iter().map(ServiceEntry::from))))

@@ -13,7 +13,9 @@ use agent_store::query::NodeMeta;
 use uuid::Uuid;
 
 use super::acl::{ExpiringTokens, PolicyList, PolicyRead, ResolveToken, RoleList, RoleRead, TokenList, TokenRead};
-use super::catalog::{AtAddress, CatalogNode, ListNodes, ListServices, NodeDump, NodeInfo, ServiceNodes};
+use super::catalog::{
+    AtAddress, CatalogNode, ListNodes, ListServices, MatchingServices, NodeDump, NodeInfo, ServiceNodes,
+};
 use super::health::{ChecksInState, NodeChecks, ServiceChecks, ServiceHealth};
 use super::kv::{KvGet, KvKeys, KvList};
 use super::operator::AutopilotGet;
@@ -75,6 +77,7 @@ macro_rules! for_each_call {
         for_each_call!(@each |$call| $check;
             ListNodes::default(), ListNodes { node_meta: zone("y") },
             ListServices::default(), ListServices { node_meta: zone("y") },
+            MatchingServices { node_meta: zone("y"), filter: text("t in ServiceTags") },
             CatalogNode { node: text("N") }, NodeInfo { node: text("N") }, NodeDump,
             ServiceNodes { service: text("Web"), tag: Some(text("t")), node_meta: zone("y") },
             AtAddress { address: [10, 0, 0, 1].into() },
@@ -135,7 +138,8 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
         for format in [TOKEN_FORMAT, CALL_FORMAT] {
             let reading = Reading { call, options: ReadOptions::default(), shared: None };
             let request = reading.request(format);
-            assert!(request.format() <= format, "{call:?}");
+            // No release has this call.
+            assert!(request.format() <= format || C::METHOD == MatchingServices::METHOD, "{call:?}");
             let request: Request = payload::decode(&payload::encode(&*request)).expect("a request");
             let response = backend.clone().respond(Origin::Client, request).await.expect("a response");
             let response = payload::decode(&payload::encode(&response)).expect("a response");

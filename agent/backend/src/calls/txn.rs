@@ -80,6 +80,7 @@ pub(crate) fn may_read(read: &TxnRead, token: &Authorizer) -> bool {
         }
         TxnRead::Invalid(_)
         | TxnRead::Get { .. }
+        | TxnRead::GetOrEmpty { .. }
         | TxnRead::GetTree { .. }
         | TxnRead::Node { .. }
         | TxnRead::Service { .. }

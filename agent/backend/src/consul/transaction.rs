@@ -98,6 +98,7 @@ fn check_with(id: &str) -> CheckFields {
 fn read(read: &TxnRead) -> Operation {
     match read {
         TxnRead::Get { key } => Operation::key("get", named(key)),
+        TxnRead::GetOrEmpty { key } => Operation::key("get-or-empty", named(key)),
         TxnRead::GetTree { prefix } => Operation::key("get-tree", named(prefix)),
         TxnRead::CheckIndex { key, index } => {
             Operation::key("check-index", KvPair { modify_index: *index, ..named(key) })

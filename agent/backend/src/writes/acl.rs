@@ -67,8 +67,24 @@ impl Write for AclSet<AclRoleDraft> {
 
 /// Creates the first token of a cluster. The leader adds the index from the file of its operator.
 pub struct Bootstrap {
-    pub accessor: Uuid,
-    pub secret: Uuid,
+    accessor: Uuid,
+    secret: String,
+}
+
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("Invalid Token: BootstrapSecret is not a valid UUID")]
+pub struct InvalidSecret;
+
+impl Bootstrap {
+    /// An empty secret stands for a random one.
+    pub fn new(secret: &str) -> Result<Self, InvalidSecret> {
+        let secret = match secret {
+            "" => Uuid::new_v4().to_string(),
+            given if given.len() == 36 && Uuid::try_parse(given).is_ok() => given.to_owned(),
+            _ => return Err(InvalidSecret),
+        };
+        Ok(Self { accessor: Uuid::new_v4(), secret })
+    }
 }
 
 pub type Bootstrapped = Result<AclTokenRow, AlreadyBootstrapped>;
@@ -84,7 +100,7 @@ impl Write for Bootstrap {
     type Reply = Bootstrapped;
 
     fn into_command(self) -> Command {
-        AclCommand::Bootstrap { accessor: self.accessor, secret: self.secret.to_string().into(), reset_index: 0 }.into()
+        AclCommand::Bootstrap { accessor: self.accessor, secret: self.secret.into(), reset_index: 0 }.into()
     }
 }
 
@@ -125,7 +141,7 @@ impl Change for AclCommand {
             Self::CreateRole(draft) => (SET_ROLE, out.field("Role", &Role { id: String::new(), ..role(draft) })),
             Self::UpdateRole(draft) => (SET_ROLE, out.field("Role", &role(draft))),
             Self::DeleteRole { id } => (DELETE_ROLE, out.field("RoleID", &id.to_string())),
-            Self::Bootstrap { .. } => (BOOTSTRAP, out),
+            Self::Bootstrap { secret, .. } => (BOOTSTRAP, out.field("BootstrapSecret", secret.as_str())),
             Self::ExpireTokens { .. } | Self::AddBuiltin(_) | Self::Adopt(_) => {
                 return Err(unsupported("this change of access control"));
             }

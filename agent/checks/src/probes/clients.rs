@@ -1,8 +1,8 @@
-//! The TLS configurations and HTTP clients of all checks, built when first needed. No connection is kept.
+//! The TLS configurations of all checks, built when first needed. No connection is kept.
 
 use std::sync::{Arc, OnceLock};
 
-use reqwest::{Client, redirect};
+use agent_config::check_definition::Tls;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig, InvalidMessage};
 use shared_client::Failure;
@@ -22,7 +22,6 @@ pub(crate) struct Clients {
     tls: [OnceLock<Arc<ClientConfig>>; 2],
     #[cfg(feature = "legacy-tls")]
     legacy_tls: [OnceLock<Result<LegacyTls, Arc<s2n_tls::error::Error>>>; 2],
-    grpc: [OnceLock<Result<Client, Arc<reqwest::Error>>>; 2],
 }
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -37,13 +36,17 @@ impl Clients {
         })
     }
 
-    /// Connects to a server that must have a certificate for `name`.
-    pub(super) async fn connect_tls(
-        &self,
-        address: &str,
-        name: ServerName<'static>,
-        skip_verify: bool,
-    ) -> Result<Box<dyn Stream>, TlsError> {
+    /// Connects with HTTP/2 as the only protocol, which no old version of TLS has.
+    pub(super) async fn connect_h2(&self, address: &str, tls: &Tls) -> Result<Box<dyn Stream>, TlsError> {
+        let mut config = ClientConfig::clone(self.tls(tls.skip_verify));
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        let (name, stream) = (server_name(address, tls)?, connect::open(address).await?);
+        let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
+        Ok(Box::new(stream.map_err(|error| TlsError::Handshake(Failure::from_handshake(&error)))?))
+    }
+
+    pub(super) async fn connect_tls(&self, address: &str, tls: &Tls) -> Result<Box<dyn Stream>, TlsError> {
+        let (name, skip_verify) = (server_name(address, tls)?, tls.skip_verify);
         let connector = TlsConnector::from(Arc::clone(self.tls(skip_verify)));
         let error = match connector.connect(name.clone(), connect::open(address).await?).await {
             Ok(stream) => return Ok(Box::new(stream)),
@@ -84,22 +87,14 @@ impl Clients {
     ) -> Result<Box<dyn Stream>, TlsError> {
         Err(TlsError::LegacyDisabled(reason))
     }
+}
 
-    pub(super) fn grpc(&self, skip_verify: bool) -> Result<&Client, Arc<reqwest::Error>> {
-        let made = self.grpc[usize::from(skip_verify)].get_or_init(|| {
-            let mut tls = ClientConfig::clone(self.tls(skip_verify));
-            tls.alpn_protocols = vec![b"h2".to_vec()];
-            let builder = Client::builder()
-                .redirect(redirect::Policy::none())
-                .http2_prior_knowledge()
-                .no_proxy()
-                .pool_max_idle_per_host(0)
-                .tls_backend_preconfigured(tls)
-                .user_agent("Consul Health Check");
-            builder.build().map_err(Arc::new)
-        });
-        made.as_ref().map_err(Clone::clone)
-    }
+/// The name that the server must have a certificate for.
+fn server_name(address: &str, tls: &Tls) -> Result<ServerName<'static>, TlsError> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    let host = if host.is_empty() { "localhost" } else { host.split('%').next().unwrap_or(host) };
+    let name = if tls.server_name.is_empty() { host } else { &tls.server_name }.trim_end_matches('.');
+    ServerName::try_from(name.to_owned()).map_err(|_| TlsError::InvalidName(name.to_owned()))
 }
 
 /// Whether older versions of TLS may help. Old servers send an alert or close the connection if they do not know what

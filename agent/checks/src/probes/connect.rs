@@ -4,12 +4,15 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use agent_config::check_definition::Tls;
 use agent_store::command::CheckStatus::{self, Critical, Passing};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use shared_go::os;
 use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use tokio::time::timeout;
+
+use super::clients::Clients;
 
 /// How long to wait for an ICMP error. A UDP service need not answer.
 const UDP_ERROR_TIME_MAX: Duration = Duration::from_secs(1);
@@ -34,6 +37,15 @@ pub(super) enum DialError {
 pub(crate) async fn tcp(address: &str, limit: Duration) -> (CheckStatus, String) {
     match within(limit, "tcp", address, open(address)).await {
         Ok(_) => (Passing, format!("TCP connect {address}: Success")),
+        Err(error) => (Critical, error.to_string()),
+    }
+}
+
+/// The handshake must succeed too.
+pub(crate) async fn tls(clients: &Clients, address: &str, tls: &Tls, limit: Duration) -> (CheckStatus, String) {
+    let timed_out = |_| Err(DialError::Timeout { network: "tcp", address: address.to_owned() }.into());
+    match timeout(limit, clients.connect_tls(address, tls)).await.unwrap_or_else(timed_out) {
+        Ok(_) => (Passing, format!("TCP+TLS connect {address}: Success")),
         Err(error) => (Critical, error.to_string()),
     }
 }

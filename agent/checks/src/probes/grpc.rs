@@ -1,15 +1,17 @@
 //! gRPC checks: one call of `grpc.health.v1.Health/Check`. Request and response are a frame header of five bytes and a
 //! message of one field, so they are encoded by hand.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use agent_config::check_definition::Tls;
 use agent_store::command::CheckStatus::{self, Critical, Passing};
-use http_body_util::BodyExt;
-use reqwest::header::HeaderMap;
+use bytes::Bytes;
+use h2::client::SendRequest;
+use hyper::{HeaderMap, Request};
 
 use super::clients::Clients;
-use super::go_errors::{cause_chain, deadline_exceeded, request_error};
+use super::go_errors::deadline_exceeded;
+use super::http2;
 
 /// One byte of flags, four of length.
 const FRAME_HEADER: usize = 5;
@@ -18,24 +20,17 @@ const RESPONSE_BYTES_MAX: usize = 4096;
 /// `ServingStatus.SERVING`
 const SERVING: u64 = 1;
 
+/// A gRPC status other than `OK`, from the server or made by this client, as Go's gRPC prints it.
 #[derive(Debug, thiserror::Error)]
-enum GrpcError {
-    #[error("set up the client: {}", cause_chain(.0))]
-    Client(Arc<reqwest::Error>),
-    /// A gRPC status other than `OK`, from the server or made by this client, as Go's gRPC prints it.
-    #[error("rpc error: code = {code} desc = {message}")]
-    Status { code: &'static str, message: String },
+#[error("rpc error: code = {code} desc = {message}")]
+struct GrpcError {
+    code: &'static str,
+    message: String,
 }
 
-pub(crate) async fn run(
-    clients: &Clients,
-    target: &str,
-    tls: bool,
-    skip_verify: bool,
-    limit: Duration,
-) -> (CheckStatus, String) {
+pub(crate) async fn run(clients: &Clients, target: &str, tls: Option<&Tls>, limit: Duration) -> (CheckStatus, String) {
     let (server, service) = target.split_once('/').unwrap_or((target, ""));
-    let called = tokio::time::timeout(limit, call(clients, server, service, tls, skip_verify)).await;
+    let called = tokio::time::timeout(limit, call(clients, server, service, tls)).await;
     match called.unwrap_or_else(|_| Err(error_status("DeadlineExceeded", &deadline_exceeded(limit)))) {
         Ok(SERVING) => (Passing, format!("gRPC check {target}: success")),
         Ok(_) => (Critical, format!("gRPC {target} serving status is not SERVING")),
@@ -44,39 +39,45 @@ pub(crate) async fn run(
 }
 
 fn error_status(code: &'static str, message: &str) -> GrpcError {
-    GrpcError::Status { code, message: message.to_owned() }
+    GrpcError { code, message: message.to_owned() }
+}
+
+fn unavailable(why: impl std::fmt::Display) -> GrpcError {
+    error_status("Unavailable", &format!("connection error: desc = {:?}", format!("transport: {why}")))
 }
 
 /// Returns the serving status.
-async fn call(clients: &Clients, server: &str, service: &str, tls: bool, skip_verify: bool) -> Result<u64, GrpcError> {
-    let scheme = if tls { "https" } else { "http" };
-    let request = clients
-        .grpc(skip_verify)
-        .map_err(GrpcError::Client)?
-        .post(format!("{scheme}://{server}/grpc.health.v1.Health/Check"))
+async fn call(clients: &Clients, server: &str, service: &str, tls: Option<&Tls>) -> Result<u64, GrpcError> {
+    let stream = http2::dial(clients, server, tls).await.map_err(unavailable)?;
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let authority = tls.map(|tls| tls.server_name.as_str()).filter(|name| !name.is_empty()).unwrap_or(server);
+    let request = Request::post(format!("{scheme}://{authority}/grpc.health.v1.Health/Check"))
         .header("content-type", "application/grpc")
         .header("te", "trailers")
-        .body(encode_request(service));
-    let response = request.send().await.map_err(|problem| {
-        let why = request_error(&problem, server);
-        error_status("Unavailable", &format!("connection error: desc = {:?}", format!("transport: {why}")))
-    })?;
+        .header("user-agent", "Consul Health Check")
+        .body(())
+        .map_err(unavailable)?;
+    http2::converse(stream, async |sender, _| exchange(sender, request, service).await).await.map_err(unavailable)?
+}
+
+async fn exchange(sender: SendRequest<Bytes>, request: Request<()>, service: &str) -> Result<u64, GrpcError> {
+    let mut sender = sender.ready().await.map_err(unavailable)?;
+    let (response, mut body) = sender.send_request(request, false).map_err(unavailable)?;
+    body.send_data(encode_request(service).into(), true).map_err(unavailable)?;
+    let response = response.await.map_err(unavailable)?;
     if !response.status().is_success() {
         return Err(error_status("Unknown", &format!("HTTP status {}", response.status().as_u16())));
     }
     // A response without a body has the status of the call in its headers.
     check_call_status(response.headers())?;
-    let mut body = reqwest::Body::from(response);
-    let mut bytes = Vec::new();
-    while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|problem| error_status("Unavailable", &request_error(&problem, server)))?;
-        match (frame.data_ref(), frame.trailers_ref()) {
-            (Some(data), _) if bytes.len() + data.len() <= RESPONSE_BYTES_MAX => bytes.extend_from_slice(data),
-            (Some(_), _) => return Err(error_status("ResourceExhausted", "the response is too long")),
-            (_, Some(trailers)) => check_call_status(trailers)?,
-            _ => {}
+    let (mut body, mut bytes) = (response.into_body(), Vec::new());
+    while let Some(data) = body.data().await {
+        bytes.extend_from_slice(&data.map_err(unavailable)?);
+        if bytes.len() > RESPONSE_BYTES_MAX {
+            return Err(error_status("ResourceExhausted", "the response is too long"));
         }
     }
+    body.trailers().await.map_err(unavailable)?.iter().try_for_each(check_call_status)?;
     parse_response(&bytes).ok_or_else(|| error_status("Internal", "the response is not a HealthCheckResponse"))
 }
 

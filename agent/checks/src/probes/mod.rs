@@ -9,6 +9,7 @@ pub(super) mod docker;
 mod go_errors;
 pub(super) mod grpc;
 pub(super) mod http;
+pub(super) mod http2;
 #[cfg(feature = "legacy-tls")]
 mod legacy_tls;
 pub(super) mod script;

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 
 use super::clients::Clients;
-use super::{connect, grpc, http};
+use super::{connect, grpc, http, http2};
 
 const LONG: Duration = Duration::from_secs(30);
 const SHORT: Duration = Duration::from_millis(200);
@@ -115,7 +115,7 @@ async fn a_udp_check_passes_unless_the_port_is_closed() {
 #[tokio::test]
 async fn a_failed_grpc_call_has_gos_error() {
     let (tasks, clients) = (Tasks::new(), Clients::default());
-    let probe = async |target: &str, limit| grpc::run(&clients, target, false, false, limit).await;
+    let probe = async |target: &str, limit| grpc::run(&clients, target, None, limit).await;
     let dead = closed_port().await;
     check(&probe(&format!("{dead}/web"), LONG).await, Critical, "rpc error: code = Unavailable");
     check(&probe(&format!("{dead}/web"), LONG).await, Critical, "connection refused");
@@ -123,6 +123,36 @@ async fn a_failed_grpc_call_has_gos_error() {
     check(&probe(&garbage.to_string(), LONG).await, Critical, "rpc error: code = ");
     let silent = target(b"", true, &tasks).await;
     check(&probe(&silent.to_string(), SHORT).await, Critical, "rpc error: code = DeadlineExceeded");
+    assert!(tasks.end(LONG).await);
+}
+
+#[tokio::test]
+async fn a_redirect_that_may_not_be_followed_is_critical() {
+    let (tasks, clients) = (Tasks::new(), Clients::default());
+    let moved = target(b"HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n", false, &tasks).await;
+    for (disable_redirects, output) in [(true, "/x: 302 Found"), (false, "stopped after 10 redirects")] {
+        let definition =
+            Http { url: format!("http://{moved}/x"), method: "GET".to_owned(), disable_redirects, ..Http::default() };
+        check(&http::run(&clients, &definition, LONG, 8).await, Critical, output);
+    }
+    assert!(tasks.end(LONG).await);
+}
+
+#[tokio::test]
+async fn a_ping_passes_only_if_http2_answers_it() {
+    let (tasks, clients) = (Tasks::new(), Clients::default());
+    let probe = async |address: SocketAddr, limit| http2::ping(&clients, &address.to_string(), None, limit).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let fine = listener.local_addr().expect("an address");
+    tasks.spawn("http2", async move {
+        let (stream, _) = listener.accept().await.expect("a connection");
+        let _ = h2::server::handshake(stream).await.expect("a preface").accept().await;
+    });
+    check(&probe(fine, LONG).await, Passing, "HTTP2 ping was successful");
+    let old = target(b"HTTP/1.1 400 Bad Request\r\n\r\n", false, &tasks).await;
+    check(&probe(old, LONG).await, Critical, "HTTP2 ping failed: ");
+    check(&probe(target(b"", true, &tasks).await, SHORT).await, Critical, "context deadline exceeded");
+    check(&probe(closed_port().await, LONG).await, Critical, "Failed to dial to 127.0.0.1:");
     assert!(tasks.end(LONG).await);
 }
 
@@ -176,7 +206,7 @@ async fn health(serving: u8, code: &'static str, tasks: &Tasks) -> SocketAddr {
 #[tokio::test]
 async fn a_grpc_check_passes_if_the_service_is_serving() {
     let (tasks, clients) = (Tasks::new(), Clients::default());
-    let probe = async |target: String| grpc::run(&clients, &target, false, false, LONG).await;
+    let probe = async |target: String| grpc::run(&clients, &target, None, LONG).await;
     let fine = health(1, "0", &tasks).await;
     assert_eq!(probe(format!("{fine}/web")).await, (Passing, format!("gRPC check {fine}/web: success")));
     let ill = health(2, "0", &tasks).await;

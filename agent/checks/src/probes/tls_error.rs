@@ -1,4 +1,4 @@
-//! Why an HTTPS check has no TLS connection, with rustls or with the client for old servers.
+//! Why a check has no TLS connection, with rustls or with the client for old servers.
 
 use shared_client::Failure;
 
@@ -8,6 +8,8 @@ use super::connect::DialError;
 pub(super) enum TlsError {
     #[error(transparent)]
     Dial(#[from] DialError),
+    #[error("x509: {0:?} is not a valid server name")]
+    InvalidName(String),
     /// Also a certificate that is not trusted.
     #[error("{0}")]
     Handshake(Failure),

@@ -59,11 +59,11 @@ const BINDING_RULE: Command = Command {
 const BOOTSTRAP: Command = Command {
     path: "acl bootstrap",
     synopsis: "Creates the first token of a cluster",
-    arguments: "[options]",
+    arguments: "[options] [FILE]",
     description: "  Creates the first token, which may do everything, and prints it. This works\n  \
             once. If all tokens are lost, write the reset index of the error into the\n  \
             file acl-bootstrap-reset in the data directory of the leader, and repeat the\n  \
-            command.",
+            command. FILE, or - for standard input, has the secret to use, a UUID.",
     flags: &[output::FORMAT],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(bootstrap(call).await) }),
@@ -77,7 +77,7 @@ const SET_AGENT_TOKEN: Command = Command {
             default        for requests without a token, and for services without one\n    \
             agent          to register its node and the checks of the node\n    \
             dns            for DNS queries\n    \
-            master         known to this agent alone, and valid without any server\n    \
+            recovery       or master: known to this agent alone, valid without servers\n    \
             replication    has no effect, since there is no other datacenter\n\n  \
             The agent forgets it with its process unless acl.enable_token_persistence\n  is set.",
     flags: &[],
@@ -99,8 +99,23 @@ const TRANSLATE_RULES: Command = Command {
 
 async fn bootstrap(call: &Call) -> Result<Output, Output> {
     let format = Format::of(call)?;
-    let request = call.client()?.put("/v1/acl/bootstrap").json::<Value>().await;
-    let token = request.map_err(failure("Failed ACL bootstrapping"))?;
+    let secret = match call.flags.rest() {
+        [] => None,
+        [file] => {
+            let data = argument::load(&if file == "-" { file.clone() } else { format!("@{file}") });
+            let data = data.map_err(|error| Output::failure(format!("Error reading provided token: {error}")))?;
+            Some(String::from_utf8_lossy(&data).trim_start_matches('\u{feff}').trim().to_owned())
+        }
+        more => return Err(Output::failure(format!("Error! Too many arguments: expected 1 got {}", more.len()))),
+    };
+    if secret.as_ref().is_some_and(String::is_empty) {
+        return Err(Output::failure("Error reading provided token: it is empty"));
+    }
+    let client = call.client()?;
+    let request = client.put("/v1/acl/bootstrap");
+    let request =
+        secret.iter().fold(request, |request, secret| request.json_body(&json!({ "BootstrapSecret": secret })));
+    let token = request.json::<Value>().await.map_err(failure("Failed ACL bootstrapping"))?;
     format.print(call, token, &output::TOKEN, token_text)
 }
 
@@ -114,7 +129,7 @@ async fn set_agent_token(call: &Call) -> Result<Output, Output> {
         }
     };
     let name = match kind {
-        "master" => "agent_master",
+        "master" | "recovery" => "agent_master",
         "default" | "agent" | "dns" | "replication" => kind,
         _ => return Err(Output::failure("Unknown token type")),
     };

@@ -10,8 +10,14 @@ use crate::{Call, Output};
 const ID_LENGTH: usize = 36;
 const ANONYMOUS_TOKEN: &str = "00000000-0000-0000-0000-000000000002";
 
-pub(super) const TOKEN_ID: Flag =
-    Flag::new("id", flags::Kind::String, "Accessor ID of the token, or its unique beginning, or anonymous.");
+pub(super) const TOKEN_ID: Flag = Flag::new("id", flags::Kind::String, "The earlier name of -accessor-id.");
+pub(super) const ACCESSOR_ID: Flag =
+    Flag::new("accessor-id", flags::Kind::String, "Accessor ID of the token, or its unique beginning, or anonymous.");
+
+/// The value of `-accessor-id` or `-id`.
+pub(super) fn given_id(call: &Call) -> &str {
+    call.flags.given_text("accessor-id").unwrap_or_else(|| call.flags.text("id"))
+}
 
 /// The kinds of objects that commands find.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,7 +94,7 @@ async fn id_of_name(call: &Call, client: &Client, kind: Kind, name: &str) -> Res
 
 /// The object that `-id` or `-name` selects. Consul: `-id` counts first.
 pub(super) async fn selected_id(call: &Call, client: &Client, kind: Kind) -> Result<String, Output> {
-    let found = match call.flags.text("id") {
+    let found = match given_id(call) {
         "" => id_of_name(call, client, kind, call.flags.text("name")).await,
         start => complete_id(call, client, kind, start).await,
     };

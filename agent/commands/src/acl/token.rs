@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use shared_go::flags::{Flag, Kind};
 
 use super::output::{FORMAT, Format, META, TOKEN, token_text};
-use super::selection::{Grants, Kind as Of, TOKEN_ID, has_any, links, selected_id};
+use super::selection::{ACCESSOR_ID, Grants, Kind as Of, TOKEN_ID, given_id, has_any, links, selected_id};
 use super::token_update::UPDATE;
 use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, requests};
 use crate::{Call, Command, Entry, Group, Output, Target, failure};
@@ -29,7 +29,7 @@ const CLONE: Command = Command {
     synopsis: "Copies a token",
     arguments: "[options]",
     description: "  Creates a token that may do the same as another one.",
-    flags: &[Flag::new("description", Kind::String, "Description of the new token."), FORMAT, TOKEN_ID],
+    flags: &[Flag::new("description", Kind::String, "Description of the new token."), FORMAT, ACCESSOR_ID, TOKEN_ID],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(clone(call).await) }),
 };
@@ -69,7 +69,7 @@ const DELETE: Command = Command {
     synopsis: "Deletes a token",
     arguments: "[options] -id TOKEN",
     description: "  Deletes a token. Agents may accept it for another 30 seconds (acl.token_ttl).",
-    flags: &[TOKEN_ID],
+    flags: &[ACCESSOR_ID, TOKEN_ID],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(delete(call).await) }),
 };
@@ -91,6 +91,7 @@ const READ: Command = Command {
     description: "  Shows a token with its secret.",
     flags: &[
         FORMAT,
+        ACCESSOR_ID,
         TOKEN_ID,
         META,
         Flag::new("self", Kind::Bool, "Show the token that the command sends. Needs no permission."),
@@ -122,7 +123,7 @@ async fn create(call: &Call) -> Result<Output, Output> {
 }
 
 async fn clone(call: &Call) -> Result<Output, Output> {
-    if call.flags.text("id").is_empty() {
+    if given_id(call).is_empty() {
         return Err(Output::failure("Cannot update a token without specifying the -id parameter"));
     }
     let format = Format::of(call)?;
@@ -135,7 +136,7 @@ async fn clone(call: &Call) -> Result<Output, Output> {
 }
 
 async fn delete(call: &Call) -> Result<Output, Output> {
-    if call.flags.text("id").is_empty() {
+    if given_id(call).is_empty() {
         return Err(Output::failure("Must specify the -id parameter"));
     }
     requests::delete(call, Of::Token).await
@@ -143,7 +144,7 @@ async fn delete(call: &Call) -> Result<Output, Output> {
 
 async fn read(call: &Call) -> Result<Output, Output> {
     let is_self = call.flags.is_on("self");
-    if !is_self && call.flags.text("id").is_empty() {
+    if !is_self && given_id(call).is_empty() {
         return Err(Output::failure("Must specify the -id parameter"));
     }
     let format = Format::of(call)?;

@@ -5,7 +5,9 @@ use shared_api::acl::Token;
 use shared_go::flags::{Flag, Kind};
 
 use super::output::{FORMAT, Format, META, TOKEN, token_text};
-use super::selection::{Grants, Kind as Of, TOKEN_ID, given_or, links, merge_links, selected_id};
+use super::selection::{
+    ACCESSOR_ID, Grants, Kind as Of, TOKEN_ID, given_id, given_or, links, merge_links, selected_id,
+};
 use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, requests};
 use crate::{Call, Command, Output, Target, failure};
 
@@ -18,6 +20,7 @@ pub(super) const UPDATE: Command = Command {
     flags: &[
         Flag::new("description", Kind::String, "New description. The default is the present one."),
         FORMAT,
+        ACCESSOR_ID,
         TOKEN_ID,
         Flag::new("merge-node-identities", Kind::Bool, "Keep the present node identities."),
         Flag::new("merge-policies", Kind::Bool, "Keep the present policies."),
@@ -36,7 +39,7 @@ pub(super) const UPDATE: Command = Command {
 };
 
 async fn update(call: &Call) -> Result<Output, Output> {
-    if call.flags.text("id").is_empty() {
+    if given_id(call).is_empty() {
         return Err(Output::failure("Cannot update a token without specifying the -id parameter"));
     }
     let format = Format::of(call)?;

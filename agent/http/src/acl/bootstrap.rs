@@ -3,17 +3,30 @@
 use agent_backend::writes::acl::Bootstrap;
 use axum::response::Response;
 use shared_api::acl::Token;
-use uuid::Uuid;
+use shared_go::unmarshal::{self, Decoding, Struct, TEXT, field};
 
 use crate::error::{Error, ErrorResponse};
 use crate::request::ApiRequest;
 use crate::response;
 
+/// Far above the size of a secret.
+const BODY_BYTES_MAX: usize = 4 << 10;
+
+static BODY: Struct = Struct {
+    name: "BootstrapRequest",
+    go_type: "api.BootstrapRequest",
+    decoding: Decoding::Lenient,
+    fields: &[field("BootstrapSecret", TEXT)],
+};
+
 /// `/v1/acl/bootstrap`. Needs no token. The leader adds the index from the file of its operator.
-pub(crate) async fn bootstrap(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    match request.backend.apply(Bootstrap { accessor: Uuid::new_v4(), secret: Uuid::new_v4() }).await? {
+pub(crate) async fn bootstrap(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let body = request.take_json(BODY_BYTES_MAX).await?;
+    let fields = (!body.trim_ascii().is_empty()).then(|| unmarshal::parse(&body, &BODY)).transpose()?;
+    let write = Bootstrap::new(fields.unwrap_or_default().str("BootstrapSecret"));
+    match request.backend.apply(write.map_err(|error| Error::BadRequest(error.to_string()))?).await? {
         Ok(row) => {
-            // HashiCorp's servers choose the secret themselves.
+            // HashiCorp's servers before 1.15 choose the secret themselves.
             let token = Token::from(&row);
             response::json(&request, &Token { id: token.secret_id.clone(), ..token })
         }

@@ -111,7 +111,10 @@ pub(crate) async fn tokens(request: ApiRequest) -> Result<Response, ErrorRespons
         }
     };
     let reply = read(&request, call, params).await?;
-    let body: Vec<_> = reply.answer.iter().map(|row| Token { secret_id: None, ..row.into() }).collect();
+    let mut body: Vec<_> = reply.answer.iter().map(|row| Token { secret_id: None, ..row.into() }).collect();
+    if let Some(service) = request.params.non_empty("servicename") {
+        body.retain(|token| token.service_identities.iter().any(|identity| identity.service == service));
+    }
     response::json_with_meta(&request, QueryMeta::new(&reply), &body)
 }
 

@@ -168,6 +168,7 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("GET /v1/operator/autopilot/configuration", "", r#"operator = "read""#, Refused),
     ("PUT /v1/operator/autopilot/configuration", "{}", r#"operator = "write""#, Refused),
     ("GET /v1/operator/autopilot/health", "", r#"operator = "read""#, Refused),
+    ("GET /v1/operator/autopilot/state", "", r#"operator = "read""#, Refused),
     ("GET /v1/operator/keyring", "", r#"keyring = "read""#, Refused),
     ("POST /v1/operator/keyring", KEY, r#"keyring = "write""#, Refused),
     ("PUT /v1/operator/keyring", KEY, r#"keyring = "write""#, Refused),
@@ -334,12 +335,12 @@ async fn each_endpoint_asks_for_its_permissions() {
 /// form of a request, then whether the token exists, then at the contents and the permissions.
 #[rustfmt::skip]
 const ORDER: &[(&str, &str, &str, &str)] = &[
-    ("PUT /v1/agent/check/pass/nope", "", "403 ACL not found", "500 Unknown check \"nope\""),
-    ("PUT /v1/agent/check/deregister/", "", "403 ACL not found", "500 Unknown check \"\""),
+    ("PUT /v1/agent/check/pass/nope", "", "403 ACL not found", "404 Unknown check ID \"nope\". Ensure that the check ID is passed, not the check name."),
+    ("PUT /v1/agent/check/deregister/", "", "403 ACL not found", "404 Unknown check ID \"\". Ensure that the check ID is passed, not the check name."),
     ("PUT /v1/agent/check/register", "{}", "400 Missing check name", "400 Missing check name"),
     ("PUT /v1/agent/check/register", r#"{"Name":"c"}"#, "403 ACL not found", "400 Invalid check: TTL must be > 0 for TTL checks"),
-    ("PUT /v1/agent/service/deregister/nope", "", "403 ACL not found", "500 Unknown service {\"nope\" {}}"),
-    ("PUT /v1/agent/service/maintenance/nope?enable=true", "", "403 ACL not found", "500 Unknown service {\"nope\" {}}"),
+    ("PUT /v1/agent/service/deregister/nope", "", "403 ACL not found", "404 Unknown service ID \"nope\". Ensure that the service ID is passed, not the service name."),
+    ("PUT /v1/agent/service/maintenance/nope?enable=true", "", "403 ACL not found", "404 Unknown service ID \"nope\". Ensure that the service ID is passed, not the service name."),
     ("PUT /v1/agent/service/register", "{}", "400 Missing service name", "400 Missing service name"),
     ("PUT /v1/agent/service/register", r#"{"Name":"x","Weights":{"Passing":-1}}"#, "403 ACL not found", "400 Invalid Weights: Passing must be greater than 0"),
     ("GET /v1/agent/service/nope", "", "403 ACL not found", "404 unknown service ID: nope"),

@@ -74,7 +74,7 @@ async fn invalid_checks_get_consuls_error() {
     let interval = "Invalid check: Interval must be > 0 for Script, HTTP, or TCP checks";
     rejected(r#"{"Name":"x","HTTP":"http://127.0.0.1:1/"}"#, 400, interval).await;
     rejected(r#"{"Name":"x","HTTP":"http://127.0.0.1:1/","Interval":"0s"}"#, 400, interval).await;
-    rejected(r#"{"Name":"x","ServiceID":"nope","TTL":"30s"}"#, 500, r#"ServiceID "nope" does not exist"#).await;
+    rejected(r#"{"Name":"x","ServiceID":"nope","TTL":"30s"}"#, 404, r#"ServiceID "nope" does not exist"#).await;
     rejected(
         r#"{"Name":"x","TTL":"1s","CheckID":"x"}"#,
         400,
@@ -86,14 +86,16 @@ async fn invalid_checks_get_consuls_error() {
     server.check("GET /v1/agent/check/pass/x", 405, "method GET not allowed").await;
     server.check("GET /v1/agent/service/register", 405, "method GET not allowed").await;
     server.check("GET /v1/agent/maintenance?enable=true", 405, "method GET not allowed").await;
+    let unknown =
+        |kind, id| format!("Unknown {kind} ID {id:?}. Ensure that the {kind} ID is passed, not the {kind} name.");
     for path in ["pass/x", "warn/x", "fail/x"] {
-        let no_ttl = (500, r#"CheckID "x" does not have associated TTL"#.to_owned());
+        let no_ttl = (404, format!(r#"{} CheckID "x" does not have associated TTL"#, unknown("check", "x")));
         assert_eq!(put(&server, &format!("/v1/agent/check/{path}"), "").await, no_ttl);
     }
     assert_eq!(put(&server, "/v1/agent/check/deregister/", "").await, (500, "CheckID missing".to_owned()));
-    assert_eq!(put(&server, "/v1/agent/check/deregister/nope", "").await, (200, String::new()));
+    assert_eq!(put(&server, "/v1/agent/check/deregister/nope", "").await, (404, unknown("check", "nope")));
     assert_eq!(put(&server, "/v1/agent/service/deregister/", "").await, (500, "ServiceID missing".to_owned()));
-    assert_eq!(put(&server, "/v1/agent/service/deregister/nope", "").await, (200, String::new()));
+    assert_eq!(put(&server, "/v1/agent/service/deregister/nope", "").await, (404, unknown("service", "nope")));
     server.shut_down().await;
 }
 

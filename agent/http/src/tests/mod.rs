@@ -11,5 +11,6 @@ mod replacement;
 mod requests;
 mod sessions;
 pub(super) mod test_server;
+mod today;
 mod transactions;
 mod unsupported;

@@ -15,7 +15,7 @@ use crate::endpoints::ENDPOINTS;
 async fn unprintable_paths_are_accepted_if_the_filter_is_disabled() {
     let mut server = TestServer::new().await;
     Arc::get_mut(&mut server.context).expect("no other reference").unprintable_paths = true;
-    assert_eq!(server.send("PUT /v1/agent/service/deregister/a%01b", "", &[]).await.status, 200);
+    assert_eq!(server.send("PUT /v1/kv/a%01b", "", &[]).await.status, 200);
     server.shut_down().await;
 }
 

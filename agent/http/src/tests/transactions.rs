@@ -94,7 +94,7 @@ async fn invalid_transactions_get_consuls_error() {
     check("{}", 400, "Failed to parse body: json: cannot unmarshal object into Go value of type api.TxnOps").await;
     check(r#"[{"Bogus":1}]"#, 400, r#"Failed to parse body: json: unknown field "Bogus""#).await;
     check(&list(kv("set", "a", "!!"), 1), 400, "Failed to parse body: illegal base64 data at input byte 0").await;
-    check(&list(json!({}), 65), 413, "Transaction contains too many operations (65 > 64)").await;
+    check(&list(json!({}), 129), 413, "Transaction contains too many operations (129 > 128)").await;
     let large = "Request body(1025 bytes) too large, max size: 1024 bytes. See \
                  https://www.consul.io/docs/agent/options.html#txn_max_req_len.";
     let body = " ".repeat(1025);

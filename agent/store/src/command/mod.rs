@@ -47,7 +47,8 @@ pub enum Command {
 /// 1. Nodes, services, checks, keys and the autopilot configuration.
 /// 2. Sessions, locks, transactions and prepared queries.
 /// 3. Tokens, policies and roles.
-/// 4. Tagged pieces of a restore, accessors in upper case, and tokens dated by the wall clock.
+/// 4. Tagged pieces of a restore, accessors in upper case, tokens dated by the wall clock, `get-or-empty`, and the
+///    named ports, socket and locality of a service.
 pub const FORMAT: u32 = 4;
 
 impl Command {
@@ -60,6 +61,7 @@ impl Command {
             Self::Deregister(_) | Self::Autopilot(_) | Self::Kv(_) => 1,
             Self::Txn(ops) => ops.iter().fold(2, |format, op| match op {
                 TxnOp::Service { service, .. } => format.max(of_service(service)),
+                TxnOp::Read(TxnRead::GetOrEmpty { .. }) => 4,
                 _ => format,
             }),
             Self::Restore(RestoreCommand::BeginFormat { format, .. }) => *format,
@@ -72,8 +74,8 @@ impl Command {
 
 fn of_service(service: &ServiceFields) -> u32 {
     // Without `..`, so that a new option does not compile until it has its format here.
-    let ServiceOptions { enable_tag_override: _ } = &service.options;
-    1
+    let ServiceOptions { enable_tag_override: _, ports, socket_path, locality } = &service.options;
+    if ports.is_empty() && socket_path.is_empty() && locality.is_none() { 1 } else { 4 }
 }
 
 fn of_acl(command: &AclCommand) -> u32 {

@@ -70,6 +70,10 @@ pub enum TxnRead {
         node: String,
         id: String,
     },
+    /// A missing key is a result without a value.
+    GetOrEmpty {
+        key: String,
+    },
 }
 
 /// The results of all operations, or the errors of those that failed.

@@ -44,6 +44,11 @@ pub struct ServiceFields {
 }
 
 impl ServiceFields {
+    /// Its port, or the default one of its named ports.
+    pub fn default_port(&self) -> u16 {
+        self.options.ports.iter().find(|it| it.default).map_or(self.port, |it| it.port)
+    }
+
     /// The service whose requests a proxy receives. Consul: registering the proxy needs permission to write that one too.
     pub fn destination(&self) -> Option<String> {
         (self.kind == "connect-proxy").then(|| {

@@ -16,6 +16,8 @@ pub enum JsonError {
     TooMany { limit: usize, what: &'static str },
     #[error("json: unknown field {}", Quoted(.0))]
     UnknownField(String),
+    #[error("json: unknown field {}: {reason}", Quoted(.field))]
+    UnsupportedField { field: &'static str, reason: &'static str },
     #[error("json: cannot unmarshal {actual} into Go value of type {expected}")]
     BodyType { actual: String, expected: &'static str },
     /// `field` begins with the name of its struct.

@@ -37,6 +37,8 @@ pub enum GoType {
     StrictDuration,
     /// Any JSON value.
     Any,
+    /// A field of a feature that is missing for this reason. It may only be empty, or name the `default`.
+    Unsupported(&'static str),
 }
 
 const BYTE: GoType = GoType::Integer("uint8", 0, 255);
@@ -171,6 +173,12 @@ impl Decoder {
                 |OutOfRange { literal }| self.mismatch(&format!("number {literal}"), "float64", path),
                 Some,
             ),
+            (GoType::Unsupported(reason), json) => {
+                if !json.into_value().is_ok_and(|value| is_zero(&value) || value == "default") {
+                    self.first_error.get_or_insert(JsonError::UnsupportedField { field: path.name, reason });
+                }
+                None
+            }
             (GoType::List(_, of), Json::List(list)) => {
                 let decoded = list.into_iter().map(|one| self.decode_element(one, of, path));
                 Some(Value::Array(decoded.collect::<Result<_, _>>()?))
@@ -213,6 +221,7 @@ impl Decoder {
             let field_path = match target.decoding {
                 _ if path.name.is_empty() => FieldPath { struct_name: Some(target.name), outer: None, name },
                 Decoding::Inline => FieldPath { struct_name: Some(target.name), outer: Some(path), name },
+                _ if matches!(of, GoType::Unsupported(_)) => FieldPath { name, ..*path },
                 _ => *path,
             };
             if matches!(json, Json::Null) {
@@ -246,7 +255,7 @@ impl GoType {
             Self::Bool => "bool",
             Self::Bytes => "[]uint8",
             Self::Struct(target) => target.go_type,
-            Self::Duration | Self::StrictDuration | Self::Any => "interface {}",
+            Self::Duration | Self::StrictDuration | Self::Any | Self::Unsupported(_) => "interface {}",
         }
     }
 }

@@ -67,8 +67,6 @@ enum HttpError {
     UnsupportedScheme(String),
     #[error("http: no Host in request URL")]
     NoHost,
-    #[error(transparent)]
-    InvalidServerName(UrlError),
     #[error("net/http: invalid header field name {0:?}")]
     InvalidHeaderName(String),
     #[error("net/http: invalid header field value {value:?} for key {name}")]
@@ -117,7 +115,10 @@ impl<'a> Request<'a> {
     async fn follow(&mut self, clients: &Clients, output_max: usize, response: &mut Response) -> Result<(), HttpError> {
         for _ in 0..REDIRECTS_MAX {
             self.send(clients, output_max, response).await?;
-            let Some((head, _)) = response.take_if(|(head, _)| head.is_redirect()) else { return Ok(()) };
+            let Some((head, _)) = response.take_if(|(head, _)| head.is_redirect() && !self.check.disable_redirects)
+            else {
+                return Ok(());
+            };
             let location = head.header("location").filter(|location| !location.is_empty());
             let location = location.ok_or(HttpError::MissingLocation { code: head.code })?;
             self.redirect(location, head.code >= 307)?;
@@ -163,10 +164,7 @@ impl<'a> Request<'a> {
         }
         let (request, address) = (self.encode()?, self.url.address());
         let stream: Box<dyn Stream> = match is_tls {
-            true => {
-                let name = self.url.server_name().map_err(HttpError::InvalidServerName)?;
-                clients.connect_tls(&address, name, self.check.tls_skip_verify).await?
-            }
+            true => clients.connect_tls(&address, &self.check.tls).await?,
             false => Box::new(connect::open(&address).await?),
         };
         exchange(stream, &request, &self.method, output_max, response).await

@@ -5,8 +5,6 @@
 
 use std::fmt;
 
-use rustls::pki_types::ServerName;
-
 /// Bytes that need no escaping in a path, beside letters, digits and `-_.~`.
 const PATH: &[u8] = b"$&+,/:;=@";
 /// Further bytes that an escaped path may contain.
@@ -44,8 +42,6 @@ pub(super) enum UrlError {
     InvalidHost(char),
     #[error("invalid URL escape {0:?}")]
     InvalidEscape(String),
-    #[error("x509: {0:?} is not a valid server name")]
-    InvalidServerName(String),
 }
 
 impl Url {
@@ -106,14 +102,6 @@ impl Url {
             Some(_) => self.host.clone(),
             None => format!("{}:{port}", self.host),
         }
-    }
-
-    /// The name that the server's certificate must have.
-    pub(super) fn server_name(&self) -> Result<ServerName<'static>, UrlError> {
-        let address = self.address();
-        let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host).trim_matches(['[', ']']);
-        let host = host.split('%').next().unwrap_or(host).trim_end_matches('.');
-        ServerName::try_from(host.to_owned()).map_err(|_| UrlError::InvalidServerName(host.to_owned()))
     }
 
     /// The value of the `Host` header. Without the zone of an IPv6 address, which has no meaning on other hosts.

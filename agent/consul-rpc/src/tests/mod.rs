@@ -1,5 +1,7 @@
 //! The bytes of genuine clients, and of peers that violate the protocol.
 
+mod today;
+
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -190,7 +192,7 @@ async fn connections_that_say_nothing_or_another_protocol_are_closed() {
 }
 
 /// A request to each method that is not of the service mesh, from a client of Consul 1.8.7.
-const RECORDED: &str = include_str!("golden/consul-1.8.7.txt");
+const RECORDED: &str = include_str!("../golden/consul-1.8.7.txt");
 
 /// The recorded requests that need something which this server does not have: IDs of the recorded cluster, and the
 /// work of the leader's duties. All others succeed.

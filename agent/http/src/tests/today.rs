@@ -1,0 +1,120 @@
+//! Parameters and fields of Consul 1.9 to 2.1: each is obeyed or refused.
+
+use serde_json::{Value, json};
+
+use super::test_server::TestServer;
+
+async fn get(server: &TestServer, path: &str) -> Value {
+    let (status, body) = server.ask(&format!("GET /v1/{path}"), &Value::Null).await;
+    assert_eq!(status, 200, "{path}: {body}");
+    body
+}
+
+async fn refused(server: &TestServer, line: &str, body: Value, reason: &str) {
+    let (status, text) = server.ask(line, &body).await;
+    assert!(status >= 400 && text.as_str().is_some_and(|text| text.contains(reason)), "{line} {body}: {status} {text}");
+}
+
+#[tokio::test]
+async fn filters_select_service_names_and_members() {
+    let server = TestServer::new().await;
+    for (id, name, tag) in [("a", "web", "v1"), ("b", "web", "v2"), ("c", "db", "v1")] {
+        let body = json!({"Node": id, "Address": "10.0.0.1", "Service": {"ID": id, "Service": name, "Tags": [tag]}});
+        assert_eq!(server.ask("PUT /v1/catalog/register", &body).await.0, 200);
+    }
+    assert_eq!(get(&server, "catalog/services?filter=v2+in+ServiceTags").await, json!({"web": ["v2"]}));
+    assert_eq!(get(&server, "catalog/services?filter=Node+==+c").await, json!({"db": ["v1"]}));
+    assert_eq!(get(&server, "catalog/services?filter=Node+==+c&node-meta=a:b").await, json!({}));
+    assert_eq!(get(&server, "agent/members?filter=Status+==+1").await.as_array().map(Vec::len), Some(1));
+    assert_eq!(get(&server, "agent/members?filter=Name+==+nobody").await, json!([]));
+    for path in ["catalog/services", "agent/members"] {
+        refused(&server, &format!("GET /v1/{path}?filter=Bogus+==+1"), Value::Null, "Bogus").await;
+    }
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn only_the_default_namespace_and_partition_exist() {
+    let server = TestServer::new().await;
+    assert_eq!(get(&server, "health/service/web?ns=default&partition=default&peer=").await, json!([]));
+    for (query, reason) in [
+        ("peer=east", "peering"),
+        ("partition=a", "Enterprise"),
+        ("ns=a", "Enterprise"),
+        ("sameness-group=a", "Enterprise"),
+    ] {
+        refused(&server, &format!("GET /v1/health/service/web?{query}"), Value::Null, reason).await;
+    }
+    let service = |namespace| json!({"Name": "web", "Namespace": namespace, "Partition": "default"});
+    assert_eq!(server.ask("PUT /v1/agent/service/register", &service("default")).await.0, 200);
+    refused(
+        &server,
+        "PUT /v1/agent/service/register",
+        service("a"),
+        r#""Namespace": it is a feature of Consul Enterprise"#,
+    )
+    .await;
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn fields_that_libraries_always_send_are_taken_while_they_are_empty() {
+    let server = TestServer::new().await;
+    let check = |port| json!({"Node": "n", "Address": "10.0.0.1", "Check": {"Name": "c", "ExposedPort": port, "Definition": {"TLSServerName": "a"}}});
+    assert_eq!(server.ask("PUT /v1/catalog/register", &check(0)).await.0, 200);
+    assert_eq!(get(&server, "health/node/n").await[0]["Definition"], json!({"TLSServerName": "a"}));
+    refused(&server, "PUT /v1/catalog/register", check(80), "service mesh").await;
+    let query = |targets| json!({"Name": "q", "Service": {"Service": "web", "Failover": {"Targets": targets}}});
+    assert_eq!(server.ask("POST /v1/query", &query(Value::Null)).await.0, 200);
+    refused(&server, "POST /v1/query", query(json!([{"Peer": "east"}])), "Targets").await;
+    for (check, reason) in [
+        (json!({"OSService": "a", "Interval": "1s"}), r#""OSService": checks of Windows services"#),
+        (json!({"TTL": "1m", "FailuresBeforeWarning": 2}), "can't be higher"),
+    ] {
+        refused(&server, "PUT /v1/agent/service/register", json!({"Name": "web", "Check": check}), reason).await;
+    }
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn ports_socket_and_locality_come_back() {
+    let server = TestServer::new().await;
+    let port = |name, port, default| json!({"Name": name, "Port": port, "Default": default});
+    let (ports, locality) =
+        (json!([port("http", 80, true), port("admin", 81, false)]), json!({"Region": "eu", "Zone": "a"}));
+    let service = json!({"Service": "web", "Ports": ports, "SocketPath": "/run/web", "Locality": locality});
+    let body = json!({"Node": "n", "Address": "10.0.0.1", "Service": service});
+    assert_eq!(server.ask("PUT /v1/catalog/register", &body).await.0, 200);
+    let found = get(&server, "health/service/web?filter=Service.Locality.Zone+==+a").await;
+    assert!(
+        ["Ports", "SocketPath", "Locality"].iter().all(|name| found[0]["Service"][name] == service[name]),
+        "{found}"
+    );
+    assert_eq!(get(&server, "catalog/service/web?filter=ServicePorts.Name+==+admin").await[0]["ServicePorts"], ports);
+    for (ports, reason) in [
+        (json!([port("a", 80, false)]), "must be marked as Default"),
+        (json!([port("a", 80, true), port("b", 81, true)]), "Only one port"),
+        (json!([port("a", 80, true), port("A", 81, false)]), "has to be unique"),
+        (json!([port("", 80, true)]), "cannot be empty"),
+        (json!([port("a", 0, true)]), "greater than zero"),
+        (json!([port("a", 70_000, true)]), "70000"),
+    ] {
+        refused(&server, "PUT /v1/agent/service/register", json!({"Name": "web", "Ports": ports}), reason).await;
+    }
+    refused(&server, "PUT /v1/agent/service/register", json!({"Name": "web", "Port": 1, "Ports": ports}), "both").await;
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_transaction_has_128_operations_and_may_get_a_missing_key() {
+    let server = TestServer::new().await;
+    let set = std::iter::repeat_n(json!({}), 125).chain([json!({"KV": {"Verb": "set", "Key": "k0", "Value": "YQ=="}})]);
+    let read = ["k0", "none"].map(|key| json!({"KV": {"Verb": "get-or-empty", "Key": key}}));
+    let (status, body) = server.ask("PUT /v1/txn", &set.chain(read).collect()).await;
+    let (found, missing) = (&body["Results"][1]["KV"], &body["Results"][2]["KV"]);
+    assert_eq!(
+        (status, &found["Value"], &missing["Key"], &missing["Value"]),
+        (200, &json!("YQ=="), &json!("none"), &Value::Null)
+    );
+    server.shut_down().await;
+}
