@@ -120,6 +120,10 @@ pub(crate) enum Answer {
 
 /// The query that stands for a call. None: these releases do not have it.
 pub(crate) fn query(call: &dyn Any) -> Option<Query> {
+    let is_later = |read: &TxnRead| matches!(read, TxnRead::GetOrEmpty { .. });
+    if call.downcast_ref::<ReadOnlyTxn>().is_some_and(|txn| txn.reads.iter().any(is_later)) {
+        return None;
+    }
     let on = |meta: NodeMeta, of| if meta.is_empty() { of } else { Query::OnNodes { meta, of: Box::new(of) } };
     of(call, |ListNodes { node_meta }| on(node_meta, Query::Nodes))
         .or_else(|| of(call, |ListServices { node_meta }| on(node_meta, Query::Services)))

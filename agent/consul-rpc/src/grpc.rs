@@ -42,6 +42,9 @@ pub(super) enum Status {
     Unimplemented(&'static str),
     #[error("too many subscriptions from this address")]
     Exhausted,
+    /// The client forgets what it has, and subscribes again.
+    #[error("subscription reset by server")]
+    Aborted,
     #[error("encode an instance: {0}")]
     Encode(#[from] serde_json::Error),
 }
@@ -54,6 +57,7 @@ impl Status {
             Self::Backend(_) => 2,
             Self::InvalidArgument(_) => 3,
             Self::Exhausted => 8,
+            Self::Aborted => 10,
             Self::Unimplemented(_) => 12,
             Self::Encode(_) => 13,
         };

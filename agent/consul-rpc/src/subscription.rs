@@ -10,16 +10,17 @@ use agent_backend::calls::health::ServiceHealth;
 use agent_backend::{Backend, ReadOptions};
 use agent_store::query::InstanceHealth;
 use futures_util::FutureExt;
+use prost::Message;
 use shared_api::health::ServiceEntry;
 
 use super::grpc::Status;
 use super::protobuf::{Batch, Event, Instance, Payload, SubscribeRequest, Update};
 
 const SERVICE_HEALTH: i32 = 1;
-/// A change of the token's permissions takes effect after this time, or with the next change of the service.
+/// A change of the token's permissions ends the subscription after this time, or with the next change of the service.
 const WAIT: Duration = Duration::from_secs(30);
-/// Keeps a message below the 4 MiB that gRPC's clients take.
-const BATCH_EVENTS_MAX: usize = 128;
+/// Below the 4 MiB that gRPC's clients take by default.
+const BATCH_BYTES_MAX: usize = 3 << 20;
 
 /// By node and ID of the instance.
 type Instances = BTreeMap<(String, String), InstanceHealth>;
@@ -52,7 +53,8 @@ impl Subscription {
         if service.is_empty() {
             return Err(Status::InvalidArgument("Key is required"));
         }
-        let backend = backend.with_sent_token(&request.token).in_datacenter(&request.datacenter);
+        let backend = backend.with_sent_token(&request.token);
+        let backend = if request.datacenter.is_empty() { backend } else { backend.in_datacenter(&request.datacenter) };
         Ok(Self { backend, service, resumes: request.index != 0, sent: None })
     }
 
@@ -80,15 +82,21 @@ impl Subscription {
                     .chain([Ok(event(Payload::EndOfSnapshot(true)))])
                     .collect::<Result<_, _>>()?
             }
-            Some((_, before)) => {
+            Some((seen, before)) => {
                 let gone = before.iter().filter(|(key, _)| !now.contains_key(*key)).map(|(_, it)| update(true, it));
                 let changed = now.iter().filter(|(key, it)| before.get(*key).is_none_or(|old| !is_same(old, it)));
                 let updates: Vec<Event> =
                     gone.chain(changed.map(|(_, it)| update(false, it))).collect::<Result<_, _>>()?;
-                updates
-                    .chunks(BATCH_EVENTS_MAX)
-                    .map(|events| event(Payload::Batch(Batch { events: events.to_vec() })))
-                    .collect()
+                if updates.is_empty() {
+                    Vec::new()
+                } else {
+                    // A client wakes its readers once for each index, so a change is one batch with a higher one.
+                    let batch = event(Payload::Batch(Batch { events: updates }));
+                    if index <= seen || batch.encoded_len() > BATCH_BYTES_MAX {
+                        return Err(Status::Aborted);
+                    }
+                    vec![batch]
+                }
             }
         };
         self.sent = Some((index, now));

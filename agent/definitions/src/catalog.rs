@@ -10,7 +10,7 @@ use agent_store::command::{CheckFields, CheckStatus, Deregistration, NodeFields,
 use shared_api::service_options::ServiceOptions;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
 
-use super::service_schema::{CATALOG_SERVICE, ENTERPRISE, MESH, PEERING};
+use super::service_schema::{CATALOG_SERVICE, ENTERPRISE, MESH, NODE_LOCALITY, PEERING};
 use super::{DefinitionError, check, mesh};
 
 pub static REGISTRATION: Struct = Struct {
@@ -28,7 +28,7 @@ pub static REGISTRATION: Struct = Struct {
         field("Check", GoType::Struct(&CHECK)),
         field("Checks", GoType::List("structs.HealthChecks", &GoType::Struct(&CHECK))),
         field("SkipNodeUpdate", GoType::Bool),
-        field("Locality", GoType::Unsupported("only services have a locality here")),
+        field("Locality", NODE_LOCALITY),
         field("Partition", ENTERPRISE),
         field("PeerName", PEERING),
         field("CreateIndex", INDEX),

@@ -11,6 +11,7 @@ const PORT: GoType = GoType::Integer("int", 0, u16::MAX as i128);
 /// The types of fields that current libraries send, and that may only be empty here.
 pub const ENTERPRISE: GoType = GoType::Unsupported("it is a feature of Consul Enterprise");
 pub const PEERING: GoType = GoType::Unsupported("cluster peering is not supported");
+pub(super) const NODE_LOCALITY: GoType = GoType::Unsupported("only services have a locality here");
 pub(super) const MESH: GoType = GoType::Unsupported("the service mesh is not supported");
 
 const PORTS: GoType = GoType::List("structs.ServicePorts", &GoType::Struct(&NAMED_PORT));

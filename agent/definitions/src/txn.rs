@@ -5,7 +5,7 @@ use bytes::Bytes;
 use shared_api::txn::TxnError;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, JsonError, Struct, TEXT, TEXT_MAP, field, parse_list};
 
-use super::service_schema::{ENTERPRISE, PEERING};
+use super::service_schema::{ENTERPRISE, NODE_LOCALITY, PEERING};
 use super::{DefinitionError, catalog};
 
 const OPERATIONS_MAX: usize = 128;
@@ -60,6 +60,7 @@ static NODE_FIELDS: Struct = Struct {
         field("Meta", TEXT_MAP),
         field("Partition", ENTERPRISE),
         field("PeerName", PEERING),
+        field("Locality", NODE_LOCALITY),
         field("CreateIndex", INDEX),
         field("ModifyIndex", INDEX),
     ],

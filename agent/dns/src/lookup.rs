@@ -138,6 +138,14 @@ impl Zone {
     }
 
     fn parse_subdomain(&self, labels: &[Label<'_>], record_type: RecordType) -> Option<Lookup> {
+        // A port may be named like a keyword.
+        let names_port = |at: &usize| {
+            matches!(&labels[*at..], [service, _, port, rest @ ..]
+            if service == "service" && port == "port" && !rest.iter().any(|label| is_keyword(label)))
+        };
+        if let Some(at) = (1..labels.len()).find(names_port) {
+            return self.service(&labels[..at], &labels[at + 1..]);
+        }
         // Consul: the last keyword decides, so a node may be named `service.web`.
         let at = labels
             .iter()

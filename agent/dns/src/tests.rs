@@ -51,8 +51,8 @@ fn names_are_parsed_as_consul_parses_them() {
     check_name("web.service.other.ns.consul", A, Lookup::Invalid);
     check_name("web.service.east.peer.consul", A, Lookup::Invalid);
     let port =
-        Lookup::Service { service: "web".into(), tag: None, port: Some("admin".into()), datacenter: "dc1".into() };
-    check_name("web.service.admin.port.consul", SRV, port);
+        Lookup::Service { service: "web".into(), tag: None, port: Some("query".into()), datacenter: "dc1".into() };
+    check_name("web.service.query.port.consul", SRV, port);
     check_name("node.consul", A, Lookup::Invalid);
     check_name("web.service.consul", A, service("web", None, "dc1"));
     check_name("web.service.alt.example", A, service("web", None, "dc1"));

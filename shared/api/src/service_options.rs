@@ -35,11 +35,17 @@ macro_rules! service_options {
             /// Takes them from a service of Consul. A null, or a value of another type, counts as absent.
             pub fn from_consul(service: &Map<String, Value>) -> Self {
                 Self {
-                    $($field: service.get($name).and_then(|value| <$type>::deserialize(value).ok()).unwrap_or_default(),)*
+                    $($field: service.get($name).and_then(|value| <$type>::deserialize(without_nulls(value)).ok()).unwrap_or_default(),)*
                 }
             }
         }
     };
+}
+
+/// Go: a null in a list of structs is an empty one.
+fn without_nulls(value: &Value) -> Value {
+    let element = |it: &Value| if it.is_null() { Map::new().into() } else { it.clone() };
+    value.as_array().map_or_else(|| value.clone(), |list| list.iter().map(element).collect())
 }
 
 service_options! {

@@ -149,7 +149,7 @@ impl Read for MatchingServices {
     const METHOD: &'static str = "Quorate.MatchingServices";
 
     fn permission(&self) -> Permission<'_> {
-        Permission::Rows(&[Resource::Service])
+        Permission::CATALOG
     }
 
     fn topic(&self) -> Topic {
@@ -160,8 +160,9 @@ impl Read for MatchingServices {
         self.names(&store.node_dump())
     }
 
+    /// The expression can tell of a node, so that must be readable too.
     fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
-        Ok(self.run(store).into_iter().filter(|(name, _)| reads_service(token, name)).collect())
+        Ok(self.names(&NodeDump.filter(store, token)?))
     }
 }
 

@@ -48,7 +48,10 @@ fn unavailable(why: impl std::fmt::Display) -> GrpcError {
 
 /// Returns the serving status.
 async fn call(clients: &Clients, server: &str, service: &str, tls: Option<&Tls>) -> Result<u64, GrpcError> {
-    let stream = http2::dial(clients, server, tls).await.map_err(unavailable)?;
+    let has_port = server.rsplit(']').next().is_some_and(|end| end.contains(':'));
+    let address =
+        if has_port { server.to_owned() } else { format!("{server}:{}", if tls.is_some() { 443 } else { 80 }) };
+    let stream = http2::dial(clients, &address, tls).await.map_err(unavailable)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let authority = tls.map(|tls| tls.server_name.as_str()).filter(|name| !name.is_empty()).unwrap_or(server);
     let request = Request::post(format!("{scheme}://{authority}/grpc.health.v1.Health/Check"))

@@ -136,3 +136,20 @@ async fn a_subscription_gets_only_what_its_token_may_read_or_a_reason() {
     }
     fixture.server.end().await;
 }
+
+#[tokio::test]
+async fn a_change_that_is_too_large_for_one_message_resets_the_client() {
+    let fixture = Fixture::new().await;
+    for id in 0..8 {
+        register(&fixture, &format!("web-{id}"), "passing").await;
+    }
+    let mut client = Client::subscribe(&fixture, web()).await;
+    while client.next().await != "end" {}
+    let check = json!({"CheckID": "disk", "Status": "critical", "Output": "x".repeat(500_000)});
+    fixture
+        .call("Catalog.Register", json!({"Node": "cli1", "Address": "10.0.0.1", "Check": check}))
+        .await
+        .expect("registered");
+    assert_eq!(client.next().await, "10 subscription reset by server");
+    fixture.server.end().await;
+}

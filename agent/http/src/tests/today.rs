@@ -96,6 +96,7 @@ async fn ports_socket_and_locality_come_back() {
         (json!([port("a", 80, true), port("b", 81, true)]), "Only one port"),
         (json!([port("a", 80, true), port("A", 81, false)]), "has to be unique"),
         (json!([port("", 80, true)]), "cannot be empty"),
+        (json!([port("a", 80, true), null]), "cannot be empty"),
         (json!([port("a", 0, true)]), "greater than zero"),
         (json!([port("a", 70_000, true)]), "70000"),
     ] {
