@@ -1,0 +1,122 @@
+"""Steps with their verdicts, and the commands, requests and waits that they consist of."""
+
+import contextlib
+import json
+import subprocess
+import time
+import urllib.error
+import urllib.request
+from collections import Counter
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, Literal
+
+WAIT_SECONDS = 60
+COMMAND_SECONDS = 180
+COUNTS: Counter[str] = Counter()
+STARTED: dict[str, subprocess.Popen[bytes]] = {}
+
+
+class StepError(Exception):
+    pass
+
+
+class CannotContinueError(Exception):
+    pass
+
+
+def record(verdict: Literal["ok", "listed", "FAILED"], title: str, cause: str = "") -> None:
+    COUNTS[verdict] += 1
+    print(f"{verdict:<6} {title}" + f": {cause}".replace("\n", "\n       ") * bool(cause))
+
+
+@contextlib.contextmanager
+def step(title: str, *, is_needed: bool = False) -> Iterator[None]:
+    """Prints the verdict of the block. The failure of a needed step ends the steps of the program."""
+    try:
+        yield
+    except Exception as error:
+        record("FAILED", title, describe(error))
+        if is_needed:
+            raise CannotContinueError from error
+    else:
+        record("ok", title)
+
+
+def describe(error: Exception) -> str:
+    return str(error) if isinstance(error, StepError) else f"{type(error).__name__}: {error}"
+
+
+def tail(text: str, lines: int = 8) -> str:
+    return "\n".join([line[:400] for line in text.splitlines() if line.strip()][-lines:])
+
+
+def expect(actual: object, expected: object) -> None:
+    if actual != expected:
+        raise StepError(f"expected {expected!r}, got {actual!r:.600}")
+
+
+def wait(read: Callable[[], object], expected: object) -> None:
+    """Repeats `read`, which may fail meanwhile, until it returns `expected`."""
+    deadline = time.monotonic() + WAIT_SECONDS
+    while True:
+        try:
+            return expect(read(), expected)
+        except (StepError, OSError, LookupError, ValueError) as error:
+            for name, process in STARTED.items():
+                if process.poll() is not None:
+                    log = tail(Path(f"{name}.log").read_text(errors="replace"))
+                    raise StepError(f"{name} exited with {process.returncode}:\n{log}") from error
+            if time.monotonic() > deadline:
+                raise StepError(f"after {WAIT_SECONDS} s, {describe(error)}") from error
+        time.sleep(0.25)
+
+
+def command(*words: str, code: int = 0) -> str:
+    """Returns the output of a command that must exit with `code`; its error output too, if that is not 0."""
+    done = subprocess.run(words, capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False)
+    if done.returncode != code:
+        output = tail(done.stdout + done.stderr)
+        raise StepError(f"{' '.join(words[:3])} exited with {done.returncode}, not {code}:\n{output}")
+    return done.stdout + done.stderr * bool(code)
+
+
+def start(name: str, *words: str) -> None:
+    """Starts a process that runs until `kill` or the end of the namespace. Its input stays open and empty."""
+    with open(f"{name}.log", "ab") as log:
+        STARTED[name] = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=log, stderr=log)
+
+
+def kill(name: str) -> None:
+    process = STARTED.pop(name)
+    process.kill()
+    process.wait()
+
+
+def write(name: str, content: object) -> str:
+    """Writes a text as it is and anything else as JSON, and returns the absolute path."""
+    path = Path(name).resolve()
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(content if isinstance(content, str) else json.dumps(content, indent=2))
+    return str(path)
+
+
+def http(method: str, url: str, body: object = None, headers: dict[str, str] | None = None) -> Any:
+    """Returns the body of a successful response, decoded if it is JSON."""
+    data = None if body is None else (body if isinstance(body, str) else json.dumps(body)).encode()
+    request = urllib.request.Request(url, data, headers or {}, method=method)
+    try:
+        with urllib.request.urlopen(request, timeout=WAIT_SECONDS) as response:
+            text = response.read().decode()
+            return json.loads(text) if text and response.headers.get_content_type() == "application/json" else text
+    except urllib.error.HTTPError as error:
+        raise StepError(f"{method} {url}: {error.code} {error.read().decode().strip():.300}") from error
+
+
+def certificate(name: str, subject: str, *, ca: str | None = None) -> None:
+    """Writes `name`.crt and `name`.key: a CA, or a certificate for the DNS name `subject` that `ca` signs."""
+    words = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", f"/CN={subject}"]
+    if ca:
+        words += ["-CA", f"{ca}.crt", "-CAkey", f"{ca}.key", "-addext", f"subjectAltName=DNS:{subject}"]
+        words += ["-addext", "basicConstraints=CA:FALSE"]
+    command(*words, "-out", f"{name}.crt", "-keyout", f"{name}.key")

@@ -1,0 +1,83 @@
+"""Traefik builds routes from the catalog and from the key-value store."""
+
+import sys
+import urllib.request
+from functools import partial
+from typing import Any
+
+from stack.cluster import ADDRESS, CLIENT, WITH_ACL, api, create_token, put_key, start_cluster
+from stack.steps import WAIT_SECONDS, expect, http, start, step, wait, write
+
+RULES = """
+key_prefix "traefik" { policy = "read" }
+service_prefix "" { policy = "read" }
+node_prefix "" { policy = "read" }
+agent_prefix "" { policy = "read" }
+"""
+BACKENDS = {"one": 8081, "two": 8082}
+WATCHING, POLLING, KEYS = 9001, 9002, 9003
+
+
+def start_traefik(port: int, providers: dict[str, Any]) -> None:
+    config = {
+        "global": {"checkNewVersion": False, "sendAnonymousUsage": False},
+        "entryPoints": {"web": {"address": f"{CLIENT}:{port}"}},
+        "providers": providers | {"providersThrottleDuration": "100ms"},
+    }
+    # JSON is YAML.
+    start(f"traefik-{port}", "traefik", "--configFile", write(f"traefik-{port}.yml", config))
+
+
+def answering(port: int) -> set[str]:
+    """Returns the backends that answer a few requests, which Traefik sends to each in turn."""
+    return {http("GET", f"http://{CLIENT}:{port}/name", headers={"Host": "web.test"}) for _ in range(6)}
+
+
+def run() -> None:
+    start_cluster(WITH_ACL)
+
+    with step("two instances of a service are registered", is_needed=True):
+        token = create_token("traefik", RULES)
+        tags = ["traefik.enable=true", "traefik.http.routers.web.rule=Host(`web.test`)"]
+        for name, port in BACKENDS.items():
+            write(f"{name}/name", name)
+            start(name, sys.executable, "-m", "http.server", "--bind", CLIENT, "--directory", name, str(port))
+            check = {"TTL": "1h", "Status": "passing"}
+            api(
+                "PUT", "agent/service/register", {"ID": name, "Name": "web", "Port": port, "Tags": tags, "Check": check}
+            )
+
+    catalog = {"endpoint": {"address": ADDRESS, "token": token}, "exposedByDefault": False}
+    modes: list[tuple[str, int, dict[str, Any]]] = [
+        ("watch", WATCHING, {"watch": True, "refreshInterval": "1h"}),
+        ("cache and stale", POLLING, {"cache": True, "stale": True, "refreshInterval": "1s"}),
+    ]
+    for mode, port, options in modes:
+        with step(f"with {mode}, requests reach both instances"):
+            start_traefik(port, {"consulCatalog": catalog | options})
+            wait(partial(answering, port), {"one", "two"})
+
+        with step(f"with {mode}, a critical instance gets none until it recovers"):
+            api("PUT", "agent/check/fail/service:one")
+            wait(partial(answering, port), {"two"})
+            api("PUT", "agent/check/pass/service:one")
+            wait(partial(answering, port), {"one", "two"})
+
+    with step("Traefik's query for the services is in the agent's cache"):
+        # One request only: a second would find the entry of the first.
+        url = f"http://{ADDRESS}/v1/catalog/services?cached&stale"
+        request = urllib.request.Request(url, headers={"X-Consul-Token": token})
+        with urllib.request.urlopen(request, timeout=WAIT_SECONDS) as response:
+            expect(response.headers["X-Cache"], "HIT")
+
+    server = "traefik/http/services/web/loadbalancer/servers/0/url"
+    with step("keys define a route", is_needed=True):
+        put_key("traefik/http/routers/web/rule", "Host(`web.test`)")
+        put_key("traefik/http/routers/web/service", "web")
+        put_key(server, f"http://{CLIENT}:{BACKENDS['one']}")
+        start_traefik(KEYS, {"consul": {"endpoints": [ADDRESS], "token": token}})
+        wait(lambda: answering(KEYS), {"one"})
+
+    with step("a changed key moves the route"):
+        put_key(server, f"http://{CLIENT}:{BACKENDS['two']}")
+        wait(lambda: answering(KEYS), {"two"})
