@@ -19,7 +19,10 @@ fn find<'a>(findings: &'a [Value], id: &str) -> &'a Value {
 #[test]
 fn a_healthy_agent_gets_advice_at_most() {
     let (code, findings) = findings(DevAgent::start("").run(&["doctor", "--json"]));
-    assert_eq!(code, Some(0), "{findings:#?}");
+    let problems: Vec<&Value> = findings.iter().filter(|it| it["severity"] != "advice").collect();
+    // The agent reports the disk of the machine that runs this test.
+    assert!(problems.iter().all(|it| it["id"] == "disk-nearly-full"), "{problems:#?}");
+    assert_eq!(code == Some(0), problems.is_empty(), "{code:?}");
     let fields: Vec<&str> =
         find(&findings, "no-failure-tolerance").as_object().expect("an object").keys().map(String::as_str).collect();
     assert!(fields.len() == 5 && ["id", "severity", "subject", "evidence", "fix"].iter().all(|it| fields.contains(it)));
