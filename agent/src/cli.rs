@@ -10,8 +10,9 @@ use agent_commands::{COMMANDS, Entry, Output, is_connection_flag, list, print, p
 /// The exit code for an unknown command, as in shells and in Consul.
 const UNKNOWN_COMMAND: u8 = 127;
 
-/// Commands of Consul 1.8.7 that are not implemented.
-const UNSUPPORTED: &[&str] = &["config", "connect", "debug", "intention", "login", "logout"];
+/// Commands of Consul that are not implemented.
+const UNSUPPORTED: &[&str] =
+    &["config", "connect", "debug", "intention", "login", "logout", "peering", "resource", "troubleshoot"];
 
 /// Consul's text.
 const FLAGS_FIRST: &str =

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-from conformance import compare, side, steps
+from conformance import compare, later, side, steps
 from conformance.compare import Result, Verdict
 from lab import hosts, programs
 
@@ -65,6 +65,7 @@ def main() -> int:
         known = compare.known_steps((HERE / "differences.toml").read_text(), list(every.values()))
     except compare.StaleEntryError as error:
         sys.exit(f"differences.toml: {error}")
+    additions = later.load((HERE / "later.toml").read_text())
     if unknown := set(args.scenarios) - set(every):
         sys.exit(f"no such scenarios: {', '.join(sorted(unknown))}; see --list")
     scenarios = [every[name] for name in dict.fromkeys(args.scenarios or every)]
@@ -89,7 +90,7 @@ def main() -> int:
             directory.mkdir(parents=True, exist_ok=True)
             (directory / MARK).touch()
             began = time.monotonic()
-            results = compare.run(scenario, consul, agent, known, directory)
+            results = compare.run(scenario, consul, agent, known, additions, directory)
             repeats = attempt < ATTEMPTS_MAX and {one.verdict for one in results if one.has_failed()} == {
                 Verdict.CONSUL
             }
@@ -105,6 +106,10 @@ def main() -> int:
         runs = [pool.submit(run, one, top / one.name) for one in sorted(scenarios, key=lambda one: -one.hosts)]
         results = [result for done in as_completed(runs) for result in done.result()]
     failed = sum(result.has_failed() for result in results)
+    for addition in additions if not args.scenarios else []:
+        if not addition.uses:
+            print(f"STALE later.toml: no step has {addition.what}")
+            failed += 1
     listed = sum(result.verdict is Verdict.KNOWN for result in results)
     not_run = sum(len(one.steps) for one in scenarios) - len(results)
     print(f"{listed} steps differ as listed in differences.toml")

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from conformance import normalise
+from conformance import later, normalise
 from conformance.side import Side
 from conformance.steps import Answer, Scenario, Step
 from lab.hosts import Lab
@@ -98,11 +98,11 @@ def unmet(step: Step, answer: Answer) -> Iterator[str]:
         yield from (f"trigger: {line}" for line in unmet(success, answer.trigger))
 
 
-def judge(step: Step, consul: Answer, quorate: Answer, known: Known | None) -> Result:
+def judge(step: Step, consul: Answer, quorate: Answer, known: Known | None, additions: list[later.Addition]) -> Result:
     theirs, ours = list(unmet(step, consul)), list(unmet(step, quorate))
     lines = [f"Consul: {line}" for line in theirs] + [f"Quorate: {line}" for line in ours]
     if step.may_fail or not ("error" in consul.seen or "error" in quorate.seen):
-        lines += normalise.differences(consul.seen, quorate.seen)
+        lines += normalise.differences(consul.seen, later.without(additions, quorate.seen, consul.seen))
     if consul.seen.get("exit") == quorate.seen.get("exit") == "timeout":
         lines.append("the command timed out on both sides")
     if not lines:
@@ -119,7 +119,14 @@ def retry_s(step: Step) -> float:
     return READ_RETRY_S if step.kind in reads and re.match(reads[step.kind], step.what) else 0
 
 
-def run(scenario: Scenario, consul: str, quorate: str, known: dict[Step, Known], directory: Path) -> list[Result]:
+def run(
+    scenario: Scenario,
+    consul: str,
+    quorate: str,
+    known: dict[Step, Known],
+    additions: list[later.Addition],
+    directory: Path,
+) -> list[Result]:
     """Stops early where the list says so, where Consul fails, and after too many differences."""
     results: list[Result] = []
     with contextlib.ExitStack() as stack:
@@ -135,7 +142,7 @@ def run(scenario: Scenario, consul: str, quorate: str, known: dict[Step, Known],
             deadline = time.monotonic() + retry_s(step)
             while True:
                 first, second = pool.map(Side.do, sides, [step, step])
-                result = judge(step, first, second, known.get(step))
+                result = judge(step, first, second, known.get(step), additions)
                 is_final = time.monotonic() >= deadline or any(side.has_exited(step.host) for side in sides)
                 if is_final or not result.has_failed():
                     break

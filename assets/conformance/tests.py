@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from conformance import normalise
+from conformance import later, normalise
 from conformance.compare import Known, StaleEntryError, Verdict, judge, known_steps
 from conformance.side import Side
 from conformance.steps import Answer, Scenario, Step
@@ -103,13 +103,26 @@ class Judging(unittest.TestCase):
             (plain, answer(200), answer(403, "more"), known, Verdict.DIFF),
             (plain, answer(200), answer(200), known, Verdict.STALE),
         ]:
-            result = judge(step, consul, quorate, entry)
+            result = judge(step, consul, quorate, entry, [])
             self.assertEqual(result.verdict, verdict, result)
             self.assertEqual(result.has_failed(), verdict not in (Verdict.PASS, Verdict.KNOWN))
 
+    def test_only_listed_additions_are_left_out(self) -> None:
+        additions = later.load(Path(__file__).with_name("later.toml").read_text())
+        check = {"Name": "c", "Interval": "1s"}
+        for consul, quorate, verdict in [
+            ([{"Name": "c"}], [check], Verdict.PASS),
+            ([{"Name": "c"}], [{**check, "Other": 1}], Verdict.DIFF),
+            ([{**check, "Interval": "2s"}], [check], Verdict.DIFF),
+            ("ACL not found", "token does not exist: ACL not found", Verdict.PASS),
+            ("ACL not found", "no such token: ACL not found", Verdict.DIFF),
+        ]:
+            result = judge(Step("http"), Answer({"body": consul}), Answer({"body": quorate}), None, additions)
+            self.assertEqual(result.verdict, verdict, result)
+
     def test_command_that_times_out_on_both_sides_fails(self) -> None:
         late = Answer({"exit": "timeout"})
-        self.assertEqual(judge(Step("cli"), late, late, None).verdict, Verdict.DIFF)
+        self.assertEqual(judge(Step("cli"), late, late, None, []).verdict, Verdict.DIFF)
 
     def test_trigger_must_succeed(self) -> None:
         for kind, trigger, verdict in [
@@ -120,7 +133,7 @@ class Judging(unittest.TestCase):
             ("cli", Answer({"exit": 1}), Verdict.DIFF),
         ]:
             step, both = Step("blocking", inner=Step("http"), trigger=Step(kind)), Answer({}, trigger=trigger)
-            self.assertEqual(judge(step, both, both, None).verdict, verdict, trigger)
+            self.assertEqual(judge(step, both, both, None, []).verdict, verdict, trigger)
 
     def test_entry_must_name_exactly_one_step(self) -> None:
         text = 'difference = [{ scenario = "kv", section = "", step = "cli n1 info", reason = "r", shows = ["s"] }]'

@@ -45,7 +45,7 @@ pub struct Unused {
     pub service_mesh: u64,
     /// Keys whose names are no UTF-8 text.
     pub keys: u64,
-    /// Nodes, services and checks that were imported from other clusters.
+    /// Nodes, services and checks that were imported from other clusters, and prepared queries that name them.
     pub of_peers: u64,
 }
 
@@ -74,7 +74,7 @@ impl Unused {
         }
         if self.of_peers > 0 {
             parts.push(format!(
-                "it does not show the nodes and services of peered clusters ({} records)",
+                "it does not show the nodes and services of peered clusters, nor prepared queries with a peer or failover targets ({} records)",
                 self.of_peers
             ));
         }
@@ -144,6 +144,7 @@ impl Import<'_> {
                 self.contents.sessions.insert(session.fields.id);
                 self.pieces.session(&session);
             }
+            Record::PreparedQuery(query) if query.service.needs_peering() => self.keep(kind::PREPARED_QUERY, value),
             Record::PreparedQuery(query) => {
                 let query = PreparedQuery::try_from(*query)?;
                 self.see(query.create_index, query.modify_index);
@@ -194,7 +195,7 @@ impl Import<'_> {
         let unused = &mut self.contents.unused;
         match kind {
             kind::KEY => unused.keys += 1,
-            kind::REGISTRATION => unused.of_peers += 1,
+            kind::REGISTRATION | kind::PREPARED_QUERY => unused.of_peers += 1,
             kind if kind::ACCESS_CONTROL.contains(&kind) => unused.access_control += 1,
             kind if kind::SERVICE_MESH.contains(&kind) => unused.service_mesh += 1,
             _ => {}
@@ -252,5 +253,9 @@ fn is_used(index: &TableIndex) -> bool {
         "sessions",
         "tombstones",
     ];
-    names.contains(&&*index.key) || index.key.starts_with("service.") || index.key.starts_with("service_kind.")
+    // Consul 1.13 put this before the names of the local catalog's indexes.
+    index.key.starts_with("peer.~:")
+        || names.contains(&&*index.key)
+        || index.key.starts_with("service.")
+        || index.key.starts_with("service_kind.")
 }

@@ -9,6 +9,7 @@ use agent_store::InvalidRecord;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use shared_api::acl::{Policy, Role, Token};
 use shared_api::catalog::Registration;
 use shared_api::encoding::ByteString;
@@ -61,6 +62,41 @@ pub enum Record {
     /// A record of a kind that this version does not use, with its encoded value.
     Other(u8, Bytes),
 }
+
+impl Record {
+    /// The name of a key that exists.
+    pub fn key(&self) -> Option<String> {
+        let Self::Key(entry) = self else { return None };
+        Some(String::from_utf8_lossy(&entry.key.0).into_owned())
+    }
+
+    /// The record as the HTTP API would show it. Null for one that has binary data and is not used here.
+    pub fn to_json(self) -> Value {
+        match self {
+            Self::Registration(it) => json!(it),
+            Self::Key(it) | Self::Tombstone(it) => json!(it.into_text()),
+            Self::Session(it) => json!(it),
+            Self::PreparedQuery(it) => json!(it),
+            Self::Autopilot(it) => json!(it),
+            Self::TableIndex(it) => json!(it),
+            Self::AclToken(it) => json!(it),
+            Self::AclPolicy(it) => json!(it),
+            Self::AclRole(it) => json!(it),
+            Self::Other(_, value) => decode(&value).unwrap_or_default(),
+        }
+    }
+}
+
+/// Consul's names of the kinds.
+#[rustfmt::skip]
+const TYPE_NAMES: [(u8, &str); 29] = [
+    (0, "Register"), (2, "KVS"), (3, "Session"), (4, "ACL"), (5, "Tombstone"), (6, "CoordinateBatchUpdate"),
+    (7, "PreparedQuery"), (9, "Autopilot"), (11, "ACLBootstrap"), (12, "Intention"), (13, "ConnectCA"),
+    (14, "ConnectCAProviderState"), (15, "ConnectCAConfig"), (16, "Index"), (17, "ACLToken"), (19, "ACLPolicy"),
+    (22, "ConfigEntry"), (23, "ACLRole"), (25, "ACLBindingRule"), (27, "ACLAuthMethod"), (29, "ChunkingState"),
+    (30, "FederationState"), (31, "SystemMetadata"), (32, "ServiceVirtualIP"), (33, "FreeVirtualIP"), (35, "Peering"),
+    (38, "PeeringTrustBundle"), (40, "PeeringSecret"), (42, "Resource"),
+];
 
 /// The last index at which a table changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +162,12 @@ impl<R: Read> StateReader<R> {
     /// The encoded value of the last record.
     pub fn value(&self) -> &[u8] {
         &self.value
+    }
+
+    /// The name of the last record's kind.
+    pub fn type_name(&self) -> String {
+        let known = TYPE_NAMES.iter().find(|(kind, _)| *kind == self.kind);
+        known.map_or_else(|| format!("Unknown({})", self.kind), |(_, name)| (*name).to_owned())
     }
 
     /// An error about the last record.

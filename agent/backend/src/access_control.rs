@@ -16,7 +16,7 @@ use agent_store::query::AclIdentity;
 use lru::LruCache;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use shared_acl::{Authorizer, DefaultPolicy, DownPolicy, Rules};
+use shared_acl::{Authorizer, DefaultPolicy, Denial, DownPolicy, Holder, Rules};
 use shared_time::{Moment, WallTime};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -111,7 +111,7 @@ impl Known {
     fn new(identity: Arc<AclIdentity>, before: Option<Self>, default: DefaultPolicy, valid: Valid) -> Self {
         let authorizer = match before {
             Some(before) if before.identity == identity => before.authorizer,
-            _ => Arc::new(compile(&identity, default)),
+            _ => Arc::new(compile(&identity, default).held_by(holder(&identity))),
         };
         Self { identity, authorizer, valid }
     }
@@ -121,6 +121,14 @@ impl Known {
             Some(at) if at <= now.micros() => Err(Error::AclNotFound),
             _ => Ok(Arc::clone(&self.authorizer)),
         }
+    }
+}
+
+fn holder(identity: &AclIdentity) -> Holder {
+    if identity.accessor == ANONYMOUS_TOKEN {
+        Holder::Anonymous
+    } else {
+        Holder::Accessor(identity.accessor.to_string())
     }
 }
 
@@ -143,7 +151,7 @@ fn anonymous_without_policies(secret: &str) -> Option<Arc<AclIdentity>> {
     is_anonymous.then(|| Arc::new(AclIdentity { accessor: ANONYMOUS_TOKEN, ..AclIdentity::default() }))
 }
 
-fn digest(secret: &str) -> [u8; 32] {
+pub(super) fn digest(secret: impl AsRef<[u8]>) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
 
@@ -176,6 +184,10 @@ impl AccessControl {
 
     pub fn settings(&self) -> Option<&AccessSettings> {
         self.0.settings.as_ref()
+    }
+
+    pub(super) fn tasks(&self) -> &Tasks {
+        &self.0.tasks
     }
 
     pub(super) fn tokens(&self) -> &AgentTokens {
@@ -258,7 +270,9 @@ impl AccessControl {
         match (self.ask(servers, options, secret).await, settings.down_policy, known) {
             (Lookup::Decided(answer), ..) => answer,
             (Lookup::Down, DownPolicy::Allow, _) => Ok(self.unrestricted()),
-            (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => Err(Error::PermissionDenied),
+            (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => {
+                Err(Denial::with_cause("no server resolves the token, and acl.down_policy is deny").into())
+            }
             (Lookup::Down | Lookup::Failed(_), _, Some(known)) => known.authorizer(clock::wall()),
             (Lookup::Down, _, None) => Err(Error::AclNotFound),
             (Lookup::Failed(error), _, None) => Err(error),

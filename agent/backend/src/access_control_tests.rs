@@ -155,6 +155,8 @@ async fn the_rate_limit_does_not_extend_a_remembered_token() {
     cluster.server.end().await;
 }
 
+const DOWN: &str = "Permission denied: no server resolves the token, and acl.down_policy is deny";
+
 #[tokio::test]
 async fn a_client_without_servers_goes_by_its_down_policy() {
     let cluster = Cluster::open().await;
@@ -162,7 +164,7 @@ async fn a_client_without_servers_goes_by_its_down_policy() {
     for (policy, known, other) in [
         (DownPolicy::ExtendCache, "true", unknown),
         (DownPolicy::AsyncCache, "true", unknown),
-        (DownPolicy::Deny, "Permission denied", "Permission denied"),
+        (DownPolicy::Deny, DOWN, DOWN),
         (DownPolicy::Allow, "true", "true"),
     ] {
         let client = cluster.client(policy);
@@ -190,8 +192,9 @@ async fn a_server_judges_what_a_client_forwards() {
         Err(error) => error.to_string(),
     };
     assert_eq!(write(TOKEN, "a/b").await, "");
-    assert_eq!(write(TOKEN, "b").await, "rpc error making call: Permission denied");
-    assert_eq!(write("", "a/b").await, "rpc error making call: Permission denied");
+    let denial = format!("Permission denied: token with AccessorID '{ID}' lacks permission 'key:write' on \"b\"");
+    assert_eq!(write(TOKEN, "b").await, format!("rpc error making call: {denial}"));
+    assert!(write("", "a/b").await.starts_with("rpc error making call: Permission denied: anonymous token lacks"));
     assert_eq!(write("nobody", "a/b").await, "rpc error making call: ACL not found");
     // The token that only the agent knows has no permissions elsewhere.
     assert_eq!(write("master", "a/b").await, "rpc error making call: ACL not found");
@@ -214,7 +217,7 @@ async fn only_an_outage_brings_in_the_down_policy() {
         (limit, DownPolicy::ExtendCache, "true", limit),
         (limit, DownPolicy::Allow, "true", limit),
         ("something new", DownPolicy::Allow, "true", "something new"),
-        ("something new", DownPolicy::Deny, "Permission denied", "Permission denied"),
+        ("something new", DownPolicy::Deny, DOWN, DOWN),
     ] {
         let client = cluster.client(policy);
         cluster.set_reachable(true, &client).await;

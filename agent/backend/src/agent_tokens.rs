@@ -22,6 +22,7 @@ pub enum TokenKind {
     Agent,
     /// Known to this agent alone.
     AgentMaster,
+    ConfigFileServiceRegistration,
     /// For requests without a token.
     Default,
     Dns,
@@ -29,12 +30,20 @@ pub enum TokenKind {
 }
 
 impl TokenKind {
-    const ALL: [Self; 5] = [Self::Agent, Self::AgentMaster, Self::Default, Self::Dns, Self::Replication];
+    const ALL: [Self; 6] = [
+        Self::Agent,
+        Self::AgentMaster,
+        Self::ConfigFileServiceRegistration,
+        Self::Default,
+        Self::Dns,
+        Self::Replication,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Agent => "agent",
             Self::AgentMaster => "agent_master",
+            Self::ConfigFileServiceRegistration => "config_file_service_registration",
             Self::Default => "default",
             Self::Dns => "dns",
             Self::Replication => "replication",
@@ -71,8 +80,10 @@ struct Inner {
 struct Persisted {
     #[serde(skip_serializing_if = "String::is_empty")]
     agent: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty", alias = "agent_recovery")]
     agent_master: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    config_file_service_registration: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     default: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -92,6 +103,7 @@ impl Persisted {
         match kind {
             TokenKind::Agent => &mut self.agent,
             TokenKind::AgentMaster => &mut self.agent_master,
+            TokenKind::ConfigFileServiceRegistration => &mut self.config_file_service_registration,
             TokenKind::Default => &mut self.default,
             TokenKind::Dns => &mut self.dns,
             TokenKind::Replication => &mut self.replication,
@@ -103,6 +115,7 @@ fn token_of(tokens: &mut AclTokens, kind: TokenKind) -> &mut String {
     match kind {
         TokenKind::Agent => &mut tokens.agent,
         TokenKind::AgentMaster => &mut tokens.agent_master,
+        TokenKind::ConfigFileServiceRegistration => &mut tokens.config_file_service_registration,
         TokenKind::Default => &mut tokens.default,
         TokenKind::Dns => &mut tokens.dns,
         TokenKind::Replication => &mut tokens.replication,

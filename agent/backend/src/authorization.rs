@@ -5,7 +5,7 @@
 
 use agent_store::Store;
 use agent_store::command::{AclCommand, Command, Outcome};
-use shared_acl::{Access, Authorizer, Scope};
+use shared_acl::{Access, Authorizer, Denial, Scope};
 
 use super::wire::Request;
 use super::writes::{change, session};
@@ -14,16 +14,23 @@ use super::writes::{change, session};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     Allowed,
-    Denied,
+    Denied(Denial),
     /// The permissions depend on something that does not exist.
     Refused(String),
     /// Nothing is written, and this is the outcome.
     Outcome(Outcome),
 }
 
-impl From<bool> for Decision {
-    fn from(is_allowed: bool) -> Self {
-        if is_allowed { Self::Allowed } else { Self::Denied }
+impl Decision {
+    /// For the commands that only the leader proposes, for itself.
+    pub(super) fn internal() -> Self {
+        Self::Denied(Denial::default())
+    }
+}
+
+impl From<Result<(), Denial>> for Decision {
+    fn from(decision: Result<(), Denial>) -> Self {
+        decision.map_or_else(Self::Denied, |()| Self::Allowed)
     }
 }
 
@@ -48,16 +55,16 @@ pub(super) fn decide(request: &Request, view: &Store, token: &Authorizer) -> Dec
         Request::Write(command) => change(command).authorize(view, token),
         // Public.
         Request::RaftPeers { .. } => Decision::Allowed,
-        Request::Operate(_) | Request::RemovePeer(_) => token.allows_scope(Scope::Operator, Access::Write).into(),
-        Request::Health => token.allows_scope(Scope::Operator, Access::Read).into(),
+        Request::Operate(_) | Request::RemovePeer(_) => token.require_scope(Scope::Operator, Access::Write).into(),
+        Request::Health => token.require_scope(Scope::Operator, Access::Read).into(),
         Request::RenewSession(id) => session::may_change(view, *id, token).into(),
         // The archive has the secrets of all tokens.
         Request::OpenSnapshot { .. } | Request::ReadSnapshot { .. } => {
-            token.allows_scope(Scope::Acl, Access::Write).into()
+            token.require_scope(Scope::Acl, Access::Write).into()
         }
         // The server takes the token off and turns a read into its call before it asks.
         Request::Read { .. } | Request::Call { .. } | Request::WithToken { .. } | Request::ExecuteQuery { .. } => {
-            Decision::Denied
+            Decision::internal()
         }
     }
 }

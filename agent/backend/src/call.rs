@@ -17,7 +17,7 @@ use crate::calls::{self, Call, Read};
 use crate::exchange::{Exchange, Reading};
 use crate::expected::Expected;
 use crate::local_server::LocalServer;
-use crate::route::{self, AttemptError, LocalRole, Origin, Route};
+use crate::route::{self, AttemptError, LocalRole, Origin, RequestKind, Route};
 use crate::wire::{self, Request, Response};
 use crate::writes::Write;
 use crate::{Backend, Error, LazyAnswer, ReadOptions, Reply, SharedWatch, released, server_pool};
@@ -127,14 +127,18 @@ impl Backend {
         let invalid = |error| Error::Refused(format!("decode the arguments of {}: {error}", C::METHOD));
         let call: C = payload::decode_untrusted(&arguments).map_err(invalid)?;
         drop(arguments);
-        let Reply { index, answer, known_leader, last_contact_ms } = self.call_for(origin, call, options).await?;
-        Ok(Response::Reply { index, answer: payload::encode(&answer), known_leader, last_contact_ms })
+        let Reply { index, answer, known_leader, last_contact_ms, is_filtered } =
+            self.call_for(origin, call, options).await?;
+        Ok(Response::Reply { index, answer: payload::encode(&answer), known_leader, last_contact_ms, is_filtered })
     }
 
     /// Executes a request here or on another server, and retries until it succeeds or no retry is safe.
     pub(crate) async fn execute<E: Exchange>(&self, origin: Origin, mut exchange: E) -> Result<E::Output, Error> {
         self.check_path()?;
         let kind = exchange.kind();
+        if let Some(server) = self.local.as_ref().filter(|_| !self.is_agent() && exchange.is_limited()) {
+            server.limiter.take(kind == RequestKind::Write, clock::now, || self.is_leader())?;
+        }
         if self.local.is_none() && self.servers.count() == 0 {
             // Boxed, so that other requests take no memory for this.
             self.servers.first_known().boxed().await;
@@ -144,6 +148,7 @@ impl Backend {
         let mut last: Option<AttemptError> = None;
         // Every request gets one attempt, even when `rpc_hold_timeout` is 0.
         let mut is_first = true;
+        let mut throttled = 0;
         loop {
             let role = self.role();
             let now = clock::now();
@@ -168,6 +173,13 @@ impl Backend {
             };
             match attempt {
                 Ok(output) => return Ok(output),
+                Err(AttemptError::Permanent(error)) if error.is_throttled_by_one() && self.local.is_none() => {
+                    // Each server is asked once.
+                    throttled += 1;
+                    if throttled >= self.servers.count() {
+                        return Err(error);
+                    }
+                }
                 // The caller reports it: the text may quote a secret of the request.
                 Err(AttemptError::Permanent(error)) => return Err(error),
                 Err(failure) => last = Some(logged(failure)),

@@ -9,11 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_rpc::payload;
+use agent_store::command::Command;
 use shared_time::Moment;
 
 use crate::calls::Call;
 use crate::identity::Permissions;
 use crate::local_server::LocalServer;
+use crate::permission::Permission;
 use crate::route::{AttemptError, RequestKind};
 use crate::wire::{CALL_FORMAT, Request, Response};
 use crate::{Error, LazyAnswer, Options, ReadOptions, Reply, SharedWatch, consul, expected, released};
@@ -22,6 +24,9 @@ pub(crate) trait Exchange: Send + Sync {
     type Output: Send;
 
     fn kind(&self) -> RequestKind;
+
+    /// Whether `limits.request_limits` counts it. Operators and the resolution of tokens are exempt.
+    fn is_limited(&self) -> bool;
 
     /// The wait of a blocking query, which a retry shortens.
     fn wait(&mut self) -> Option<&mut Duration>;
@@ -58,6 +63,10 @@ impl<C: Call> Exchange for Reading<'_, C> {
 
     fn kind(&self) -> RequestKind {
         RequestKind::Read(self.options.consistency)
+    }
+
+    fn is_limited(&self) -> bool {
+        !matches!(self.call.permission(), Permission::Public | Permission::Operator)
     }
 
     fn wait(&mut self) -> Option<&mut Duration> {
@@ -103,6 +112,10 @@ impl Exchange for Request {
         Self::kind(self)
     }
 
+    fn is_limited(&self) -> bool {
+        matches!(self, Self::Write(command) if !matches!(command, Command::Autopilot(_) | Command::Restore(_)))
+    }
+
     fn wait(&mut self) -> Option<&mut Duration> {
         None
     }
@@ -116,8 +129,15 @@ impl Exchange for Request {
         server.execute(self, hold_until, permissions)
     }
 
-    fn request(&self, _: u32) -> Cow<'_, Request> {
-        Cow::Borrowed(self)
+    fn request(&self, format: u32) -> Cow<'_, Request> {
+        match self {
+            Self::Write(command @ Command::Register(_)) if command.format() > format => {
+                let mut command = command.clone();
+                command.drop_optional_fields();
+                Cow::Owned(Self::Write(command))
+            }
+            _ => Cow::Borrowed(self),
+        }
     }
 
     fn output(response: Response) -> Result<Response, Error> {

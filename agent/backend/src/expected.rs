@@ -23,17 +23,18 @@ pub trait Expected<W>: Sized {
 
 /// The reply to a call.
 pub(crate) fn reply<R: Read>(response: Response) -> Result<Reply<R::Reply>, Error> {
-    let (index, answer, known_leader, last_contact_ms) = match response {
-        Response::Reply { index, answer, known_leader, last_contact_ms } => {
+    match response {
+        Response::Reply { index, answer, known_leader, last_contact_ms, is_filtered } => {
             let invalid = |error| Error::Unreachable(format!("decode the reply to {}: {error}", R::METHOD));
-            (index, payload::decode(&answer).map_err(invalid)?, known_leader, last_contact_ms)
+            let answer = payload::decode(&answer).map_err(invalid)?;
+            Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered })
         }
         Response::Read { index, answer, known_leader, last_contact_ms } => {
-            (index, released::reply(answer).ok_or_else(mismatch)?, known_leader, last_contact_ms)
+            let answer = released::reply(answer).ok_or_else(mismatch)?;
+            Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered: false })
         }
-        _ => return Err(mismatch()),
-    };
-    Ok(Reply { index, answer, known_leader, last_contact_ms })
+        _ => Err(mismatch()),
+    }
 }
 
 macro_rules! expected {
@@ -59,7 +60,7 @@ expected!(Response {
     Option<ExecutedQuery> { Response::Executed(executed) => Ok(executed.map(|executed| *executed)) }
     Reply<OpenedSnapshot> {
         Response::SnapshotOpened { server, id, index, known_leader, last_contact_ms } => {
-            Ok(Reply { index, answer: OpenedSnapshot { server, id }, known_leader, last_contact_ms })
+            Ok(Reply { index, answer: OpenedSnapshot { server, id }, known_leader, last_contact_ms, is_filtered: false })
         }
     }
 });

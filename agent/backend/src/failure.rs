@@ -1,6 +1,7 @@
 //! PURE: decides after a failed attempt whether the request may have been applied, and with that whether a retry is safe.
 
 use agent_rpc::{Error as CallError, RefusalCode, Unsent};
+use shared_acl::Denial;
 
 use super::Error;
 use super::route::AttemptError;
@@ -38,7 +39,8 @@ pub(super) fn classify_remote_error(error: Error) -> AttemptError {
         | Error::NoPath
         | Error::TooManyWaiting(_)
         | Error::RateExceeded
-        | Error::PermissionDenied
+        | Error::Throttled(_)
+        | Error::PermissionDenied(_)
         | Error::AclNotFound
         | Error::Remote(_) => AttemptError::Permanent(error),
     }
@@ -54,19 +56,20 @@ pub(super) fn classify_consul_error(text: &str) -> AttemptError {
     let error = match reason {
         "No cluster leader" => WireError::NoLeader,
         "node is not the leader" => WireError::NotLeader,
-        // Some have a cause behind it.
-        _ if reason.starts_with("Permission denied") => WireError::PermissionDenied,
+        _ if let Some(denial) = Denial::parse(reason) => {
+            return AttemptError::Permanent(wire::remote_error(hops, WireError::PermissionDenied, denial.cause()));
+        }
         // Since Consul 1.15 a cause comes before it.
         _ if reason.contains("ACL not found") => WireError::AclNotFound,
         // The server could not reach the leader, or did not begin the write.
         _ if has(&["rpc error getting client", "timed out enqueuing operation", "leadership transfer in progress"]) => {
-            return AttemptError::NotApplied(wire::remote_error(hops, WireError::Unreachable(reason.to_owned())));
+            return AttemptError::NotApplied(wire::remote_error(hops, WireError::Unreachable(reason.to_owned()), ""));
         }
         // The connection to the leader ended, or its leadership.
         _ if reason.ends_with("EOF") || has(&LOST) => WireError::Unreachable(reason.to_owned()),
         _ => WireError::Refused(reason.to_owned()),
     };
-    classify_remote_error(wire::remote_error(hops, error))
+    classify_remote_error(wire::remote_error(hops, error, ""))
 }
 
 /// Parts of the errors after which nobody knows whether a write was applied.
@@ -101,7 +104,7 @@ mod tests {
         check(&once("EOF"), "maybe applied", &once(&once("EOF")));
         check("leadership lost while committing log", "maybe applied", &once("leadership lost while committing log"));
         check("Permission denied", "permanent", &once("Permission denied"));
-        check("Permission denied: Missing key:write", "permanent", &once("Permission denied"));
+        check("Permission denied: Missing key:write", "permanent", &once("Permission denied: Missing key:write"));
         check("token does not exist: ACL not found", "permanent", &once("ACL not found"));
         check("Must provide node", "permanent", &once("Must provide node"));
     }

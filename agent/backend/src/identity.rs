@@ -89,10 +89,9 @@ impl Permissions<'_> {
             return Ok(Grant::Part { token, selection: Some(Box::new(lender.service)) });
         }
         let Some(token) = self.authorizer(view)? else { return Ok(Grant::Whole) };
-        match permission.extent(&token, access.settings().is_some_and(|settings| settings.needs_list)) {
+        match permission.extent(&token, access.settings().is_some_and(|settings| settings.needs_list))? {
             Extent::Whole => Ok(Grant::Whole),
             Extent::Part => Ok(Grant::Part { token, selection: None }),
-            Extent::Denied => Err(Error::PermissionDenied),
         }
     }
 
@@ -167,6 +166,11 @@ impl Backend {
         Self { identity: Identity::sent(&self.secret(), execution), ..self.clone() }
     }
 
+    /// Whether this is the agent's own work.
+    pub(crate) fn is_agent(&self) -> bool {
+        matches!(self.identity, Identity::Agent)
+    }
+
     /// The same backend for the agent itself.
     pub(crate) fn as_agent(&self) -> Self {
         Self { identity: Identity::Agent, ..self.clone() }
@@ -180,7 +184,7 @@ impl Backend {
     /// The permissions of the token on this agent. A client asks the servers, unless it remembers.
     pub async fn authorizer(&self) -> Result<Arc<Authorizer>, Error> {
         self.check_path()?;
-        if self.access.settings().is_none() || matches!(self.identity, Identity::Agent) {
+        if self.access.settings().is_none() || self.is_agent() {
             return Ok(self.access.unrestricted());
         }
         let secret = self.identity.secret(&self.access);

@@ -37,8 +37,8 @@ pub enum MethodError {
     Filter(agent_filter::Error),
     #[error("rpc: can't find method {0}")]
     UnknownMethod(String),
-    #[error("Connect must be enabled in order to use this endpoint")]
-    ConnectDisabled,
+    #[error(transparent)]
+    Mesh(#[from] NoMesh),
     #[error("cluster peering is not supported")]
     Peering,
     #[error("ACL support disabled")]
@@ -54,6 +54,17 @@ pub enum MethodError {
     /// The arguments are refused, for a reason that is only reported.
     #[error("{0}")]
     Rejected(String),
+}
+
+/// The refusal of a request for the service mesh, by the setting of `connect.enabled`.
+#[derive(Clone, Copy, Debug, Default, thiserror::Error)]
+pub enum NoMesh {
+    /// Clients look for Consul's words.
+    #[default]
+    #[error("Connect must be enabled in order to use this endpoint, and Quorate does not support the service mesh")]
+    Disabled,
+    #[error("Quorate does not support the service mesh: connect.enabled has no effect")]
+    Enabled,
 }
 
 impl MethodError {
@@ -154,8 +165,7 @@ impl Incoming {
 
     /// Refuses the call unless its token has this access.
     pub async fn require(&self, resource: Resource, name: &str, access: Access) -> Result<(), MethodError> {
-        let token = self.backend.authorizer().await?;
-        if token.allows(resource, name, access) { Ok(()) } else { Err(Error::PermissionDenied.into()) }
+        Ok(self.backend.authorizer().await?.require(resource, name, access).map_err(Error::from)?)
     }
 
     /// Compiles the filter expression of the call for rows of this schema.
@@ -196,20 +206,28 @@ pub struct Meta {
     pub index: u64,
     pub known_leader: bool,
     pub last_contact_ms: u64,
+    pub is_filtered: bool,
 }
 
 impl Meta {
     pub fn new<T>(reply: &Reply<T>) -> Self {
-        Self { index: reply.index.max(1), known_leader: reply.known_leader, last_contact_ms: reply.last_contact_ms }
+        let Reply { index, known_leader, last_contact_ms, is_filtered, .. } = *reply;
+        Self { index: index.max(1), known_leader, last_contact_ms, is_filtered }
+    }
+
+    /// For a reply that is not read from the state.
+    pub fn at(index: u64) -> Self {
+        Self { index, known_leader: true, last_contact_ms: 0, is_filtered: false }
     }
 
     /// Begins a reply.
     pub fn write(self) -> StructWriter {
-        StructWriter::default()
+        let out = StructWriter::default()
             .field("Index", &self.index)
             .field("KnownLeader", &self.known_leader)
             .field("LastContact", &self.last_contact_ms.saturating_mul(1_000_000))
-            .field("ConsistencyLevel", "")
+            .field("ConsistencyLevel", "");
+        if self.is_filtered { out.field("ResultsFilteredByACLs", &true) } else { out }
     }
 
     /// Encodes a reply with one more field.

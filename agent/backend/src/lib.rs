@@ -9,6 +9,7 @@ mod access_control;
 mod access_control_tests;
 pub mod agent_tokens;
 mod authorization;
+mod cache;
 mod call;
 pub mod calls;
 mod compatibility;
@@ -21,6 +22,7 @@ mod failure;
 pub mod id;
 mod identity;
 pub mod incoming;
+pub mod keyring;
 mod latencies;
 mod local_server;
 mod options;
@@ -29,6 +31,7 @@ mod query_execution;
 pub mod query_rules;
 mod rate_limit;
 mod released;
+mod request_limits;
 mod route;
 mod server_pool;
 mod server_rotation;
@@ -58,7 +61,8 @@ use agent_runtime::clock;
 use agent_store::Store;
 use agent_store::query::Session;
 use serde::{Deserialize, Serialize};
-use shared_api::operator::{OperatorHealth, RaftConfiguration, RaftServer};
+use shared_acl::Denial;
+use shared_api::operator::{OperatorHealth, RaftConfiguration, RaftServer, ServiceUsage};
 use shared_events::{RaftState, Role};
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
@@ -66,12 +70,15 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use uuid::Uuid;
 
 pub use self::access_control::{AccessControl, AccessSettings, READER_TOKENS_MAX};
+use self::cache::Cache;
+pub use self::cache::Cached;
 use self::calls::Read;
 use self::identity::Identity;
 use self::local_server::LocalServer;
 pub use self::options::Options;
 pub use self::query_execution::QueryExecution;
 pub use self::rate_limit::RateLimit;
+pub use self::request_limits::{RequestLimits, Throttled};
 use self::route::Origin;
 pub use self::server_pool::ServerPool;
 pub use self::session_timers::{ActiveTimers, SessionTimers};
@@ -81,6 +88,8 @@ use self::wire::{Envelope, Request, Response};
 
 /// Consul adds a random part of a wait, up to this fraction of it, so that equal queries do not return together.
 const JITTER_FRACTION: u32 = 16;
+/// The Raft configuration is read when servers are down, so it does not wait long for the leader's report.
+const HEALTH_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Consul's consistency modes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,22 +124,24 @@ pub struct Reply<T> {
     pub known_leader: bool,
     /// Time since the last contact with a leader; 0 while one is known.
     pub last_contact_ms: u64,
+    /// Rows that the token may not read were left out.
+    pub is_filtered: bool,
 }
 
 impl<T> Reply<T> {
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Reply<U> {
-        let Self { index, answer, known_leader, last_contact_ms } = self;
-        Reply { index, answer: convert(answer), known_leader, last_contact_ms }
+        let Self { index, answer, known_leader, last_contact_ms, is_filtered } = self;
+        Reply { index, answer: convert(answer), known_leader, last_contact_ms, is_filtered }
     }
 
     fn try_map<U, E>(self, convert: impl FnOnce(T) -> Result<U, E>) -> Result<Reply<U>, E> {
-        let Self { index, answer, known_leader, last_contact_ms } = self;
-        Ok(Reply { index, answer: convert(answer)?, known_leader, last_contact_ms })
+        let Self { index, answer, known_leader, last_contact_ms, is_filtered } = self;
+        Ok(Reply { index, answer: convert(answer)?, known_leader, last_contact_ms, is_filtered })
     }
 
     /// The reply of one of HashiCorp's servers that came without Consul's `QueryMeta`.
     fn without_index(answer: T) -> Self {
-        Self { index: 1, answer, known_leader: true, last_contact_ms: 0 }
+        Self { index: 1, answer, known_leader: true, last_contact_ms: 0, is_filtered: false }
     }
 }
 
@@ -193,14 +204,17 @@ pub enum Error {
     #[error("too many blocking queries, the limit is {0}")]
     TooManyWaiting(usize),
     /// The token may not do this. Nothing changed.
-    #[error("Permission denied")]
-    PermissionDenied,
+    #[error(transparent)]
+    PermissionDenied(#[from] Denial),
     /// Nobody knows the token, or it has expired. Nothing changed.
     #[error("ACL not found")]
     AclNotFound,
     /// This client has sent as many requests as it may (`limits.rpc_rate`). Nothing changed.
     #[error("RPC rate limit exceeded")]
     RateExceeded,
+    /// A server has taken as many requests as it may (`limits.request_limits`). Nothing changed.
+    #[error(transparent)]
+    Throttled(#[from] Throttled),
     /// A server did not answer. Never the error of a write that it may have received.
     #[error("{0}")]
     Unreachable(String),
@@ -213,6 +227,11 @@ impl Error {
     /// Whether a limit on requests was reached.
     pub fn is_too_many_requests(&self) -> bool {
         matches!(self.origin(), Self::TooManyWaiting(_) | Self::RateExceeded)
+    }
+
+    /// Whether the limit of one server was reached, so that another may take the request.
+    fn is_throttled_by_one(&self) -> bool {
+        matches!(self.origin(), Self::Throttled(Throttled::Elsewhere))
     }
 
     /// The original error of a chain of [`Error::Remote`].
@@ -259,20 +278,6 @@ pub struct RaftPeers {
     pub peers: Vec<Peer>,
 }
 
-impl From<RaftPeers> for RaftConfiguration {
-    fn from(raft: RaftPeers) -> Self {
-        let server = |peer: Peer| RaftServer {
-            leader: peer.is_leader,
-            node: if peer.name.is_empty() { "(unknown)".to_owned() } else { peer.name },
-            id: peer.id,
-            address: peer.address,
-            protocol_version: "3".to_owned(),
-            voter: peer.is_voter,
-        };
-        Self { servers: raft.peers.into_iter().map(server).collect(), index: 0 }
-    }
-}
-
 /// Reads and writes the replicated state. Clones are cheap and equal. The root's own acts for the agent itself, those
 /// of [`Self::with_token`] for a client.
 #[derive(Clone)]
@@ -287,6 +292,7 @@ pub struct Backend {
     other_datacenter: Option<Arc<str>>,
     /// The writes of other agents that this one executes. Closed: it stops.
     sent_writes: TaskTracker,
+    cache: Cache,
 }
 
 impl Backend {
@@ -298,7 +304,16 @@ impl Backend {
 
     pub fn client(servers: ServerPool, options: Options, access: AccessControl) -> Self {
         let (identity, sent_writes) = (Identity::Agent, TaskTracker::new());
-        Self { local: None, servers, options, access, identity, other_datacenter: None, sent_writes }
+        Self {
+            local: None,
+            servers,
+            options,
+            access,
+            identity,
+            other_datacenter: None,
+            sent_writes,
+            cache: Cache::default(),
+        }
     }
 
     pub fn options(&self) -> &Options {
@@ -312,9 +327,26 @@ impl Backend {
         }
     }
 
+    /// Limits the requests that a server takes from now on. None: no limits. Consul: clients ignore them.
+    pub fn set_request_limits(&self, limits: Option<RequestLimits>) {
+        if let Some(server) = &self.local {
+            server.limiter.set(limits, clock::now());
+        }
+    }
+
+    /// The size of this server's catalog, and the number of its keys. None on a client.
+    pub fn usage(&self) -> Option<(ServiceUsage, usize)> {
+        let store = self.local.as_ref()?.store();
+        Some((store.usage(), store.key_count()))
+    }
+
     /// Whether this agent is the leader, as far as it knows.
     pub fn is_leader(&self) -> bool {
         self.local.as_ref().is_some_and(|server| server.status().raft.is_some_and(|raft| raft.role == Role::Leader))
+    }
+
+    pub fn is_server(&self) -> bool {
+        self.local.is_some()
     }
 
     /// Whether there is a server to ask, this one or another.
@@ -338,6 +370,26 @@ impl Backend {
     pub async fn raft_peers(&self, consistency: Consistency) -> Result<RaftPeers, Error> {
         let stale = consistency == Consistency::Stale;
         self.send(Request::RaftPeers { stale }).await
+    }
+
+    /// The Raft configuration for operators. Consul: the last indexes are those of autopilot's latest report, and 0 without.
+    pub async fn raft_configuration(&self, consistency: Consistency) -> Result<RaftConfiguration, Error> {
+        let raft = self.raft_peers(consistency).await?;
+        let health = match raft.leader.is_empty() {
+            true => None,
+            false => timeout(HEALTH_TIME_MAX, self.health()).await.ok().and_then(Result::ok),
+        };
+        let reports = health.map(|health| health.servers).unwrap_or_default();
+        let server = |peer: Peer| RaftServer {
+            last_index: reports.iter().find(|report| report.id == peer.id).map_or(0, |report| report.last_index),
+            leader: peer.is_leader,
+            node: if peer.name.is_empty() { "(unknown)".to_owned() } else { peer.name },
+            id: peer.id,
+            address: peer.address,
+            protocol_version: "3".to_owned(),
+            voter: peer.is_voter,
+        };
+        Ok(RaftConfiguration { servers: raft.peers.into_iter().map(server).collect(), index: 0 })
     }
 
     /// Has the leader change the Raft configuration or hand over. Returns the new leader's name after a transfer.

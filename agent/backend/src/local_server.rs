@@ -18,7 +18,7 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use shared_acl::Authorizer;
+use shared_acl::{Authorizer, ReadFilter};
 use shared_api::operator::OperatorHealth;
 use shared_events::{RaftPeer, RaftState, Role};
 use shared_go::duration;
@@ -34,6 +34,7 @@ use super::identity::{Grant, Permissions};
 use super::incoming::MethodError;
 use super::latencies::Latencies;
 use super::permission::Permission;
+use super::request_limits::Limiter;
 use super::route::{AttemptError, LocalRole};
 use super::session_timers::SessionTimers;
 use super::snapshot_export::Exports;
@@ -62,6 +63,7 @@ pub(super) struct LocalServer {
     health: Arc<watch::Sender<Option<(u64, OperatorHealth)>>>,
     latencies: Latencies,
     exports: Exports,
+    pub(super) limiter: Limiter,
     /// Permits another first token. Not set in tests.
     pub(super) reset_file: OnceLock<PathBuf>,
 }
@@ -85,6 +87,7 @@ impl LocalServer {
             health: Arc::new(health),
             latencies: Latencies::new(),
             exports: Exports::default(),
+            limiter: Limiter::default(),
             reset_file: OnceLock::new(),
         }
     }
@@ -110,7 +113,7 @@ impl LocalServer {
         let authorizer = permissions.authorizer(&view).map_err(AttemptError::Permanent)?;
         match authorizer.as_ref().map_or(Decision::Allowed, |token| authorization::decide(request, &view, token)) {
             Decision::Allowed => {}
-            Decision::Denied => return Err(AttemptError::Permanent(Error::PermissionDenied)),
+            Decision::Denied(denial) => return Err(AttemptError::Permanent(denial.into())),
             Decision::Refused(reason) => return Err(refused(reason)),
             Decision::Outcome(outcome) => return Ok(Response::Written { index: 0, outcome }),
         }
@@ -186,18 +189,19 @@ impl LocalServer {
         let view = self.store();
         let ((known_leader, last_contact_ms), index) = (self.contact(), call.index(&view));
         // Asked after the wait: a token may have lost its permissions meanwhile.
-        let answer = match grant(&view)? {
-            Grant::Whole => LazyAnswer::Pending { view, call: call.clone() },
+        let (answer, is_filtered) = match grant(&view)? {
+            Grant::Whole => (LazyAnswer::Pending { view, call: call.clone() }, false),
             Grant::Part { token, selection } => {
-                let mut part = call.filter(&view, &token).map_err(AttemptError::Permanent)?;
+                let filter = ReadFilter::new(&token);
+                let mut part = call.filter(&view, &filter).map_err(AttemptError::Permanent)?;
                 if let Some(selection) = selection {
                     R::select(&mut part, &selection);
                 }
                 call.drop_expired(&mut part, clock::wall());
-                LazyAnswer::Ready(part)
+                (LazyAnswer::Ready(part), filter.is_filtered())
             }
         };
-        Ok(Reply { index, answer, known_leader, last_contact_ms })
+        Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered })
     }
 
     /// Returns once this server may answer with this consistency.
@@ -331,7 +335,10 @@ impl LocalServer {
 
     pub(super) async fn write(&self, mut command: Command) -> Result<Response, AttemptError> {
         date_tokens(&mut command, &self.store(), clock::wall());
-        self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
+        if self.check_servers(command.format()).is_err() {
+            command.drop_optional_fields();
+            self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
+        }
         let (start, latency) = (clock::now(), self.latencies.of(&command));
         let key = match &command {
             Command::Kv(KvCommand::Lock(fields)) => fields.key.clone(),

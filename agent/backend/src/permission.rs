@@ -1,6 +1,6 @@
 //! PURE: the permissions that reads need, and how much of a reply a token gets by them.
 
-use shared_acl::{Access, Authorizer, Resource, Scope};
+use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource, Scope};
 
 /// The permission that a read needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,46 +30,45 @@ pub(crate) enum Extent {
     /// All such tokens may share the reply.
     Whole,
     Part,
-    Denied,
 }
 
 impl Permission<'_> {
     pub(crate) const CATALOG: Self = Self::Rows(&[Resource::Node, Resource::Service]);
 
     /// `needs_list` is `acl.enable_key_list_policy`.
-    pub(crate) fn extent(self, token: &Authorizer, needs_list: bool) -> Extent {
-        let part_unless = |is_whole: bool| if is_whole { Extent::Whole } else { Extent::Part };
-        let denied_unless = |is_allowed: bool| if is_allowed { Extent::Whole } else { Extent::Denied };
+    pub(crate) fn extent(self, token: &Authorizer, needs_list: bool) -> Result<Extent, Denial> {
         match self {
-            Self::Public => Extent::Whole,
-            Self::Rows(resources) => part_unless(resources.iter().all(|resource| token.reads_all(*resource))),
-            Self::Instances(_) => Self::CATALOG.extent(token, needs_list),
-            Self::PerOperation => Extent::Part,
-            Self::Key(key) => denied_unless(token.allows(Resource::Key, key, Access::Read)),
-            Self::KeyPrefix(prefix) if needs_list && !token.allows(Resource::Key, prefix, Access::List) => {
-                Extent::Denied
-            }
-            Self::KeyPrefix(prefix) => part_unless(token.allows_all_below(Resource::Key, prefix, Access::Read)),
-            Self::Operator => denied_unless(token.allows_scope(Scope::Operator, Access::Read)),
-            Self::Acl if !token.allows_scope(Scope::Acl, Access::Read) => Extent::Denied,
-            Self::Acl | Self::Secrets => part_unless(token.allows_scope(Scope::Acl, Access::Write)),
+            Self::Key(key) => token.require(Resource::Key, key, Access::Read)?,
+            Self::KeyPrefix(prefix) if needs_list => token.require(Resource::Key, prefix, Access::List)?,
+            Self::Operator => token.require_scope(Scope::Operator, Access::Read)?,
+            Self::Acl => token.require_scope(Scope::Acl, Access::Read)?,
+            _ => {}
         }
+        let is_whole = match self {
+            Self::Public | Self::Key(_) | Self::Operator => true,
+            Self::Rows(resources) => resources.iter().all(|resource| token.reads_all(*resource)),
+            Self::Instances(_) => return Self::CATALOG.extent(token, needs_list),
+            Self::PerOperation => false,
+            Self::KeyPrefix(prefix) => token.allows_all_below(Resource::Key, prefix, Access::Read),
+            Self::Acl | Self::Secrets => token.allows_scope(Scope::Acl, Access::Write),
+        };
+        Ok(if is_whole { Extent::Whole } else { Extent::Part })
     }
 }
 
-pub(crate) fn reads_node(token: &Authorizer, name: &str) -> bool {
-    token.allows(Resource::Node, name, Access::Read)
+pub(crate) fn reads_node(token: &ReadFilter<'_>, name: &str) -> bool {
+    token.reads(Resource::Node, name)
 }
 
-pub(crate) fn reads_service(token: &Authorizer, name: &str) -> bool {
-    token.allows(Resource::Service, name, Access::Read)
+pub(crate) fn reads_service(token: &ReadFilter<'_>, name: &str) -> bool {
+    token.reads(Resource::Service, name)
 }
 
-pub(crate) fn reads_key(token: &Authorizer, key: &str) -> bool {
-    token.allows(Resource::Key, key, Access::Read)
+pub(crate) fn reads_key(token: &ReadFilter<'_>, key: &str) -> bool {
+    token.reads(Resource::Key, key)
 }
 
 /// A session is read by the name of its node.
-pub(crate) fn reads_session(token: &Authorizer, node: &str) -> bool {
-    token.allows(Resource::Session, node, Access::Read)
+pub(crate) fn reads_session(token: &ReadFilter<'_>, node: &str) -> bool {
+    token.reads(Resource::Session, node)
 }

@@ -210,6 +210,8 @@ impl ServerPool {
                 target: "agent.client", server = %server.address, error = %failure.error(), "RPC failed to server"
             );
             self.lock().demote(&server.id);
+        } else if response.as_ref().is_err_and(|failure| failure.error().is_throttled_by_one()) {
+            self.lock().demote(&server.id);
         }
         response
     }
@@ -243,7 +245,9 @@ impl ServerPool {
         };
         let bytes = response.map_err(classify_rpc_error)?;
         match Response::decode(&bytes) {
-            Ok(Response::Failed { hops, error }) => Err(classify_remote_error(wire::remote_error(hops, error))),
+            Ok(Response::Failed { hops, error, cause }) => {
+                Err(classify_remote_error(wire::remote_error(hops, error, &cause)))
+            }
             Ok(response) => Ok(response),
             Err(garbage) => {
                 Err(AttemptError::MaybeApplied(Error::Unreachable(format!("answer of {address}: {garbage}"))))

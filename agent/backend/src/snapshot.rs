@@ -200,13 +200,16 @@ impl Backend {
             let may_succeed = match error.origin() {
                 Error::OutcomeUnknown(_) => true,
                 // Before anything was written, the client learns at once that there is no leader.
-                Error::NoLeader | Error::NoServers | Error::NotLeader | Error::RateExceeded | Error::Unreachable(_) => {
-                    !is_first
-                }
+                Error::NoLeader
+                | Error::NoServers
+                | Error::NotLeader
+                | Error::RateExceeded
+                | Error::Throttled(_)
+                | Error::Unreachable(_) => !is_first,
                 Error::Refused(_)
                 | Error::NoPath
                 | Error::TooManyWaiting(_)
-                | Error::PermissionDenied
+                | Error::PermissionDenied(_)
                 | Error::AclNotFound
                 | Error::Remote(_) => false,
             };

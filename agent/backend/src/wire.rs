@@ -10,6 +10,7 @@ use agent_store::command::{Command, Outcome, Secret};
 use agent_store::query::Session;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use shared_acl::Denial;
 use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
 
@@ -17,7 +18,7 @@ use super::credentials::Execution;
 use super::query_execution::{ExecutedQuery, QueryExecution};
 use super::released::{Answer, Query};
 use super::route::RequestKind;
-use super::{Consistency, Error, Operation, PeerSelector, RaftPeers, ReadOptions, Reply};
+use super::{Consistency, Error, Operation, PeerSelector, RaftPeers, ReadOptions, Reply, Throttled};
 
 /// Servers that read this format of the state also read [`Request::WithToken`].
 pub(super) const TOKEN_FORMAT: u32 = 3;
@@ -107,6 +108,9 @@ pub(super) enum Response {
     Failed {
         hops: u8,
         error: WireError,
+        /// Of a denial.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        cause: String,
     },
     Operated(String),
     Health(OperatorHealth),
@@ -130,6 +134,8 @@ pub(super) enum Response {
         answer: Bytes,
         known_leader: bool,
         last_contact_ms: u64,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_filtered: bool,
     },
 }
 
@@ -256,7 +262,7 @@ pub(super) fn options(consistency: Consistency, min_index: u64, wait_ms: u64) ->
 
 impl From<Reply<Answer>> for Response {
     fn from(reply: Reply<Answer>) -> Self {
-        let Reply { index, answer, known_leader, last_contact_ms } = reply;
+        let Reply { index, answer, known_leader, last_contact_ms, .. } = reply;
         Self::Read { index, answer, known_leader, last_contact_ms }
     }
 }
@@ -269,34 +275,35 @@ impl From<Error> for Response {
             hops = hops.saturating_add(1);
             error = *inner;
         }
+        let cause = if let Error::PermissionDenied(denial) = &error { denial.cause() } else { "" }.to_owned();
         let error = match error {
             Error::NoLeader => WireError::NoLeader,
             Error::NoServers => WireError::NoServers,
             Error::NotLeader => WireError::NotLeader,
             Error::OutcomeUnknown(text) => WireError::OutcomeUnknown(text),
             Error::Refused(text) => WireError::Refused(text),
-            Error::NoPath => WireError::Refused(error.to_string()),
+            Error::NoPath | Error::Throttled(_) => WireError::Refused(error.to_string()),
             Error::TooManyWaiting(limit) => WireError::TooManyWaiting(u64::try_from(limit).unwrap_or(u64::MAX)),
-            Error::PermissionDenied => WireError::PermissionDenied,
+            Error::PermissionDenied(_) => WireError::PermissionDenied,
             Error::AclNotFound => WireError::AclNotFound,
             // The loop above unwrapped every `Remote`. Only clients have a limit, and they answer no requests.
             Error::Unreachable(_) | Error::RateExceeded | Error::Remote(_) => WireError::Unreachable(error.to_string()),
         };
-        Self::Failed { hops: hops.min(HOPS_MAX), error }
+        Self::Failed { hops: hops.min(HOPS_MAX), error, cause }
     }
 }
 
 /// The error of another agent, wrapped once for each agent that it passed.
-pub(super) fn remote_error(hops: u8, error: WireError) -> Error {
+pub(super) fn remote_error(hops: u8, error: WireError, cause: &str) -> Error {
     let error = match error {
         WireError::NoLeader => Error::NoLeader,
         WireError::NoServers => Error::NoServers,
         WireError::NotLeader => Error::NotLeader,
         WireError::OutcomeUnknown(text) => Error::OutcomeUnknown(text),
-        WireError::Refused(text) => Error::Refused(text),
+        WireError::Refused(text) => Throttled::parse(&text).map_or(Error::Refused(text), Error::Throttled),
         WireError::TooManyWaiting(limit) => Error::TooManyWaiting(usize::try_from(limit).unwrap_or(usize::MAX)),
         WireError::Unreachable(text) => Error::Unreachable(text),
-        WireError::PermissionDenied => Error::PermissionDenied,
+        WireError::PermissionDenied => Denial::with_cause(cause).into(),
         WireError::AclNotFound => Error::AclNotFound,
     };
     (0..=hops.min(HOPS_MAX)).fold(error, |error, _| Error::Remote(Box::new(error)))
@@ -464,7 +471,7 @@ mod tests {
             &Response::RaftPeers(RaftPeers { leader: text("a"), peers: vec![peer] }),
             "01020161010169016e01610100",
         );
-        let failed = |error| Response::Failed { hops: 1, error };
+        let failed = |error| Response::Failed { hops: 1, error, cause: String::new() };
         check_response(&failed(WireError::NoLeader), "01030100");
         check_response(&failed(WireError::NoServers), "01030101");
         check_response(&failed(WireError::NotLeader), "01030102");
@@ -540,7 +547,7 @@ mod tests {
         assert!(!format!("{request:?}").contains("s3"), "{request:?}");
         check_request(request.clone(), "01010a0273330005");
         assert_eq!(request.split_token(), (Request::Health, "s3".into(), None));
-        let failed = |error| Response::Failed { hops: 0, error };
+        let failed = |error| Response::Failed { hops: 0, error, cause: String::new() };
         check_response(&failed(WireError::PermissionDenied), "01030007");
         check_response(&failed(WireError::AclNotFound), "01030008");
         let (_, earlier) = exchange(Request::Health, &failed(WireError::AclNotFound));
@@ -560,7 +567,7 @@ mod tests {
     #[test]
     fn a_remote_error_names_each_agent_that_it_passed() {
         let sent = |error: Error| match Response::from(error) {
-            Response::Failed { hops, error } => remote_error(hops, error),
+            Response::Failed { hops, error, cause } => remote_error(hops, error, &cause),
             other => panic!("not a failure: {other:?}"),
         };
         let once = sent(Error::NoLeader);

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use shared_go::flags::{Flag, Kind};
 
-use super::{Call, Command, Output, Target, failure};
+use super::{Call, Command, Output, Target, failure, format};
 
 pub(super) const INFO: Command = Command {
     path: "info",
     synopsis: "Shows debugging information of the agent",
     arguments: "[options]",
     description: "  Prints the agent's version and the state of its checks, Raft and gossip pools.",
-    flags: &[],
+    flags: &[format::FLAG],
     target: Target::Agent,
     run: |call| Box::pin(async move { Output::from_result(info(call).await) }),
 };
@@ -47,8 +47,12 @@ struct AgentSelf {
 }
 
 async fn info(call: &Call) -> Result<Output, Output> {
+    let is_json = format::is_json(call)?;
     let client = call.client()?;
     let agent: AgentSelf = client.get("/v1/agent/self").json().await.map_err(failure("Error querying agent"))?;
+    if is_json {
+        return format::json(&agent.stats);
+    }
     let mut text = String::new();
     for (section, values) in &agent.stats {
         text += &format!("{section}:\n");

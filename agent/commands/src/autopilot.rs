@@ -1,17 +1,18 @@
-//! The commands `operator autopilot get-config` and `set-config`.
+//! The commands `operator autopilot get-config`, `set-config` and `state`.
 
+use serde_json::Value;
 use shared_api::operator::AutopilotConfiguration;
 use shared_go::duration;
 use shared_go::flags::{Flag, Kind};
 
-use super::{Call, Command, Entry, Group, Output, Target, failure};
+use super::{Call, Command, Entry, Group, Output, Target, failure, format};
 
 pub(super) const GROUP: Group = Group {
     path: "operator autopilot",
     synopsis: "Shows and changes the autopilot settings",
     arguments: "[options]",
     description: "  Shows and changes the autopilot settings: when new servers become voters, and\n  when dead servers are removed.",
-    commands: &[Entry::Command(&GET_CONFIG), Entry::Command(&SET_CONFIG)],
+    commands: &[Entry::Command(&GET_CONFIG), Entry::Command(&SET_CONFIG), Entry::Command(&STATE)],
 };
 
 const GET_CONFIG: Command = Command {
@@ -55,6 +56,52 @@ const SET_CONFIG: Command = Command {
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(set_config(call).await) }),
 };
+
+const STATE: Command = Command {
+    path: "operator autopilot state",
+    synopsis: "Shows the health of the servers",
+    arguments: "[options]",
+    description: "  Shows the health of the servers as the leader sees it.",
+    flags: &[format::FLAG],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(state(call).await) }),
+};
+
+async fn state(call: &Call) -> Result<Output, Output> {
+    let is_json = format::is_json(call)?;
+    let client = call.client_or("Error initializing client")?;
+    let request = call.scoped(client.get("/v1/operator/autopilot/state"));
+    let state: Value = request.json().await.map_err(failure("Error querying Autopilot state"))?;
+    if is_json {
+        return format::json(&state);
+    }
+    let shown = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    // The field of a label has its name without blanks.
+    let lines = |of: &Value, labels: &[&str], indent: &str, width: usize| -> String {
+        let line =
+            |label: &&str| format!("{indent}{:width$}{}\n", format!("{label}:"), shown(&of[label.replace(' ', "")]));
+        labels.iter().map(line).collect()
+    };
+    let mut text = lines(&state, &["Healthy", "Failure Tolerance", "Leader"], "", 30) + "Voters:\n";
+    text.extend(state["Voters"].as_array().into_iter().flatten().map(|id| format!("   {}\n", shown(id))));
+    text += "Servers:\n";
+    let labels = [
+        "Name",
+        "Address",
+        "Version",
+        "Status",
+        "Node Type",
+        "Node Status",
+        "Healthy",
+        "Last Contact",
+        "Last Term",
+        "Last Index",
+    ];
+    for (id, server) in state["Servers"].as_object().into_iter().flatten() {
+        text += &format!("   {id}\n{}", lines(server, &labels, "      ", 17));
+    }
+    Ok(Output::success(text))
+}
 
 const PATH: &str = "/v1/operator/autopilot/configuration";
 

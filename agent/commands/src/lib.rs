@@ -12,6 +12,7 @@ mod child;
 mod connection;
 mod event;
 mod exec;
+mod format;
 mod keyring;
 mod kv;
 mod lock;
@@ -27,12 +28,14 @@ mod secure;
 mod services;
 mod session;
 mod snapshot;
+mod snapshot_contents;
 mod stdout;
 mod table;
 #[cfg(test)]
 mod tests;
 #[cfg(feature = "certificates")]
 mod tls;
+mod usage;
 mod watch;
 
 use std::pin::Pin;

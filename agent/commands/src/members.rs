@@ -8,7 +8,7 @@ use shared_api::query;
 use shared_go::addr;
 use shared_go::flags::{Flag, Kind};
 
-use super::{Call, Command, Output, Target, failure, table};
+use super::{Call, Command, Output, Target, failure, format, table};
 
 pub(super) const MEMBERS: Command = Command {
     path: "members",
@@ -17,7 +17,8 @@ pub(super) const MEMBERS: Command = Command {
     description: "  Lists the members of the gossip pool as the agent sees them.",
     flags: &[
         Flag::new("detailed", Kind::Bool, "Show the tags of each member."),
-        Flag::new("format", Kind::String, "Output format: pretty or json.").value("format").default("pretty"),
+        Flag::new("filter", Kind::String, "Show only members that match this filter expression."),
+        format::FLAG,
         Flag::new("segment", Kind::String, "No effect: network segments are not supported.").default("_all"),
         Flag::new("status", Kind::String, "Show only members whose status matches this regular expression.")
             .default(".*"),
@@ -43,7 +44,10 @@ pub(super) const FORCE_LEAVE: Command = Command {
     arguments: "[options] name",
     description: "  Marks a failed member as left, so that other members stop trying to reach it.\n  \
             A member that is still alive joins again.",
-    flags: &[Flag::new("prune", Kind::Bool, "Also remove it from the list of members.")],
+    flags: &[
+        Flag::new("prune", Kind::Bool, "Also remove it from the list of members."),
+        Flag::new("wan", Kind::Bool, "It is a member of the WAN pool."),
+    ],
     target: Target::Agent,
     run: |call| Box::pin(async move { Output::from_result(force_leave(call).await) }),
 };
@@ -51,14 +55,11 @@ pub(super) const FORCE_LEAVE: Command = Command {
 async fn members(call: &Call) -> Result<Output, Output> {
     let status = regex::compile(call.flags.text("status"))
         .map_err(|reason| Output::failure(format!("Failed to compile status regexp: {reason}")))?;
-    let is_json = match call.flags.text("format") {
-        "pretty" => false,
-        "json" => true,
-        other => return Err(Output::failure(format!("Unknown format: {other}"))),
-    };
+    let is_json = format::is_json(call)?;
     let client = call.client()?;
     let wan = call.flags.is_on("wan").then_some("1");
     let request = client.get("/v1/agent/members").query("segment", call.flags.text("segment")).query_some("wan", wan);
+    let request = request.query_some("filter", call.flags.given_text("filter"));
     let mut members: Vec<AgentMember> = request.json().await.map_err(failure("Error retrieving members"))?;
     members.retain(|member| status.is_match(status_name(member.status)));
     if members.is_empty() {
@@ -75,8 +76,7 @@ async fn members(call: &Call) -> Result<Output, Output> {
     }
     members.sort_by(|a, b| (&a.tags["segment"], &a.name).cmp(&(&b.tags["segment"], &b.name)));
     if is_json {
-        let text = serde_json::to_string_pretty(&members).expect("members are plain data");
-        return Ok(Output::success(text + "\n"));
+        return format::json(&members);
     }
     Ok(Output::success(if call.flags.is_on("detailed") { detailed(&members) } else { summary(&members) }))
 }
@@ -163,6 +163,7 @@ async fn force_leave(call: &Call) -> Result<Output, Output> {
     let client = call.client()?;
     let prune = call.flags.is_on("prune").then_some("1");
     let request = client.put(&format!("/v1/agent/force-leave/{name}")).query_some("prune", prune);
+    let request = request.query_some("wan", call.flags.is_on("wan").then_some("1"));
     let response = request.send().await.map_err(failure("Error force leaving"))?;
     Ok(response.header(query::WARNING).map_or_else(Output::default, |warning| Output::notice(format!("{warning}\n"))))
 }

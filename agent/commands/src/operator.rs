@@ -1,4 +1,4 @@
-//! The group `operator` and its commands for Raft. `autopilot` has the rest.
+//! The group `operator` and its commands for Raft. `autopilot` and `usage` have the rest.
 
 use shared_api::operator::RaftConfiguration;
 use shared_go::flags::{Flag, Kind};
@@ -10,7 +10,7 @@ pub(super) const GROUP: Group = Group {
     synopsis: "Tools for cluster operators",
     arguments: "[options]",
     description: "  Tools for cluster operators.",
-    commands: &[Entry::Group(&super::autopilot::GROUP), Entry::Group(&RAFT)],
+    commands: &[Entry::Group(&super::autopilot::GROUP), Entry::Group(&RAFT), Entry::Group(&super::usage::GROUP)],
 };
 
 const RAFT: Group = Group {
@@ -85,12 +85,19 @@ async fn list_peers(call: &Call) -> Result<Output, Output> {
     let request = call.scoped(client.get("/v1/operator/raft/configuration"));
     let context = "Error getting peers: Failed to retrieve raft configuration";
     let configuration: RaftConfiguration = request.json().await.map_err(failure(context))?;
-    let mut rows = vec![table::row(["Node", "ID", "Address", "State", "Voter", "RaftProtocol"])];
+    let heads = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By"];
+    let mut rows = vec![table::row(heads)];
+    let of_leader = configuration.servers.iter().find(|server| server.leader).map_or(0, |server| server.last_index);
     for server in &configuration.servers {
         let state = if server.leader { "leader" } else { "follower" };
         let protocol = if server.protocol_version.is_empty() { "<=1" } else { &server.protocol_version };
-        let voter = server.voter.to_string();
-        rows.push(table::row([&server.node, &server.id, &server.address, state, &voter, protocol]));
+        let (voter, index) = (server.voter.to_string(), server.last_index.to_string());
+        let trails = match of_leader.saturating_sub(server.last_index) {
+            _ if server.leader || of_leader == 0 => "-".to_owned(),
+            1 => "1 commit".to_owned(),
+            count => format!("{count} commits"),
+        };
+        rows.push(table::row([&server.node, &server.id, &server.address, state, &voter, protocol, &index, &trails]));
     }
     Ok(Output::success(table::columns(&rows)))
 }

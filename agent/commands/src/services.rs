@@ -40,6 +40,7 @@ pub(super) const REGISTER: Command = Command {
     flags: &[
         Flag::new("address", Kind::String, "Address of the service. The default is that of the node."),
         Flag::new("id", Kind::String, "ID of the service. The default is its name."),
+        Flag::new("kind", Kind::String, "Kind of the service, such as mesh-gateway. The default is an ordinary one."),
         Flag::new("meta", Kind::Pairs, "Metadata of the service. Can be repeated.").value("key=value"),
         Flag::new("name", Kind::String, "Name of the service. Cannot be combined with files."),
         Flag::new("port", Kind::Int, "Port of the service."),
@@ -141,6 +142,7 @@ fn body_from_flags(call: &Call, name: &str) -> Result<Value, Output> {
     Ok(json!({
         "ID": flags.text("id"),
         "Name": name,
+        "Kind": flags.text("kind"),
         "Address": flags.text("address"),
         "Port": flags.given_int("port").unwrap_or(0),
         "Tags": flags.list("tag"),

@@ -1,4 +1,4 @@
-//! The commands `snapshot save`, `snapshot inspect` and `snapshot restore`.
+//! The group `snapshot`, with `save` and `restore`. `snapshot_contents` has the commands that read a file.
 
 use std::fs::File;
 use std::io::{BufReader, Write};
@@ -7,11 +7,14 @@ use std::path::{Path, PathBuf};
 
 use agent_archive::Contents;
 use agent_runtime::atomic_file::PRIVATE;
+use serde_json::Value;
 use shared_api::query;
-use shared_client::Answer;
+use shared_client::{Answer, Client};
+use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 use shared_snapshot::Metadata;
 
+use super::snapshot_contents::{DECODE, INSPECT};
 use super::{Call, Command, Entry, Group, Output, Target, failure};
 
 pub(super) const GROUP: Group = Group {
@@ -26,18 +29,7 @@ pub(super) const GROUP: Group = Group {
             $ {program} snapshot restore backup.snap\n\n  \
             \"snapshot agent\", which saves regularly, exists only in Consul Enterprise. Run\n  \
             \"{program} snapshot save\" from cron or a systemd timer.",
-    commands: &[Entry::Command(&INSPECT), Entry::Command(&RESTORE), Entry::Command(&SAVE)],
-};
-
-const INSPECT: Command = Command {
-    path: "snapshot inspect",
-    synopsis: "Verifies a snapshot and prints its metadata",
-    arguments: "FILE",
-    description: "  Verifies the whole file and prints the index and the size of its state.\n\n      \
-            $ {program} snapshot inspect backup.snap",
-    flags: &[],
-    target: Target::Offline,
-    run: |call| Box::pin(async move { Output::from_result(inspect(call)) }),
+    commands: &[Entry::Command(&DECODE), Entry::Command(&INSPECT), Entry::Command(&RESTORE), Entry::Command(&SAVE)],
 };
 
 const RESTORE: Command = Command {
@@ -60,40 +52,30 @@ const SAVE: Command = Command {
     description: "  Saves the state as the leader has it, and verifies the file. With -stale, any\n  \
             server may answer, even without a leader.\n\n      \
             $ {program} snapshot save backup.snap",
-    flags: &[],
+    flags: &[Flag::new(
+        "append-filename",
+        Kind::String,
+        "Adds facts about the agent to the file's name: some of version, dc, node and status, with commas.",
+    )],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(save(call).await) }),
 };
 
-fn file_argument(call: &Call) -> Result<&Path, Output> {
+pub(super) fn file_argument(call: &Call) -> Result<&Path, Output> {
     let file = call.at_most_one()?.filter(|file| !file.is_empty());
     file.map(Path::new).ok_or_else(|| Output::failure("Missing FILE argument"))
 }
 
-fn open(path: &Path) -> Result<File, Output> {
+pub(super) fn open(path: &Path) -> Result<File, Output> {
     File::open(path)
         .map_err(|error| Output::failure(format!("Error opening snapshot file: {}", OpenError::new(path, error))))
 }
 
-fn verify(file: File) -> Result<(Metadata, Contents), Output> {
+pub(super) fn verify(file: File) -> Result<(Metadata, Contents), Output> {
     let read = shared_snapshot::read(BufReader::new(file), u64::MAX >> 1, |input| {
         agent_archive::convert(input, &Contents::default(), |_| Ok(()))
     });
     read.map_err(|error| Output::failure(format!("Error verifying snapshot: {error}")))
-}
-
-fn inspect(call: &Call) -> Result<Output, Output> {
-    let (metadata, contents) = verify(open(file_argument(call)?)?)?;
-    let rows = [
-        ("ID", metadata.id),
-        ("Size", metadata.size.to_string()),
-        ("Index", metadata.index.to_string()),
-        ("Term", metadata.term.to_string()),
-        ("Version", metadata.version.to_string()),
-    ];
-    let text: String = rows.iter().map(|(name, value)| format!("{name:13}{value}\n")).collect();
-    let warning = contents.unused.warning().map(|warning| format!("If it is restored, {warning}\n"));
-    Ok(Output { stderr: warning.unwrap_or_default(), ..Output::success(text) })
 }
 
 async fn restore(call: &Call) -> Result<Output, Output> {
@@ -108,12 +90,39 @@ async fn restore(call: &Call) -> Result<Output, Output> {
 async fn save(call: &Call) -> Result<Output, Output> {
     let path = file_argument(call)?;
     let client = call.client()?;
+    let path = &match call.flags.text("append-filename") {
+        "" => path.to_owned(),
+        facts => with_facts(path, facts, &client).await?,
+    };
     let response = call.scoped(client.get("/v1/snapshot")).streaming().send().await;
     let response = response.map_err(failure("Error saving snapshot"))?;
     let unverified = Unverified::create(path)?;
     let (metadata, _) = unverified.receive(response).await?;
     unverified.rename(path)?;
     Ok(Output::success(format!("Saved and verified snapshot to index {}\n", metadata.index)))
+}
+
+/// Adds facts about the agent before the extension. Consul: always in the same order.
+async fn with_facts(path: &Path, wanted: &str, client: &Client) -> Result<PathBuf, Output> {
+    let agent: Value = client.get("/v1/agent/self").json().await.map_err(failure("Error querying agent"))?;
+    let of_config = |name: &str| agent["Config"][name].as_str().unwrap_or_default();
+    let status = if agent["Stats"]["consul"]["leader"] == "true" { "leader" } else { "follower" };
+    let facts = [
+        ("version", of_config("Version")),
+        ("dc", of_config("Datacenter")),
+        ("node", of_config("NodeName")),
+        ("status", status),
+    ];
+    let wanted: Vec<_> = wanted.split(',').map(str::trim).collect();
+    if let Some(unknown) = wanted.iter().find(|name| facts.iter().all(|(known, _)| known != *name)) {
+        return Err(Output::failure(format!("Invalid -append-filename {unknown:?}: use version, dc, node or status")));
+    }
+    let mut name = path.file_stem().unwrap_or_default().to_owned();
+    for (_, fact) in facts.iter().filter(|(name, _)| wanted.contains(name)) {
+        name.push(format!("-{}", fact.replace('/', "_")));
+    }
+    name.extend(path.extension().into_iter().flat_map(|extension| [".".as_ref(), extension]));
+    Ok(path.with_file_name(name))
 }
 
 /// A file beside the final one, which is removed unless it gets that one's name.

@@ -23,6 +23,7 @@ pub(super) const WATCH: Command = Command {
             input, and the index from CONSUL_INDEX. Without a child, prints the value\n  once.\n\n      \
             $ {program} watch -type=service -service=web ./update-proxy",
     flags: &[
+        Flag::new("filter", Kind::String, "Filter expression. For the types services, nodes, service and checks."),
         Flag::new("key", Kind::String, "Key to watch. For the type key."),
         Flag::new("name", Kind::String, "Name of the events to watch. For the type event; the default is all."),
         Flag::new("passingonly", Kind::String, "Only instances that pass all checks. For the type service.")
@@ -93,7 +94,7 @@ async fn watch(call: &Call) -> Result<Output, Output> {
 
 fn plan(call: &Call) -> Result<Plan, Output> {
     let mut parameters = Map::new();
-    for name in ["type", "datacenter", "key", "prefix", "service", "state", "name"] {
+    for name in ["type", "datacenter", "filter", "key", "prefix", "service", "state", "name"] {
         let text = call.flags.text(name);
         if !text.is_empty() {
             parameters.insert(name.to_owned(), text.into());

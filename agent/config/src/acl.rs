@@ -4,10 +4,8 @@
 
 use std::time::Duration;
 
-use agent_store::command::Secret;
 use shared_acl::{AclTokens, DefaultPolicy, DownPolicy};
 
-use super::Config;
 use super::values::Values;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,20 +79,10 @@ pub(super) fn read(v: &mut Values<'_>) -> Acl {
                 .unwrap_or_else(|| text(v, "acl.tokens.agent_master", "acl_agent_master_token")),
             agent: text(v, "acl.tokens.agent", "acl_agent_token"),
             default: text(v, "acl.tokens.default", "acl_token"),
+            config_file_service_registration: v.text("acl.tokens.config_file_service_registration"),
             dns: v.text_if_set("acl.tokens.dns").unwrap_or_default(),
             replication: text(v, "acl.tokens.replication", "acl_replication_token"),
         },
-    }
-}
-
-/// Gives the services and checks of the files a token, unless they have their own.
-pub(super) fn add_registration_token(v: &Values<'_>, config: &mut Config) {
-    let Some(token) = v.text_if_set("acl.tokens.config_file_service_registration").map(Secret::from) else { return };
-    for service in config.services.iter_mut().filter(|service| service.token.is_empty()) {
-        *service = service.clone().with_token(&token);
-    }
-    for check in config.node_checks.iter_mut().filter(|check| check.token.is_empty()) {
-        check.token.clone_from(&token);
     }
 }
 

@@ -24,7 +24,6 @@ pub(super) fn build(settings: &Settings, dev: bool, host: &Host) -> (Config, Vec
     let mut values = Values::new(settings, host, dev);
     let mut config = config(&mut values);
     (config.services, config.node_checks) = super::definition_parser::parse(&mut values, &config.checks);
-    acl::add_registration_token(&values, &mut config);
     check_unused_keys(&mut values);
     config.encrypt = encryption_key(&mut values);
     super::validate::check(&mut values, &mut config);
@@ -64,6 +63,9 @@ fn config(v: &mut Values<'_>) -> Config {
         rejoin_after_leave: v.bool("rejoin_after_leave"),
         reconnect_timeout_lan: v.duration("reconnect_timeout"),
         reconnect_timeout_wan: v.duration("reconnect_timeout_wan"),
+        advertise_reconnect_timeout: advertise_reconnect_timeout(v),
+        server_rejoin_age_max: v.duration("server_rejoin_age_max"),
+        connect_enabled: v.bool("connect.enabled"),
         gossip_lan: gossip(v, "gossip_lan"),
         gossip_wan: gossip(v, "gossip_wan"),
         protocol: protocol(v),
@@ -100,6 +102,15 @@ fn config(v: &mut Values<'_>) -> Config {
         encrypt_verify_outgoing: v.bool("encrypt_verify_outgoing"),
         encrypt: None,
     }
+}
+
+fn advertise_reconnect_timeout(v: &mut Values<'_>) -> Duration {
+    let key = "advertise_reconnect_timeout";
+    let timeout = v.duration(key);
+    if v.bool("server") && !timeout.is_zero() {
+        v.refuse(key, format!("{key} can only be used on a client"));
+    }
+    timeout
 }
 
 fn unix_sockets(v: &Values<'_>) -> UnixSockets {
@@ -464,6 +475,7 @@ fn dns(v: &mut Values<'_>) -> Dns {
         alt_domain: absolute_domain(&v.text("alt_domain")),
         recursors: recursors(v),
         recursor_timeout: v.duration("dns_config.recursor_timeout"),
+        has_random_recursors: one_of(v, "dns_config.recursor_strategy", &["sequential", "random"]) == "random",
         allow_stale: v.bool("dns_config.allow_stale"),
         max_stale: v.duration("dns_config.max_stale"),
         a_record_limit: v.count("dns_config.a_record_limit"),
@@ -500,8 +512,26 @@ fn http(v: &mut Values<'_>) -> Http {
     }
 }
 
+/// The value of a key that has a few. An empty one is the first.
+fn one_of(v: &mut Values<'_>, key: &str, values: &[&'static str]) -> &'static str {
+    let given = v.text(key);
+    let found = values.iter().find(|value| given.is_empty() || **value == given);
+    if found.is_none() {
+        v.refuse(key, format!("{key} cannot be {given:?}. Must be one of: {}", values.join(", ")));
+    }
+    found.unwrap_or(&values[0])
+}
+
+fn request_limits(v: &mut Values<'_>) -> Option<RequestLimits> {
+    let mode = one_of(v, "limits.request_limits.mode", &["disabled", "permissive", "enforcing"]);
+    let rate = |name: &str| v.float_if_set(&format!("limits.request_limits.{name}")).filter(|rate| *rate >= 0.0);
+    let (read_rate, write_rate) = (rate("read_rate"), rate("write_rate"));
+    (mode != "disabled").then_some(RequestLimits { is_enforced: mode == "enforcing", read_rate, write_rate })
+}
+
 fn limits(v: &mut Values<'_>) -> Limits {
     Limits {
+        request_limits: request_limits(v),
         // Consul: 0 means no limit.
         rpc_handshake_timeout: v.duration_or_default("limits.rpc_handshake_timeout"),
         http_max_conns_per_client: v.limit("limits.http_max_conns_per_client"),

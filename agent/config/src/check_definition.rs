@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use agent_codec::is_default;
-use agent_store::command::{CheckFields, CheckStatus, Secret, ServiceFields};
+use agent_store::command::{CheckFields, CheckStatus, CheckTiming, Secret, ServiceFields};
 use serde::{Deserialize, Serialize};
 
 /// The ID of the check that puts a node into maintenance mode.
@@ -292,6 +292,7 @@ impl Check {
 
     /// The catalog entry before the first result.
     pub fn fields(&self) -> CheckFields {
+        let shown = |span: Duration| if span.is_zero() { String::new() } else { shared_go::duration::format(span) };
         CheckFields {
             id: self.id.clone(),
             name: self.name.clone(),
@@ -301,6 +302,7 @@ impl Check {
             service_id: self.service_id.clone(),
             kind: self.kind().to_owned(),
             definition: String::new(),
+            timing: CheckTiming::new(shown(self.interval), shown(self.timeout)),
         }
     }
 

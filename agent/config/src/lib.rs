@@ -64,7 +64,7 @@ use crate::check_definition::Check;
 use crate::service_definition::ServiceDefinition;
 
 /// The supported version of Consul's API. Clients compare it.
-pub const API_VERSION: &str = "1.8.7";
+pub const API_VERSION: &str = "1.22.0";
 /// The version of this program.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -153,6 +153,12 @@ pub struct Config {
     /// Zero: the gossip pool's default.
     pub reconnect_timeout_lan: Duration,
     pub reconnect_timeout_wan: Duration,
+    /// How long the others keep this client once it has failed. Zero: their `reconnect_timeout`.
+    pub advertise_reconnect_timeout: Duration,
+    /// A server that was down for longer does not start. Zero: no limit.
+    pub server_rejoin_age_max: Duration,
+    /// Only decides about the text that refuses requests for the service mesh.
+    pub connect_enabled: bool,
     pub gossip_lan: Gossip,
     pub gossip_wan: Gossip,
     pub encrypt: Option<EncryptKey>,

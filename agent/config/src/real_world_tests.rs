@@ -81,10 +81,8 @@ fn newer_keys_have_the_effect_of_the_old_ones() {
 
 #[test]
 fn missing_features_are_warned_of() {
-    loads(&format!("{BIND} server_rejoin_age_max = \"168h\""), &["server_rejoin_age_max has no effect"]);
-    loads(&format!("{BIND} advertise_reconnect_timeout = \"15m\""), &["advertise_reconnect_timeout has no effect"]);
     loads(&format!("{BIND} datacenter = \"b\" primary_datacenter = \"a\""), &["WAN federation is not implemented yet"]);
-    loads(&format!("{BIND} limits {{ request_limits {{ mode = \"enforcing\" }} }}"), &["request_limits.mode has no"]);
+    loads(&format!("{BIND} http_config {{ read_timeout = \"1m\" }}"), &["read_timeout has no effect"]);
 }
 
 #[test]

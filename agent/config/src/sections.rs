@@ -105,6 +105,8 @@ pub struct Dns {
     /// `host:port` or an address, in the order in which they are asked.
     pub recursors: Vec<String>,
     pub recursor_timeout: Duration,
+    /// Recursors are asked in a random order.
+    pub has_random_recursors: bool,
     pub allow_stale: bool,
     pub max_stale: Duration,
     /// 0: no limit.
@@ -154,6 +156,17 @@ pub struct Limits {
     /// Bytes.
     pub kv_max_value_size: usize,
     pub txn_max_req_len: usize,
+    /// None: disabled.
+    pub request_limits: Option<RequestLimits>,
+}
+
+/// Requests per second that a server takes. None: no limit.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct RequestLimits {
+    /// False: requests beyond the limits are only counted.
+    pub is_enforced: bool,
+    pub read_rate: Option<f64>,
+    pub write_rate: Option<f64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -17,15 +17,15 @@ const SUITE_ORDER: &str = "every suite is strong, so the client's order counts";
 const HTTPS_OUTGOING: &str = "the agent opens no connections with the certificates of its HTTPS port";
 pub(super) const NO_MESH: &str = "the service mesh is not supported";
 const NO_GRPC: &str = "gRPC only serves the service mesh, which is not supported";
-const NO_STREAMING: &str = "agents do not stream from servers: blocking queries wait on the server";
+const NO_STREAMING: &str = "servers always stream to HashiCorp's clients, and ours use blocking queries";
 const OWN_RAFT: &str = "servers use their own Raft protocol";
 const OWN_LOG: &str = "servers use their own log format";
 const INTERNAL: &str = "it is internal to Consul";
 const NO_AUTOPILOT: &str = "it belongs to Consul Enterprise; servers are added and removed without it";
 const ATLAS: &str = "Atlas has been shut down; list members in retry_join";
 const METRICS: &str = "metrics are read from /v1/agent/metrics, or sent to statsd, statsite or DogStatsD";
-const REQUEST_LIMITS: &str = "requests to servers are not rate-limited yet";
-const NO_CACHE: &str = "the agent cache is not implemented; every response is fresh";
+const REFRESHED: &str = "each entry of the agent cache is kept current by one blocking query";
+const HTTP_TIMEOUTS: &str = "HTTP connections have fixed time-outs, which no blocking query or stream reaches";
 const NO_CHARTS: &str = "the web UI has no charts of metrics";
 const NO_OWN_PAGES: &str = "custom UI files are not served; use the console";
 /// Consul: the whole error text of `segment` and `segments`.
@@ -87,7 +87,8 @@ pub(super) const KEYS: &[Key] = &[
         "Address that members of the WAN pool use to reach this agent."),
     works("advertise_addr_wan_ipv4", Address, "", "Address of the node under the tag wan_ipv4."),
     works("advertise_addr_wan_ipv6", Address, "", "Address of the node under the tag wan_ipv6."),
-    ignored("advertise_reconnect_timeout", Duration, "failed members are removed after reconnect_timeout"),
+    works("advertise_reconnect_timeout", Duration, "(their reconnect_timeout)",
+        "How long the other members keep this client once it has failed."),
     unneeded("ae_interval", Duration, INTERNAL),
     works("alt_domain", Text, "", "Second domain that DNS answers for."),
     ignored("atlas_acl_token", Text, ATLAS),
@@ -117,8 +118,8 @@ pub(super) const KEYS: &[Key] = &[
     works("ca_file", Text, "", "CA certificates to trust, in PEM.").reloadable(),
     works("ca_path", Text, "",
         "Directory with CA certificates to trust; ca_file overrides it.").reloadable(),
-    unneeded("cache.entry_fetch_max_burst", Int, NO_CACHE),
-    unneeded("cache.entry_fetch_rate", Float, NO_CACHE),
+    unneeded("cache.entry_fetch_max_burst", Int, REFRESHED),
+    unneeded("cache.entry_fetch_rate", Float, REFRESHED),
     works("cert_file", Text, "", "Certificate of this agent in PEM, followed by intermediate ones.").reloadable(),
     works("check", Block, "", "A health check; see check definitions.").reloadable(),
     unneeded("check_deregister_interval_min", Duration, INTERNAL),
@@ -152,6 +153,7 @@ pub(super) const KEYS: &[Key] = &[
     works("disable_http_unprintable_char_filter", Bool, "false",
         "Accepts unprintable characters in the path of an HTTP request."),
     works("disable_keyring_file", Bool, "false", "Keeps gossip encryption keys in memory only.").dev_default("true"),
+    unneeded("disable_kv_key_validation", Bool, "every key that survives the cleaning of its path is taken"),
     works("disable_remote_exec", Bool, "true",
         "Ignores the command exec; false lets everyone with access to the API run programs on this host."),
     unneeded("disable_update_check", Bool, "the agent never sends usage data"),
@@ -161,7 +163,7 @@ pub(super) const KEYS: &[Key] = &[
         "Maximum A or AAAA records in an answer; 0 for no limit.").reloadable(),
     works("dns_config.allow_stale", Bool, "true",
         "Lets any server answer DNS queries, not only the leader.").reloadable(),
-    unneeded("dns_config.cache_max_age", Duration, NO_CACHE),
+    unneeded("dns_config.cache_max_age", Duration, REFRESHED),
     works("dns_config.disable_compression", Bool, "false", "Does not compress names in DNS answers.").reloadable(),
     works("dns_config.enable_additional_node_meta_txt", Bool, "true",
         "Adds node metadata as TXT records to answers about nodes.").reloadable(),
@@ -172,7 +174,8 @@ pub(super) const KEYS: &[Key] = &[
     works("dns_config.node_ttl", Duration, "0s", "TTL of answers about nodes.").reloadable(),
     works("dns_config.only_passing", Bool, "false", "Leaves out services with a check in warning state.").reloadable(),
     enterprise("dns_config.prefer_namespace", Bool),
-    unneeded("dns_config.recursor_strategy", Text, "recursors are always asked in the listed order"),
+    works("dns_config.recursor_strategy", Text, "sequential",
+        "Order in which recursors are asked: sequential or random.").reloadable(),
     works("dns_config.recursor_timeout", Duration, "2s", "How long to wait for a recursor.").reloadable(),
     works("dns_config.service_ttl", TextMap, "", "TTL by service name; `*` and `prefix*` match several.").reloadable(),
     works("dns_config.soa.expire", Uint32, "86400", "Expire time of the SOA record, in seconds.").reloadable(),
@@ -181,7 +184,8 @@ pub(super) const KEYS: &[Key] = &[
     works("dns_config.soa.retry", Uint32, "600", "Retry time of the SOA record, in seconds.").reloadable(),
     works("dns_config.udp_answer_limit", Int, "3",
         "Maximum records in an answer over UDP to a client without EDNS.").reloadable(),
-    unneeded("dns_config.use_cache", Bool, NO_CACHE),
+    works("dns_config.use_cache", Bool, "false",
+        "Lets a client answer for services from the agent cache, if allow_stale is set.").reloadable(),
     works("domain", Text, "consul", "Domain that DNS answers for."),
     unneeded("enable_acl_replication", Bool, ONE_DATACENTER),
     ignored("enable_agent_tls_for_checks", Bool, CHECKS_TLS),
@@ -195,6 +199,7 @@ pub(super) const KEYS: &[Key] = &[
     works("encrypt_verify_incoming", Bool, "true", "Rejects unencrypted gossip messages."),
     works("encrypt_verify_outgoing", Bool, "true", "Encrypts outgoing gossip messages."),
     unneeded("experiments", Block, "Consul's experiments are not supported"),
+    unneeded("feature_gates", Block, "Consul's experiments are not supported"),
     works("gossip_lan.gossip_interval", Duration, "200ms", "How often gossip messages are sent.").dev_default("100ms"),
     works("gossip_lan.gossip_nodes", Int, "3", "Number of members that receive each gossip message."),
     works("gossip_lan.probe_interval", Duration, "1s", "How often a member is probed.").dev_default("100ms"),
@@ -214,20 +219,27 @@ pub(super) const KEYS: &[Key] = &[
     works("http_config.allow_write_http_from", TextList, "",
         "Networks in CIDR notation that may send write requests; empty for all."),
     works("http_config.block_endpoints", TextList, "", "Path prefixes of the HTTP API that are answered with 403."),
+    ignored("http_config.idle_timeout", Duration, HTTP_TIMEOUTS),
     unneeded("http_config.max_header_bytes", Int, "request headers have a fixed size limit"),
+    ignored("http_config.read_header_timeout", Duration, HTTP_TIMEOUTS),
+    ignored("http_config.read_timeout", Duration, HTTP_TIMEOUTS),
     works("http_config.response_headers", TextMap, "", "Headers to add to each HTTP response."),
-    unneeded("http_config.use_cache", Bool, NO_CACHE).default("true"),
+    works("http_config.use_cache", Bool, "true", "Answers requests with `?cached` from the agent cache."),
+    ignored("http_config.write_timeout", Duration, HTTP_TIMEOUTS),
     works("key_file", Text, "", "Private key of cert_file, in PEM.").reloadable(),
     works("leave_on_terminate", Bool, "(true for clients, false for servers)",
         "Leaves the cluster on SIGTERM.").reloadable(),
     enterprise("license_path", Text),
     works("limits.http_max_conns_per_client", Int, "200",
         "Maximum HTTP connections from one address; 0 for no limit.").reloadable(),
+    enterprise("limits.http_max_request_body_size", Int),
     works("limits.https_handshake_timeout", Duration, "5s", "Time limit for the TLS handshake of an HTTPS client."),
     works("limits.kv_max_value_size", Uint64, "524288", "Maximum bytes in the value of a key, up to 66060288."),
-    ignored("limits.request_limits.mode", Text, REQUEST_LIMITS),
-    ignored("limits.request_limits.read_rate", Float, REQUEST_LIMITS),
-    ignored("limits.request_limits.write_rate", Float, REQUEST_LIMITS),
+    works("limits.request_limits.mode", Text, "disabled",
+        "What a server does with requests beyond the two rates: permissive counts them, enforcing refuses them.").reloadable(),
+    works("limits.request_limits.read_rate", Float, "(no limit)",
+        "Reads per second that a server takes; those of ten seconds may come at once.").reloadable(),
+    works("limits.request_limits.write_rate", Float, "(no limit)", "As read_rate, for writes.").reloadable(),
     unneeded("limits.rpc_client_timeout", Duration, "RPC requests have fixed time-outs"),
     works("limits.rpc_handshake_timeout", Duration, "5s",
         "How long a new RPC connection may take to send its first bytes."),
@@ -320,7 +332,7 @@ pub(super) const KEYS: &[Key] = &[
         "Networks in CIDR notation whose nodes may be members of the WAN pool; empty for all."),
     works("server", Bool, "false", "Runs this agent as a server.").dev_default("true"),
     unneeded("server_name", Text, OWN_NAMES),
-    ignored("server_rejoin_age_max", Duration, "a server may rejoin after any time"),
+    works("server_rejoin_age_max", Duration, "(no limit)", "A server that was down for longer refuses to start."),
     works("service", Block, "", "A service to register; see service definitions.").reloadable(),
     works("services", Block, "", "Several services to register.").reloadable(),
     works("session_ttl_min", Duration, "10s", "Shortest TTL of a session."),

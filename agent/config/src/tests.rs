@@ -191,17 +191,6 @@ fn the_only_private_address_is_advertised_unless_one_is_set() {
 }
 
 #[test]
-fn definitions_without_a_token_get_the_one_for_files() {
-    let line = r#"-dev -hcl acl{tokens{config_file_service_registration="files"}}
-        -hcl services{name="a"~check{ttl="1m"}} -hcl services{name="b"~token="own"~check{ttl="1m"}}
-        -hcl checks{name="c"~ttl="1m"} -hcl checks{name="d"~ttl="1m"~token="own"}"#;
-    let config = good(line).config;
-    let of_services = config.services.iter().flat_map(|service| [&service.token, &service.checks[0].token]);
-    let tokens = of_services.chain(config.node_checks.iter().map(|check| &check.token)).map(|token| token.as_str());
-    assert_eq!(tokens.collect::<Vec<_>>(), ["files", "files", "own", "own", "files", "own"]);
-}
-
-#[test]
 fn unset_keys_have_their_defaults() {
     value("-data-dir d", |c| (c.server, c.leave_on_terminate, c.skip_leave_on_interrupt), (false, true, None));
     value("-data-dir d -server", |c| (c.server, c.leave_on_terminate, c.bootstrap), (true, false, false));

@@ -24,6 +24,7 @@ mod transaction;
 use std::sync::Arc;
 
 use agent_backend::Backend;
+use agent_backend::incoming::NoMesh;
 use agent_gossip::Gossip;
 use agent_rpc::{ConsulHandler, ConsulProtocol};
 use agent_runtime::connection_limit::ConnectionLimit;
@@ -42,6 +43,7 @@ pub struct Context {
     pub lan: Gossip,
     pub wan: Option<Gossip>,
     pub datacenter: String,
+    pub no_mesh: NoMesh,
 }
 
 /// Returns the handler of HashiCorp's agents for [`rpc::serve`](agent_rpc::serve).

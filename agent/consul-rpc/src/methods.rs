@@ -132,7 +132,7 @@ pub(super) async fn renew_session(_: &Context, mut incoming: Incoming) -> Answer
     let session = incoming.backend.renew_session(id).await?;
     let index = session.as_ref().map_or(1, |session| session.modify_index);
     let sessions = session.map(|session| [ConsulSession::from(&*session)]);
-    Ok(Meta { index, known_leader: true, last_contact_ms: 0 }.with("Sessions", &sessions))
+    Ok(Meta::at(index).with("Sessions", &sessions))
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -144,6 +144,9 @@ struct PreparedQueryWrite {
 
 pub(super) async fn write_prepared_query(_: &Context, mut incoming: Incoming) -> Answered {
     let PreparedQueryWrite { op, mut query } = incoming.take_arguments()?;
+    if query.service.needs_peering() {
+        return Err(MethodError::Peering);
+    }
     if op == "create" {
         if !query.id.is_empty() {
             return Err(MethodError::rejected("ID must be empty when creating a new prepared query"));
@@ -191,7 +194,7 @@ fn failed(error: agent_prepared_query::Error) -> MethodError {
 }
 
 fn meta(of: &Executed) -> Meta {
-    Meta { index: 0, known_leader: of.known_leader, last_contact_ms: of.last_contact_ms }
+    Meta { known_leader: of.known_leader, last_contact_ms: of.last_contact_ms, ..Meta::at(0) }
 }
 
 pub(super) async fn explain(context: &Context, mut incoming: Incoming) -> Answered {
@@ -259,7 +262,7 @@ pub(super) async fn coordinates(context: &Context, incoming: Incoming, node: Opt
     entries.retain(|entry| node.as_ref().is_none_or(|node| entry.node == *node));
     entries.retain(|entry| token.allows(Resource::Node, &entry.node, Access::Read));
     let known_leader = !context.backend.status().leader.is_empty();
-    Ok(Meta { index: index.max(1), known_leader, last_contact_ms: 0 }.with("Coordinates", &entries))
+    Ok(Meta { known_leader, ..Meta::at(index.max(1)) }.with("Coordinates", &entries))
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -275,17 +278,35 @@ pub(super) async fn fire_event(context: &Context, mut incoming: Incoming) -> Ans
     incoming.require(Resource::Event, &name, Access::Write).await?;
     let fired = context.lan.fire(serf_name(&name), payload.into()).await;
     fired.map_err(|error| MethodError::rejected(agent_user_events::Error::from(error)))?;
-    Ok(Meta { index: 0, known_leader: true, last_contact_ms: 0 }.write().finish())
+    Ok(Meta::at(0).write().finish())
 }
 
 /// The central settings of a service, of which there are none. Without an answer, clients would not register proxies.
 pub(super) async fn resolve_service_config(_: &Context, incoming: Incoming) -> Answered {
+    let settings = read_empty_table(&incoming).await.write();
+    let settings = settings.field("ProxyConfig", &None::<()>).field("UpstreamIDConfigs", &None::<()>);
+    // Consul: a string with the encoded settings.
+    Ok(encode(&Bytes::from(settings.finish())))
+}
+
+pub(super) async fn list_config_entries(_: &Context, mut incoming: Incoming) -> Answered {
+    #[derive(Default, Deserialize)]
+    #[serde(rename_all = "PascalCase", default)]
+    struct Arguments {
+        kind: String,
+    }
+    let Arguments { kind } = incoming.take_arguments()?;
+    incoming.backend.authorizer().await?;
+    let list = read_empty_table(&incoming).await.write().field("Kind", &kind).finish();
+    // Consul: a string with the number of entries, their kind, and the list.
+    Ok(encode(&Bytes::from([encode(&0), encode(&kind), list].concat())))
+}
+
+/// Holds a blocking query for its whole wait.
+async fn read_empty_table(incoming: &Incoming) -> Meta {
     let ReadOptions { min_index, wait, .. } = incoming.args.options();
     if min_index > 0 {
         tokio::time::sleep(incoming.backend.options().wait(wait)).await;
     }
-    let settings = Meta { index: 1, known_leader: true, last_contact_ms: 0 }.write();
-    let settings = settings.field("ProxyConfig", &None::<()>).field("UpstreamIDConfigs", &None::<()>);
-    // Consul: a string with the encoded settings.
-    Ok(encode(&Bytes::from(settings.finish())))
+    Meta::at(1)
 }

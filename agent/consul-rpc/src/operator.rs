@@ -1,14 +1,16 @@
-//! The methods of `Status` and `Operator`: the Raft configuration and autopilot.
+//! The methods of `Status` and `Operator`: the Raft configuration, autopilot and the gossip keys.
 
-use agent_backend::incoming::{Answered, Incoming};
+use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
+use agent_backend::keyring::KeyringOperation;
 use agent_backend::{Consistency, Error, PeerSelector};
 use agent_rpc::msgpack::{EMPTY, encode};
 use agent_store::command::AutopilotCommand;
 use agent_store::query::AutopilotEntry;
+use agent_swim::key_query::KeyAction;
 use serde::Deserialize;
 use shared_acl::{Access, Scope};
-use shared_api::operator::{AutopilotConfiguration, RaftConfiguration};
-use shared_api::server_health::RpcHealth;
+use shared_api::operator::AutopilotConfiguration;
+use shared_api::server_health::{RpcHealth, RpcState};
 
 use super::Context;
 use super::request::apply;
@@ -38,11 +40,8 @@ pub(super) async fn peers(_: &Context, incoming: Incoming) -> Answered {
 
 pub(super) async fn raft_configuration(_: &Context, incoming: Incoming) -> Answered {
     // The backend names the peers to anybody, for `Status.Peers`.
-    if !incoming.backend.authorizer().await?.allows_scope(Scope::Operator, Access::Read) {
-        return Err(Error::PermissionDenied.into());
-    }
-    let raft = incoming.backend.raft_peers(incoming.args.options().consistency).await?;
-    Ok(encode(&RaftConfiguration::from(raft)))
+    incoming.backend.authorizer().await?.require_scope(Scope::Operator, Access::Read).map_err(Error::from)?;
+    Ok(encode(&incoming.backend.raft_configuration(incoming.args.options().consistency).await?))
 }
 
 pub(super) async fn remove_peer_by_address(_: &Context, mut incoming: Incoming) -> Answered {
@@ -67,4 +66,35 @@ pub(super) async fn set_autopilot(_: &Context, mut incoming: Incoming) -> Answer
 
 pub(super) async fn server_health(_: &Context, incoming: Incoming) -> Answered {
     Ok(encode(&RpcHealth::from(incoming.backend.health().await?)))
+}
+
+pub(super) async fn autopilot_state(_: &Context, incoming: Incoming) -> Answered {
+    Ok(encode(&RpcState::from(RpcHealth::from(incoming.backend.health().await?))))
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct KeyringRequest {
+    operation: String,
+    key: String,
+    relay_factor: u8,
+    local_only: bool,
+}
+
+pub(super) async fn keyring(context: &Context, mut incoming: Incoming) -> Answered {
+    let KeyringRequest { operation, key, relay_factor, local_only } = incoming.take_arguments()?;
+    let (action, access) = match &*operation {
+        "list" => (KeyAction::List, Access::Read),
+        "install" => (KeyAction::Install, Access::Write),
+        "use" => (KeyAction::Use, Access::Write),
+        "remove" => (KeyAction::Remove, Access::Write),
+        _ => return Err(MethodError::Rejected(format!("Invalid keyring operation {operation:?}"))),
+    };
+    incoming.backend.authorizer().await?.require_scope(Scope::Keyring, access).map_err(Error::from)?;
+    if local_only && action != KeyAction::List {
+        return Err(MethodError::rejected("argument error: LocalOnly can only be used for List operations"));
+    }
+    let (operation, wan) = (KeyringOperation { action, key: &key, relay_factor }, context.wan.as_ref());
+    let responses = operation.run(&context.datacenter, &context.lan, wan.filter(|_| !local_only)).await;
+    Ok(Meta::at(0).with("Responses", &responses))
 }

@@ -253,6 +253,10 @@ pub(super) struct Check {
     #[prost(string, tag = "12")]
     #[serde(rename = "Type")]
     pub(super) kind: String,
+    #[prost(string, tag = "15")]
+    pub(super) interval: String,
+    #[prost(string, tag = "16")]
+    pub(super) timeout: String,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]

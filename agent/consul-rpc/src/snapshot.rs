@@ -55,7 +55,7 @@ pub(super) async fn serve(connection: ConsulConnection, context: &Context) {
     };
     if let Err(error) = outcome {
         metrics::counter!("consul.rpc.request_error").increment(1);
-        answer(&mut stream, Meta { index: 1, known_leader: false, last_contact_ms: 0 }, &error.to_string()).await;
+        answer(&mut stream, Meta { known_leader: false, ..Meta::at(1) }, &error.to_string()).await;
     }
     let _ = timeout(IDLE_MAX, stream.shutdown()).await;
 }
@@ -86,17 +86,14 @@ async fn save(stream: &mut Box<dyn ByteStream>, backend: &Backend, allow_stale: 
 }
 
 async fn restore(stream: &mut Box<dyn ByteStream>, received: BytesMut, backend: &Backend) -> Result<(), MethodError> {
-    let token = backend.authorizer().await?;
-    if !token.allows_scope(Scope::Acl, Access::Write) {
-        return Err(Error::PermissionDenied.into());
-    }
+    backend.authorizer().await?.require_scope(Scope::Acl, Access::Write).map_err(Error::from)?;
     let archive = receive(stream, received).await?;
     let unused = backend.restore_snapshot(archive).await.map_err(MethodError::rejected)?;
     tracing::info!(target: "agent.server.snapshot", "restored snapshot");
     if let Some(warning) = unused.warning() {
         tracing::warn!(target: "agent.server.snapshot", "{warning}");
     }
-    answer(stream, Meta { index: 1, known_leader: true, last_contact_ms: 0 }, "").await;
+    answer(stream, Meta::at(1), "").await;
     Ok(())
 }
 

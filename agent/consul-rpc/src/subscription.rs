@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::calls::health::ServiceHealth;
+use agent_backend::calls::health::{ConnectHealth, ServiceHealth};
 use agent_backend::{Backend, ReadOptions};
 use agent_store::query::InstanceHealth;
 use futures_util::FutureExt;
@@ -17,6 +17,7 @@ use super::grpc::Status;
 use super::protobuf::{Batch, Event, Instance, Payload, SubscribeRequest, Update};
 
 const SERVICE_HEALTH: i32 = 1;
+const CONNECT_HEALTH: i32 = 2;
 /// A change of the token's permissions ends the subscription after this time, or with the next change of the service.
 const WAIT: Duration = Duration::from_secs(30);
 /// Below the 4 MiB that gRPC's clients take by default.
@@ -29,6 +30,8 @@ pub(super) struct Subscription {
     /// Has the client's token.
     backend: Backend,
     service: String,
+    /// The proxies of the service are wanted.
+    is_connect: bool,
     /// The client has instances from an earlier subscription.
     resumes: bool,
     /// The index and the instances that were sent last.
@@ -40,7 +43,7 @@ impl Subscription {
         let subject = request.subject.unwrap_or_default();
         let service = if subject.key.is_empty() { request.key } else { subject.key };
         let is_default = |name: &String| name.is_empty() || name == "default";
-        if request.topic != SERVICE_HEALTH {
+        if ![SERVICE_HEALTH, CONNECT_HEALTH].contains(&request.topic) {
             return Err(Status::Unimplemented("the service mesh is not supported"));
         }
         if !subject.peer_name.is_empty() || !request.peer_name.is_empty() {
@@ -55,14 +58,24 @@ impl Subscription {
         }
         let backend = backend.with_sent_token(&request.token);
         let backend = if request.datacenter.is_empty() { backend } else { backend.in_datacenter(&request.datacenter) };
-        Ok(Self { backend, service, resumes: request.index != 0, sent: None })
+        Ok(Self {
+            backend,
+            service,
+            is_connect: request.topic == CONNECT_HEALTH,
+            resumes: request.index != 0,
+            sent: None,
+        })
     }
 
     /// Waits for the next events, which may be none.
     pub(super) async fn next(&mut self) -> Result<Vec<Event>, Status> {
         let min_index = self.sent.as_ref().map_or(0, |(index, _)| *index);
         let options = ReadOptions { min_index, wait: WAIT, ..ReadOptions::STALE };
-        let reply = self.backend.call(ServiceHealth::of(&self.service), options).boxed().await?;
+        let service = self.service.clone();
+        let reply = match self.is_connect {
+            true => self.backend.call(ConnectHealth { service, ..ConnectHealth::default() }, options).boxed().await?,
+            false => self.backend.call(ServiceHealth::of(service), options).boxed().await?,
+        };
         let index = reply.index.max(1);
         let keyed = |it: InstanceHealth| ((it.node.fields.name.clone(), it.service.fields.id.clone()), it);
         let now: Instances = reply.answer.into_iter().map(keyed).collect();

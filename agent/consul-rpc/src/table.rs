@@ -45,14 +45,17 @@ static METHODS: &[(&str, Handler)] = methods![
     writes::catalog::DEREGISTER          => methods::deregister,
     "Catalog.NodeServiceList"            => |_, incoming| CatalogNode::serve_list(incoming),
     writes::catalog::REGISTER            => methods::register,
+    "ConfigEntry.List"                   => methods::list_config_entries,
     "ConfigEntry.ResolveServiceConfig"   => methods::resolve_service_config,
     "Coordinate.ListNodes"               => |context, incoming| methods::coordinates(context, incoming, None),
     "Coordinate.Node"                    => methods::node_coordinates,
     "Coordinate.Update"                  => methods::update_coordinate,
     "Internal.EventFire"                 => methods::fire_event,
+    "Internal.KeyringOperation"          => operator::keyring,
     "Internal.ServiceDump"               => methods::service_dump,
     writes::kv::APPLY                    => methods::write_key,
     writes::operator::SET_AUTOPILOT      => operator::set_autopilot,
+    "Operator.AutopilotState"            => operator::autopilot_state,
     "Operator.RaftGetConfiguration"      => operator::raft_configuration,
     "Operator.RaftRemovePeerByAddress"   => operator::remove_peer_by_address,
     "Operator.RaftRemovePeerByID"        => operator::remove_peer_by_id,
@@ -68,7 +71,8 @@ static METHODS: &[(&str, Handler)] = methods![
     ReadOnlyTxn::METHOD                  => transaction::read,
 ];
 
-/// Prefixes of the methods of the service mesh, and that of `auto_encrypt`.
+/// Prefixes of the methods of the service mesh, and that of `auto_encrypt`. The lists that other datacenters replicate are
+/// refused too: an empty one would delete their entries.
 const MESH: [&str; 9] = [
     "AutoEncrypt.",
     "Catalog.GatewayServices",
@@ -95,7 +99,7 @@ pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Answered
         match (calls::consul_handler(method), find(METHODS)) {
             (Some(handler), _) => handler(incoming),
             (_, Some(handler)) => handler(context, incoming),
-            _ if MESH.iter().any(|of_mesh| method.starts_with(of_mesh)) => return Err(MethodError::ConnectDisabled),
+            _ if MESH.iter().any(|of_mesh| method.starts_with(of_mesh)) => return Err(context.no_mesh.into()),
             _ => return Err(MethodError::UnknownMethod(method.to_owned())),
         }
     };

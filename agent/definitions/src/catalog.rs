@@ -6,8 +6,10 @@ use std::net::IpAddr;
 
 use agent_config::metadata_error;
 use agent_config::service_definition::{validate_ports, validate_weights};
-use agent_store::command::{CheckFields, CheckStatus, Deregistration, NodeFields, Registration, ServiceFields};
-use shared_api::service_options::ServiceOptions;
+use agent_store::command::{
+    CheckFields, CheckStatus, CheckTiming, Deregistration, NodeFields, Registration, ServiceFields,
+};
+use shared_api::service_options::{ServiceOptions, is_kept};
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
 
 use super::service_schema::{CATALOG_SERVICE, ENTERPRISE, MESH, NODE_LOCALITY, PEERING};
@@ -52,6 +54,8 @@ pub(super) static CHECK: Struct = Struct {
         field("ServiceName", TEXT),
         field("ServiceTags", TEXT_LIST),
         field("Type", TEXT),
+        field("Interval", TEXT),
+        field("Timeout", TEXT),
         field("Definition", GoType::Struct(&check::DEFINITION)),
         field("ExposedPort", MESH),
         field("Namespace", ENTERPRISE),
@@ -157,6 +161,11 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
     let address_of = |(tag, at): (String, Fields)| (tag, (at.text("Address"), at.number("Port")));
     let tags = fields.optional_text_list("Tags");
     let meta = fields.optional_text_map("Meta");
+    // Only HashiCorp's clients send such fields. Over HTTP the decoder refuses them.
+    let unknown = fields.as_map().iter().filter(|(name, _)| CATALOG_SERVICE.fields.iter().all(|it| it.name != *name));
+    let unknown =
+        unknown.filter(|(name, value)| is_kept(name, value)).map(|(name, value)| (name.clone(), value.clone()));
+    let unknown = unknown.collect();
     let mut service = ServiceFields {
         has_empty_tags: tags.as_ref().is_some_and(Vec::is_empty),
         has_empty_meta: meta.as_ref().is_some_and(BTreeMap::is_empty),
@@ -165,7 +174,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
         meta: meta.unwrap_or_default(),
         port: fields.number("Port"),
         weights: weights.unwrap_or((1, 1)),
-        options: ServiceOptions::from_consul(fields.as_map()),
+        options: ServiceOptions { unknown, ..ServiceOptions::from_consul(fields.as_map()) },
         id,
         name,
         address,
@@ -214,6 +223,7 @@ pub(super) fn check(fields: &Fields, node: &str) -> Result<CheckFields, Definiti
         service_id: fields.text("ServiceID"),
         kind: if kind.is_empty() { parsed.kind.to_owned() } else { kind },
         definition: parsed.json,
+        timing: CheckTiming::new(fields.text("Interval"), fields.text("Timeout")),
         id,
         name,
         status,

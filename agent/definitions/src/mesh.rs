@@ -20,6 +20,12 @@ pub(super) static PROXY: Struct = Struct {
         field("Upstreams", GoType::List("structs.Upstreams", &GoType::Struct(&UPSTREAM))),
         field("MeshGateway", GoType::Struct(&GATEWAY)),
         field("Expose", GoType::Struct(&EXPOSE)),
+        aliased("LocalServiceSocketPath", &["local_service_socket_path"], TEXT),
+        field("Mode", GoType::Text("structs.ProxyMode")),
+        aliased("TransparentProxy", &["transparent_proxy"], OPEN_MAP),
+        aliased("MutualTLSMode", &["mutual_tls_mode"], TEXT),
+        aliased("EnvoyExtensions", &["envoy_extensions"], GoType::List("[]structs.EnvoyExtension", &OPEN_MAP)),
+        aliased("AccessLogs", &["access_logs"], OPEN_MAP),
     ],
 };
 
@@ -36,6 +42,11 @@ static UPSTREAM: Struct = Struct {
         field("Datacenter", TEXT),
         aliased("LocalBindAddress", &["local_bind_address"], TEXT),
         aliased("LocalBindPort", &["local_bind_port"], INT),
+        aliased("DestinationPartition", &["destination_partition"], TEXT),
+        aliased("DestinationPeer", &["destination_peer"], TEXT),
+        aliased("LocalBindSocketPath", &["local_bind_socket_path"], TEXT),
+        aliased("LocalBindSocketMode", &["local_bind_socket_mode"], TEXT),
+        field("CentrallyConfigured", GoType::Bool),
         field("Config", OPEN_MAP),
         field("MeshGateway", GoType::Struct(&GATEWAY)),
     ],
@@ -119,7 +130,7 @@ pub fn fault(service: &ServiceFields) -> Option<String> {
         if proxy["DestinationServiceName"].as_str().is_none_or(|name| name.trim().is_empty()) {
             faults.push("Proxy.DestinationServiceName must be non-empty for Connect proxy services".to_owned());
         }
-        if service.port == 0 {
+        if service.port == 0 && service.options.socket_path.is_empty() {
             faults.push("Port must be set for a Connect proxy".to_owned());
         }
         if !service.connect.is_empty() {
@@ -131,7 +142,7 @@ pub fn fault(service: &ServiceFields) -> Option<String> {
                 faults.push(format!("unknown upstream destination type: {kind:?}"));
             } else if upstream["DestinationName"] == "" {
                 faults.push("upstream destination name cannot be empty".to_owned());
-            } else if upstream["LocalBindPort"] == 0 {
+            } else if upstream["LocalBindPort"] == 0 && upstream.get("LocalBindSocketPath").is_none() {
                 faults.push("upstream local bind port cannot be zero".to_owned());
             }
         }

@@ -13,6 +13,7 @@ use agent_runtime::clock;
 use hickory_proto::rr::RecordType;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
@@ -39,6 +40,18 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
 pub(super) struct Recursors {
     pub(super) addrs: Vec<SocketAddr>,
     pub(super) timeout: Duration,
+    pub(super) is_random: bool,
+}
+
+impl Recursors {
+    /// In the order in which they are asked for one query.
+    fn in_order(&self) -> Vec<SocketAddr> {
+        let mut addrs = self.addrs.clone();
+        if self.is_random {
+            addrs.shuffle(&mut SmallRng::from_os_rng());
+        }
+        addrs
+    }
 }
 
 /// Resolves the configured recursors to socket addresses. Hosts may be names.
@@ -152,7 +165,7 @@ impl RecursorClient<'_> {
     pub(super) async fn forward(&self, request: &Request, transport: Transport) -> Option<Vec<u8>> {
         let _permit = self.acquire(request)?;
         let question = question_text(request);
-        for recursor in &self.recursors.addrs {
+        for recursor in &self.recursors.in_order() {
             let start = clock::now();
             let answer = self.exchange(*recursor, request, transport).await;
             let rtt = clock::now().since(start);
@@ -182,7 +195,7 @@ impl RecursorClient<'_> {
         let request = Request { recursion_desired: true, ..Request::internal(owner, RecordType::A) };
         let Some(_permit) = self.acquire(&request) else { return Vec::new() };
         let name = request.name.to_string();
-        for recursor in &self.recursors.addrs {
+        for recursor in &self.recursors.in_order() {
             let start = clock::now();
             let mut answer = self.exchange(*recursor, &request, Transport::Udp).await;
             if let Ok((Verdict::Answer { is_truncated: true }, _)) = answer {

@@ -12,10 +12,12 @@ use std::time::Duration;
 use agent_backend::calls::Call;
 use agent_backend::calls::catalog::{AtAddress, CatalogNode};
 use agent_backend::calls::health::ServiceHealth;
-use agent_backend::{Backend, Consistency, ReadOptions, Reply};
+use agent_backend::{Backend, Cached, Consistency, ReadOptions, Reply};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
+use agent_store::SERVER_SERVICE;
 use arc_swap::ArcSwap;
+use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use hickory_proto::rr::RecordType;
 use metrics::Histogram;
@@ -34,8 +36,6 @@ use super::request::{Edns, HEADER_LENGTH, Rejection, Request};
 use super::upstream;
 use super::wire::{self, Response, ResponseCode, Transport};
 
-/// The service whose instances are the domain's name servers.
-const SERVER_SERVICE: &str = "consul";
 /// Consul: the longest chain of aliases within the domain.
 const ALIAS_DEPTH_MAX: u8 = 3;
 /// Aliases resolved for one response.
@@ -71,6 +71,7 @@ pub(super) struct Responder {
 struct LiveSettings {
     answers: AnswerConfig,
     allow_stale: bool,
+    use_cache: bool,
     max_stale: Duration,
     recursors: Recursors,
 }
@@ -80,8 +81,13 @@ impl LiveSettings {
         Self {
             answers: answer_config(settings),
             allow_stale: settings.allow_stale,
+            use_cache: settings.use_cache && settings.allow_stale,
             max_stale: settings.max_stale,
-            recursors: Recursors { addrs: recursors, timeout: settings.recursor_timeout },
+            recursors: Recursors {
+                addrs: recursors,
+                timeout: settings.recursor_timeout,
+                is_random: settings.has_random_recursors,
+            },
         }
     }
 
@@ -421,6 +427,13 @@ impl Responder {
             && self.backend.revalidate(&query, index).is_some_and(|last_contact_ms| live.allows_age(last_contact_ms))
         {
             return Ok(cached);
+        }
+        if live.use_cache && !self.backend.is_server() {
+            let Cached { reply, age } = self.backend.call_cached(&query, ReadOptions::STALE).boxed().await?;
+            let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+            if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
+                return Ok(Arc::new(ServiceInstances::new(reply.answer)));
+            }
         }
         // Asked before and after the read, in case the permissions change meanwhile.
         let is_whole = self.backend.reads_whole(&query);

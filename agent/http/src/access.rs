@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use agent_store::command::Secret;
 use axum::http::header::{AUTHORIZATION, HeaderMap};
-use shared_acl::{Access, Authorizer, Resource, Scope};
+use shared_acl::{Access, Authorizer, Denial, Resource, Scope};
 
 use super::error::Error;
 use super::event_access::StreamAccess;
@@ -62,20 +62,23 @@ impl ApiRequest {
 
     /// Refuses the request unless its token has this access to a resource.
     pub(super) async fn require(&self, resource: Resource, name: &str, access: Access) -> Result<(), Error> {
-        refuse_unless(self.authorizer().await?.allows(resource, name, access))
+        Ok(self.authorizer().await?.require(resource, name, access)?)
     }
 
     /// Refuses the request unless its token has this access to access control, the keyring or the operator's endpoints.
     pub(super) async fn require_scope(&self, scope: Scope, access: Access) -> Result<(), Error> {
-        refuse_unless(self.authorizer().await?.allows_scope(scope, access))
+        Ok(self.authorizer().await?.require_scope(scope, access)?)
     }
 
     /// The error for a request with invalid contents that a server would find. Consul: the server looks at the token
     /// first, so one that is unknown, or that `may` not do this, is refused instead.
-    pub(super) async fn invalid_contents(&self, error: Error, may: impl FnOnce(&Authorizer) -> bool) -> Error {
+    pub(super) async fn invalid_contents(
+        &self,
+        error: Error,
+        may: impl FnOnce(&Authorizer) -> Result<(), Denial>,
+    ) -> Error {
         let error = match self.authorizer().await {
-            Ok(token) if may(&token) => error,
-            Ok(_) => agent_backend::Error::PermissionDenied.into(),
+            Ok(token) => may(&token).map_or_else(Error::from, |()| error),
             Err(unknown) => unknown,
         };
         self.as_leader_error(error)
@@ -94,16 +97,10 @@ impl ApiRequest {
     }
 }
 
-fn refuse_unless(is_allowed: bool) -> Result<(), Error> {
-    if is_allowed { Ok(()) } else { Err(agent_backend::Error::PermissionDenied.into()) }
-}
-
 /// Refuses a change of a service or of the node. Consul: the text names the missing right.
 pub(super) fn check_write(token: &Authorizer, resource: Resource, name: &str) -> Result<(), Error> {
-    match token.allows(resource, name, Access::Write) {
-        true => Ok(()),
-        false => Err(Error::MissingWrite(resource.name(), name.to_owned())),
-    }
+    let missing = |denial| Error::MissingWrite(resource.name(), name.to_owned(), denial);
+    token.require(resource, name, Access::Write).map_err(missing)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use agent_gossip::{ForceLeaveOutcome, Gossip};
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 use serde_json::{Map, Value, json};
-use shared_acl::{Access, Resource};
+use shared_acl::{ReadFilter, Resource};
 use shared_api::agent::AgentMember;
 use shared_api::query;
 use shared_events::consul_server::ConsulServer;
@@ -24,6 +24,7 @@ pub(super) async fn self_info(request: ApiRequest) -> Result<Response, ErrorResp
     let info = json!({
         "Config": {
             "Datacenter": context.datacenter,
+            "PrimaryDatacenter": context.debug_config["PrimaryDatacenter"],
             "NodeName": context.node_name,
             "NodeID": context.node_id,
             "Revision": context.revision,
@@ -37,6 +38,11 @@ pub(super) async fn self_info(request: ApiRequest) -> Result<Response, ErrorResp
         "Meta": context.local.node().meta,
     });
     response::json(&request, &info)
+}
+
+pub(super) async fn version(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let (revision, version) = (&request.context.revision, request.context.version);
+    response::json(&request, &json!({"SHA": revision, "BuildDate": "", "HumanVersion": version, "FIPS": ""}))
 }
 
 /// Statistics by section, which `consul info` prints.
@@ -199,16 +205,17 @@ pub(super) async fn members(request: ApiRequest) -> Result<Response, ErrorRespon
         Some(&request.context.lan)
     };
     let token = request.authorizer().await?;
+    let token = ReadFilter::new(&token);
     let filter = request.params.non_empty("filter").map(|text| Filter::compile(text, &MEMBER));
     let filter = filter.transpose().map_err(Error::InvalidFilter)?;
     let matches = |row: &AgentMember| filter.as_ref().is_none_or(|filter| filter.matches(&serde_json::json!(row)));
     let rows = pool.map(|pool| {
         let members = pool.members();
         let members = members.borrow();
-        let is_readable = |member: &&MemberState| token.allows(Resource::Node, &member.name, Access::Read);
+        let is_readable = |member: &&MemberState| token.reads(Resource::Node, &member.name);
         members.iter().filter(is_readable).map(convert::member).filter(matches).collect::<Vec<AgentMember>>()
     });
-    response::json(&request, &rows)
+    response::json_filtered(&request, &token, &rows)
 }
 
 pub(super) async fn join(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -238,7 +245,11 @@ pub(super) async fn join(request: ApiRequest) -> Result<Response, ErrorResponse>
 pub(super) async fn force_leave(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let name = request.tail.clone();
     tracing::info!(target: "agent", node = %name, "Force leaving node");
-    let outcome = request.context.lan.force_leave(name.clone(), request.params.has("prune")).await?;
+    let pool = match request.params.has("wan") {
+        true => request.context.wan.as_ref().ok_or(Error::NoWanPool)?,
+        false => &request.context.lan,
+    };
+    let outcome = pool.force_leave(name.clone(), request.params.has("prune")).await?;
     let mut response = response::empty();
     if outcome == ForceLeaveOutcome::StillAlive {
         // Consul returns success too, and may leave the member in status leaving: see compat.md.

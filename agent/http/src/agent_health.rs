@@ -64,7 +64,7 @@ fn service_health(
     let relevant: Vec<_> = checks.iter().filter(applies).collect();
     let health = Health::of(relevant.iter().copied());
     let rows: Vec<_> = relevant.iter().map(|check| check_row(request, check, &service)).collect();
-    let service = serde_json::to_value(agent_service(service))?;
+    let service = serde_json::to_value(agent_service(service, &request.context.datacenter))?;
     Ok((health, json!({"AggregatedStatus": health.as_str(), "Service": service, "Checks": rows})))
 }
 

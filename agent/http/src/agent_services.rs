@@ -8,7 +8,7 @@ use agent_store::command::{CheckFields, ServiceFields};
 use agent_store::query::Check;
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
-use shared_acl::{Access, Resource};
+use shared_acl::{Access, ReadFilter, Resource};
 use shared_api::agent::AgentService;
 use shared_api::catalog::{ServiceAddress, Weights};
 use shared_api::health::HealthCheck;
@@ -22,14 +22,16 @@ const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash")
 
 pub(super) async fn services(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let token = request.authorizer().await?;
+    let token = ReadFilter::new(&token);
     let readable = request.context.local.services().into_iter();
-    let readable = readable.filter(|service| token.allows(Resource::Service, &service.name, Access::Read));
-    let mut services: BTreeMap<_, _> = readable.map(|service| (service.id.clone(), agent_service(service))).collect();
+    let readable = readable.filter(|service| token.reads(Resource::Service, &service.name));
+    let mut services: BTreeMap<_, _> =
+        readable.map(|service| (service.id.clone(), agent_service(service, &request.context.datacenter))).collect();
     if let Some(text) = request.params.non_empty("filter") {
         let filter = Filter::compile(text, &agent_filter::SERVICE).map_err(Error::InvalidFilter)?;
         services.retain(|_, service| serde_json::to_value(service).is_ok_and(|row| filter.matches(&row)));
     }
-    response::json(&request, &services)
+    response::json_filtered(&request, &token, &services)
 }
 
 /// With `?hash=`, blocks until the definition has a different hash.
@@ -45,7 +47,7 @@ pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
         changes.mark_unchanged();
         let service = request.context.local.service(&id).ok_or_else(|| Error::UnknownService(id.clone()))?;
         request.require(Resource::Service, &service.name, Access::Read).await?;
-        let row = agent_service(service);
+        let row = agent_service(service, &request.context.datacenter);
         let hash = content_hash::compute(&row);
         if known_hash != Some(hash.as_str()) {
             break (row, hash);
@@ -68,9 +70,10 @@ pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
 
 pub(super) async fn checks(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let token = request.authorizer().await?;
+    let token = ReadFilter::new(&token);
     let is_readable = |service: Option<&ServiceFields>| match service {
-        Some(service) => token.allows(Resource::Service, &service.name, Access::Read),
-        None => token.allows(Resource::Node, &request.context.node_name, Access::Read),
+        Some(service) => token.reads(Resource::Service, &service.name),
+        None => token.reads(Resource::Node, &request.context.node_name),
     };
     let mut checks = BTreeMap::new();
     for (check, service) in request.context.local.checks() {
@@ -87,7 +90,7 @@ pub(super) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
     if let Some(text) = request.params.non_empty("filter") {
         filter_checks(text, &mut checks)?;
     }
-    response::json(&request, &checks)
+    response::json_filtered(&request, &token, &checks)
 }
 
 /// Consul evaluates the filter for each check, so that without checks it reports only syntax errors.
@@ -104,7 +107,7 @@ fn filter_checks(text: &str, checks: &mut BTreeMap<String, HealthCheck>) -> Resu
 }
 
 /// Converts a service to the agent API's JSON.
-pub(super) fn agent_service(service: ServiceFields) -> AgentService {
+pub(super) fn agent_service(service: ServiceFields, datacenter: &str) -> AgentService {
     let (passing, warning) = service.weights;
     let address = |(tag, (address, port))| (tag, ServiceAddress { address, port: i64::from(port) });
     AgentService {
@@ -121,5 +124,6 @@ pub(super) fn agent_service(service: ServiceFields) -> AgentService {
         weights: Weights { passing: passing.into(), warning: warning.into() },
         options: service.options,
         content_hash: String::new(),
+        datacenter: datacenter.to_owned(),
     }
 }

@@ -8,6 +8,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use serde_json::{Map, Value, json};
 use shared_api::operator::{AutopilotConfiguration, OperatorHealth, ServerHealth};
+use shared_api::server_health::raft_status;
 use shared_go::json as encode;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
 
@@ -79,13 +80,7 @@ pub(super) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse
     request.check_consistency()?;
     let OperatorHealth { healthy, failure_tolerance, servers } = request.backend.health().await?;
     let server = |it: &ServerHealth| {
-        let status = if it.leader {
-            "leader"
-        } else if it.voter {
-            "voter"
-        } else {
-            "non-voter"
-        };
+        let status = raft_status(it.leader, it.voter);
         let fields = json!({
             "ID": it.id, "Name": it.name, "Address": it.address, "NodeStatus": it.serf_status, "Version": it.version,
             "LastContact": it.last_contact, "LastTerm": it.last_term, "LastIndex": it.last_index, "Healthy": it.healthy,

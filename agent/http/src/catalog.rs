@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, MatchingServices, ServiceNodes, has_tags};
+use agent_backend::calls::health::ConnectHealth;
 use agent_backend::topology;
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_store::query as stored;
 use axum::response::Response;
+use bytes::Bytes;
 use futures_util::FutureExt;
 use shared_acl::{Access, Resource};
 use shared_api::catalog::{Node, NodeService, NodeServices, ServiceNode};
 
 use super::catalog_read::{CatalogRead, RowRenderer};
 use super::convert;
-use super::error::ErrorResponse;
+use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;
 use super::response::{self, QueryMeta};
 
@@ -22,13 +24,6 @@ impl ApiRequest {
     /// The values of all `?tag=`, in lower case.
     pub(super) fn tags(&self) -> Vec<String> {
         self.params.all("tag").map(str::to_lowercase).collect()
-    }
-}
-
-/// Sets `X-Cache` on the three endpoints that Consul can serve from its agent cache. There is no such cache here.
-pub(super) fn insert_cache_header(request: &ApiRequest, response: &mut Response) {
-    if request.params.has("cached") {
-        response.headers_mut().insert("x-cache", axum::http::HeaderValue::from_static("MISS"));
     }
 }
 
@@ -53,49 +48,46 @@ pub(super) async fn services(request: ApiRequest) -> Result<Response, ErrorRespo
     let params = request.read_params()?;
     let render = |services, renderer: &RowRenderer| renderer.json(&services);
     let (view, node_meta) = ("names", request.node_meta());
-    let mut response = match request.params.non_empty("filter") {
+    match request.params.non_empty("filter") {
         None => {
-            request
-                .read_rows(
-                    params,
-                    CatalogRead { view, call: ListServices { node_meta }, schema: None, render: &render },
-                )
-                .await?
+            let read = CatalogRead { view, call: ListServices { node_meta }, schema: None, render: &render };
+            request.read_cacheable_rows(params, read).await
         }
         Some(filter) => {
             let call = MatchingServices { node_meta, filter: filter.to_owned() };
-            request
-                .read_rows(params, CatalogRead { view, call, schema: Some(&SERVICE_NODE), render: &render })
-                .boxed()
-                .await?
+            let read = CatalogRead { view, call, schema: Some(&SERVICE_NODE), render: &render };
+            request.read_cacheable_rows(params, read).boxed().await
         }
-    };
-    insert_cache_header(&request, &mut response);
-    Ok(response)
+    }
 }
 
 pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
     let (service, tags) = (request.require_tail("service name")?, request.tags());
     let call = ServiceNodes { service, tag: tags.first().cloned(), node_meta: request.node_meta() };
-    let render = |mut instances: Vec<(Arc<stored::Node>, Arc<stored::Service>)>, renderer: &RowRenderer| {
-        renderer.sort(&mut instances, |(node, _)| &node.fields.name);
-        let tagged = instances.iter().filter(|(_, service)| has_tags(&tags, &service.fields.tags));
-        renderer.rows(tagged.map(|(node, service)| ServiceNode::join((&**node).into(), (&**service).into())))
-    };
+    let render = |instances, renderer: &RowRenderer| render_joined(instances, &tags, renderer);
     let read = CatalogRead { view: "service", call, schema: Some(&SERVICE_NODE), render: &render };
-    let mut response = request.read_rows(params, read).await?;
-    insert_cache_header(&request, &mut response);
-    Ok(response)
+    request.read_cacheable_rows(params, read).await
 }
 
-/// Connect is not supported, so a service has no Connect-capable instances.
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
-    let call =
-        ServiceNodes { service: request.require_tail("service name")?, tag: None, node_meta: request.node_meta() };
-    let render = |_, renderer: &RowRenderer| renderer.rows(std::iter::empty::<()>());
-    request.read_rows(params, CatalogRead { view: "connect", call, schema: Some(&SERVICE_NODE), render: &render }).await
+    let (params, tags) = (request.read_params()?, request.tags());
+    let call = ConnectHealth { service: request.require_tail("service name")?, node_meta: request.node_meta() };
+    let render = |instances: Vec<stored::InstanceHealth>, renderer: &RowRenderer| {
+        render_joined(instances.into_iter().map(|it| (it.node, it.service)).collect(), &tags, renderer)
+    };
+    let read = CatalogRead { view: "connect", call, schema: Some(&SERVICE_NODE), render: &render };
+    request.read_cacheable_rows(params, read).await
+}
+
+fn render_joined(
+    mut instances: Vec<(Arc<stored::Node>, Arc<stored::Service>)>,
+    tags: &[String],
+    renderer: &RowRenderer,
+) -> Result<Bytes, Error> {
+    renderer.sort(&mut instances, |(node, _)| &node.fields.name);
+    let tagged = instances.iter().filter(|(_, service)| has_tags(tags, &service.fields.tags));
+    renderer.rows(tagged.map(|(node, service)| ServiceNode::join((&**node).into(), (&**service).into())))
 }
 
 /// Reads the node that the path names. Not cached: a missing node has an index of its own.

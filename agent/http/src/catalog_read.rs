@@ -3,12 +3,15 @@
 //! [`ApiRequest::read_rows`] applies `?filter` and `?near`, and lets the endpoint render the rows. Bodies
 //! that do not depend on the client come from the [`response cache`](super::response_cache).
 
+use agent_backend::Cached;
 use agent_backend::calls::catalog::ServiceNodes;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::{Call, Read};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Distances;
 use agent_store::query::NodeMeta;
+use axum::http::HeaderValue;
+use axum::http::header::AGE;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -124,6 +127,35 @@ impl ApiRequest {
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
         let body = self.context.responses.body(&key, reply, render)?;
         Ok(response::json_bytes(meta, body, is_gzip))
+    }
+
+    /// Like [`Self::read_rows`], from the agent cache if the request has `?cached`.
+    pub(super) async fn read_cacheable_rows<C: Call<Reply: Clone + Sync>>(
+        &self,
+        params: ReadParams,
+        read: CatalogRead<'_, C>,
+    ) -> Result<Response, ErrorResponse> {
+        match self.params.has("cached") && self.context.use_cache {
+            true => self.read_cached_rows(params, read).boxed().await,
+            false => self.read_rows(params, read).await,
+        }
+    }
+
+    async fn read_cached_rows<C: Call<Reply: Clone + Sync>>(
+        &self,
+        params: ReadParams,
+        read: CatalogRead<'_, C>,
+    ) -> Result<Response, ErrorResponse> {
+        let renderer = self.renderer(&read.call, params, read.schema).await?;
+        let reading = self.stop.run_until_cancelled(self.backend.call_cached(&read.call, params.to_options())).await;
+        let failed = |error: agent_backend::Error| ErrorResponse::with_query_meta(error.into());
+        let Cached { reply, age } = reading.ok_or(Error::ShuttingDown)?.map_err(failed)?;
+        let meta = QueryMeta::with_consistency(&reply, params.consistency);
+        let mut response = response::json_bytes(meta, (read.render)(reply.answer, &renderer)?, false);
+        let headers = response.headers_mut();
+        headers.insert("x-cache", HeaderValue::from_static(if age.is_some() { "HIT" } else { "MISS" }));
+        headers.extend(age.map(|age| (AGE, HeaderValue::from(age.as_secs()))));
+        Ok(response)
     }
 
     /// The pairs of all `?node-meta=name:value`.

@@ -25,8 +25,8 @@ pub(super) async fn register(mut request: ApiRequest) -> Result<Response, ErrorR
         Err(error) => {
             // Consul: only the state finds a service or check without a key, after the permissions were checked.
             let may = |token: &Authorizer| match error {
-                DefinitionError::InvalidInState(_) => token.allows(Resource::Node, fields.str("Node"), Access::Write),
-                _ => true,
+                DefinitionError::InvalidInState(_) => token.require(Resource::Node, fields.str("Node"), Access::Write),
+                _ => Ok(()),
             };
             let text = error.to_string();
             return Err(request.invalid_contents(Error::RejectedByServer(text), may).await.into());

@@ -2,10 +2,13 @@
 //!
 //! Handlers return an [`ErrorResponse`] with `?`. Only `router` and `event_stream` reject some requests with status codes of their own.
 
+use agent_backend::Throttled;
+use agent_backend::incoming::NoMesh;
 use agent_definitions::txn::BodyError;
 use agent_gossip::ForceLeaveError;
 use agent_local::RegistrationError;
 use axum::http::StatusCode;
+use shared_acl::Denial;
 use shared_go::unmarshal::JsonError;
 
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +88,8 @@ pub(super) enum Error {
     SegmentInWan,
     #[error("Must be a server to join WAN cluster")]
     NotInWanPool,
+    #[error("Must be a server in the WAN pool to force-leave one of its members")]
+    NoWanPool,
     /// An invalid registration or parameter, in Consul's words.
     #[error("{0}")]
     InvalidDefinition(String),
@@ -129,13 +134,15 @@ pub(super) enum Error {
     #[error("ACL support disabled")]
     AclsDisabled,
     /// The kind and the name of what the token may not change.
-    #[error("Permission denied: Missing {0}:write on {1}")]
-    MissingWrite(&'static str, String),
+    #[error("Permission denied: Missing {0}:write on {1}: {cause}", cause = .2.cause())]
+    MissingWrite(&'static str, String, Denial),
     /// There is a first token already, in the leader's words.
     #[error("Permission denied: {0}")]
     AclBootstrapped(String),
-    #[error("Connect must be enabled in order to use this endpoint")]
-    ConnectDisabled,
+    #[error(transparent)]
+    Mesh(#[from] NoMesh),
+    #[error("cluster peering is not supported")]
+    Peering,
     /// In the words of the agent that the client asked.
     #[error("{0}")]
     QueryNotFound(String),
@@ -170,6 +177,12 @@ pub(super) enum Error {
     ForceLeave(#[from] ForceLeaveError),
     #[error(transparent)]
     Backend(#[from] agent_backend::Error),
+}
+
+impl From<Denial> for Error {
+    fn from(denial: Denial) -> Self {
+        Self::Backend(denial.into())
+    }
 }
 
 impl From<JsonError> for Error {
@@ -223,7 +236,7 @@ impl Error {
             | Self::TxnTooLarge { .. }
             | Self::TxnBodyTooLarge(_)
             | Self::TxnBody(BodyError::TooManyOperations(_)) => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::NotImplemented(_) => StatusCode::NOT_IMPLEMENTED,
+            Self::NotImplemented(_) | Self::Peering => StatusCode::NOT_IMPLEMENTED,
             Self::ShuttingDown | Self::Registration(RegistrationError::ShuttingDown) => StatusCode::SERVICE_UNAVAILABLE,
             Self::NoMemory | Self::Registration(RegistrationError::QueueFull) => StatusCode::TOO_MANY_REQUESTS,
             Self::InvalidNumber(_)
@@ -232,12 +245,13 @@ impl Error {
             | Self::Registration(_)
             | Self::SegmentsUnsupported
             | Self::NotInWanPool
+            | Self::NoWanPool
             | Self::AutopilotNotInitialized
             | Self::InvalidCoordinate(_)
             | Self::Join(_)
             | Self::UserEvent(_)
             | Self::InvalidFilter(_)
-            | Self::ConnectDisabled
+            | Self::Mesh(_)
             | Self::RejectedByServer(_)
             | Self::Keyring(_)
             | Self::Control(_)
@@ -252,7 +266,7 @@ impl Error {
     /// Whether the token is unknown, or may not do this.
     pub(super) fn is_refused_token(&self) -> bool {
         let Self::Backend(error) = self else { return false };
-        matches!(error.origin(), agent_backend::Error::PermissionDenied | agent_backend::Error::AclNotFound)
+        matches!(error.origin(), agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound)
     }
 
     /// Whether Consul logs this error.
@@ -264,7 +278,9 @@ impl Error {
 
 fn backend_status(error: &agent_backend::Error) -> StatusCode {
     match error.origin() {
-        agent_backend::Error::PermissionDenied | agent_backend::Error::AclNotFound => StatusCode::FORBIDDEN,
+        agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound => StatusCode::FORBIDDEN,
+        agent_backend::Error::Throttled(Throttled::Elsewhere) => StatusCode::TOO_MANY_REQUESTS,
+        agent_backend::Error::Throttled(Throttled::Later) => StatusCode::SERVICE_UNAVAILABLE,
         _ if error.is_too_many_requests() => StatusCode::TOO_MANY_REQUESTS,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use agent_backend::calls::Call;
 use agent_backend::calls::catalog::has_tags;
-use agent_backend::calls::health::{ChecksInState, NodeChecks, ServiceChecks, ServiceHealth};
+use agent_backend::calls::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
 use agent_filter::{CHECK, INSTANCE};
 use agent_store::command::CheckStatus;
 use agent_store::query::{Check, InstanceHealth};
 use axum::response::Response;
 use bytes::Bytes;
 
-use super::catalog::insert_cache_header;
 use super::catalog_read::{CatalogRead, RowRenderer};
 use super::convert;
 use super::error::{Error, ErrorResponse};
@@ -71,10 +70,9 @@ pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
     };
     let render = |answer, renderer: &RowRenderer| render_tagged(answer, &tags, renderer);
     let read = CatalogRead { view: "health", call, schema: Some(&INSTANCE), render: &render };
-    let mut response = request.read_rows(params, read).await?;
+    let response = request.read_cacheable_rows(params, read).await?;
     // Consul validates this parameter last.
     passing_only?;
-    insert_cache_header(&request, &mut response);
     Ok(response)
 }
 
@@ -89,16 +87,17 @@ pub fn render_instances(instances: Vec<InstanceHealth>) -> Option<Bytes> {
     render_tagged(instances, &[], &RowRenderer::default()).ok()
 }
 
-/// Connect is not supported, so the list is empty.
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
-    let call =
-        ServiceHealth { node_meta: request.node_meta(), ..ServiceHealth::of(request.require_tail("service name")?) };
-    let render = |_, renderer: &RowRenderer| renderer.rows(std::iter::empty::<()>());
-    let read = CatalogRead { view: "mesh", call, schema: Some(&INSTANCE), render: &render };
-    let response = request.read_rows(params, read).await?;
-    passing_only(&request)?;
-    Ok(response)
+    let (params, tags) = (request.read_params()?, request.tags());
+    let call = ConnectHealth { service: request.require_tail("service name")?, node_meta: request.node_meta() };
+    let passing_only = passing_only(&request)?;
+    let render = |mut instances: Vec<InstanceHealth>, renderer: &RowRenderer| {
+        instances.retain(|instance| !passing_only || instance.is_passing());
+        render_tagged(instances, &tags, renderer)
+    };
+    request
+        .read_cacheable_rows(params, CatalogRead { view: "mesh", call, schema: Some(&INSTANCE), render: &render })
+        .await
 }
 
 /// Parses `?passing`, which is true without a value.

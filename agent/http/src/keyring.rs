@@ -1,8 +1,8 @@
 //! `/v1/operator/keyring`: lists, installs, activates and removes the gossip encryption keys of all members.
 //!
-//! Keys of the LAN and the WAN pool change together. Only servers are in both pools, so client agents reject requests.
+//! Only servers are in both pools, so client agents reject requests.
 
-use agent_gossip::Gossip;
+use agent_backend::keyring::KeyringOperation;
 use agent_swim::key_query::KeyAction;
 use axum::http::Method;
 use axum::response::Response;
@@ -70,7 +70,6 @@ pub(super) async fn keyring(mut request: ApiRequest) -> Result<Response, ErrorRe
     if action == KeyAction::List { response::json(&request, &responses) } else { Ok(response::empty()) }
 }
 
-/// Consul: WAN first. A failure in one pool does not prevent the request to the other.
 async fn query_pools(
     request: &ApiRequest,
     action: KeyAction,
@@ -89,29 +88,8 @@ async fn query_pools(
     if !request.authorizer().await?.allows_scope(Scope::Keyring, access) {
         return Err(Error::Keyring(denied.to_owned()));
     }
-    let mut responses = Vec::new();
-    let wan = context.wan.as_ref().filter(|_| !local_only).map(|pool| (true, pool));
-    for (is_wan, pool) in wan.into_iter().chain([(false, &context.lan)]) {
-        let mut response = query_pool(pool, action, key, relay_factor).await;
-        response.wan = is_wan;
-        response.datacenter.clone_from(&context.datacenter);
-        responses.push(response);
-    }
-    Ok(responses)
-}
-
-async fn query_pool(pool: &Gossip, action: KeyAction, key: &str, relay_factor: u8) -> KeyringResponse {
-    match pool.keys(action, key, relay_factor).await {
-        Ok(report) => KeyringResponse {
-            error: report.error_text().unwrap_or_default(),
-            messages: report.messages,
-            keys: report.keys,
-            primary_keys: report.primary_keys,
-            num_nodes: report.nodes,
-            ..KeyringResponse::default()
-        },
-        Err(error) => KeyringResponse { error: error.to_string(), ..KeyringResponse::default() },
-    }
+    let wan = context.wan.as_ref().filter(|_| !local_only);
+    Ok(KeyringOperation { action, key, relay_factor }.run(&context.datacenter, &context.lan, wan).await)
 }
 
 /// The errors of both pools in Consul's format and order; none without errors.

@@ -115,7 +115,7 @@ async fn put(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
 
 /// The error for an invalid write of a key, for a token that may write it.
 async fn invalid(request: &ApiRequest, key: &str, error: Error) -> ErrorResponse {
-    request.invalid_contents(error, |token| token.allows(Resource::Key, key, Access::Write)).await.into()
+    request.invalid_contents(error, |token| token.require(Resource::Key, key, Access::Write)).await.into()
 }
 
 async fn delete(request: &ApiRequest) -> Result<Response, ErrorResponse> {

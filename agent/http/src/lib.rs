@@ -62,6 +62,7 @@ mod uuid_param;
 mod wire;
 
 use agent_backend::Backend;
+use agent_backend::incoming::NoMesh;
 use agent_checks::Checks;
 use agent_gossip::Gossip;
 use agent_local::Local;
@@ -111,7 +112,7 @@ pub struct Context {
     pub coordinates: bool,
     /// Whether gossip is encrypted.
     pub encrypted: bool,
-    /// The Consul version that clients see, `1.8.7`.
+    /// The Consul version that clients see.
     pub version: &'static str,
     /// Quorate's version, as in the `build` tag after the colon.
     pub revision: String,
@@ -132,6 +133,9 @@ pub struct Context {
     pub block_endpoints: Vec<String>,
     /// `http_config.allow_write_http_from`; empty: no restriction.
     pub allow_write_from: Vec<Network>,
+    /// `http_config.use_cache`: whether `?cached` counts.
+    pub use_cache: bool,
+    pub no_mesh: NoMesh,
     pub routes: Routes,
 }
 

@@ -1,21 +1,30 @@
-//! `/v1/operator/raft/…`: the Raft configuration, removal of servers and leadership transfer.
+//! `/v1/operator/…`: the Raft configuration, removal of servers, leadership transfer, and the size of the catalog.
 
+use agent_backend::calls::operator::Usage;
 use agent_backend::{Consistency, Peer, PeerSelector};
 use agent_raft::Operation;
 use axum::response::Response;
 use shared_acl::{Access, Scope};
-use shared_api::operator::RaftConfiguration;
+use shared_api::prepared_query::BodyMeta;
 
 use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;
-use super::response;
+use super::response::{self, QueryMeta};
 
 pub(super) async fn raft_configuration(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
     let is_allowed = request.require_scope(Scope::Operator, Access::Read).await;
     is_allowed.map_err(|error| request.as_leader_error(error))?;
-    let raft = request.backend.raft_peers(params.to_options().consistency).await?;
-    response::json(&request, &RaftConfiguration::from(raft))
+    response::json(&request, &request.backend.raft_configuration(params.to_options().consistency).await?)
+}
+
+/// `?global` changes nothing: there is a path to one datacenter only.
+pub(super) async fn usage(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let reply = request.read(Usage, request.read_params()?).await?;
+    let meta = QueryMeta::new(&reply);
+    let mut body = serde_json::json!(BodyMeta { index: reply.index, ..meta.in_body("") });
+    body["Usage"] = serde_json::json!({ &request.context.datacenter: reply.answer });
+    response::json_with_meta(&request, meta, &body)
 }
 
 /// Removes the server that `?id` or `?address` names.

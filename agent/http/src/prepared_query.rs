@@ -6,13 +6,12 @@ use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_store::command::{PreparedQueryCommand, PreparedQueryFields};
 use axum::http::Method;
 use axum::response::Response;
-use shared_acl::{Access, Authorizer, Resource};
+use shared_acl::{Access, Authorizer, Denial, Resource};
 use shared_api::prepared_query::{self as api, QueryDns, QueryExplanation, QueryResult};
 use shared_api::session::Created;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, INT, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
 use uuid::Uuid;
 
-use super::catalog::insert_cache_header;
 use super::error::{Error, ErrorResponse};
 use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
@@ -151,8 +150,8 @@ async fn invalid(request: &ApiRequest, fields: &Fields, error: Error) -> Error {
     request.invalid_contents(error, |token| may_write(token, fields.str("Name"))).await
 }
 
-fn may_write(token: &Authorizer, name: &str) -> bool {
-    name.is_empty() || token.allows(Resource::Query, name, Access::Write)
+fn may_write(token: &Authorizer, name: &str) -> Result<(), Denial> {
+    if name.is_empty() { Ok(()) } else { token.require(Resource::Query, name, Access::Write) }
 }
 
 /// As [`invalid`], for the change of an existing query. Consul: the token must also be permitted to write that one,
@@ -161,7 +160,7 @@ async fn invalid_update(request: &ApiRequest, id: Uuid, fields: &Fields, error: 
     let stored = request.read(QueryGet { id }, request.read_params()?).await?.answer;
     let error = if stored.is_none() { Error::RejectedByServer(PreparedQueryCommand::missing(&id)) } else { error };
     let names = stored.iter().map(|query| query.fields.name.as_str()).chain([fields.str("Name")]);
-    let may = |token: &Authorizer| names.into_iter().all(|name| may_write(token, name));
+    let may = |token: &Authorizer| names.into_iter().try_for_each(|name| may_write(token, name));
     Ok(request.invalid_contents(error, may).await)
 }
 
@@ -266,7 +265,10 @@ async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
         meta: meta.in_body(params.consistency.as_str()),
     };
     let mut response = response::json_with_meta(request, meta, &body)?;
-    insert_cache_header(request, &mut response);
+    // An execution is never cached: its order is random, and it cannot be watched.
+    if request.params.has("cached") {
+        response.headers_mut().insert("x-cache", axum::http::HeaderValue::from_static("MISS"));
+    }
     Ok(response)
 }
 

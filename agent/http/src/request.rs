@@ -216,7 +216,7 @@ impl ApiRequest {
         })
     }
 
-    /// Validates `Cache-Control` like Consul. The header has no other effect, since there is no agent cache.
+    /// Validates `Cache-Control` like Consul. It has no other effect on entries that are refreshed in the background.
     fn check_cache_control(&self) -> Result<(), Error> {
         let Some(value) = self.headers.get(CACHE_CONTROL).and_then(|value| value.to_str().ok()) else { return Ok(()) };
         let is_invalid = value.to_ascii_lowercase().split(',').any(|part| match part.trim().split_once('=') {

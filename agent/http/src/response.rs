@@ -14,6 +14,7 @@ use axum::response::Response;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Serialize;
+use shared_acl::ReadFilter;
 use shared_api::prepared_query::BodyMeta;
 use shared_api::query;
 use shared_go::json as encode;
@@ -27,6 +28,8 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const INDEX: HeaderName = HeaderName::from_static(query::INDEX);
 const KNOWN_LEADER: HeaderName = HeaderName::from_static(query::KNOWN_LEADER);
 const LAST_CONTACT: HeaderName = HeaderName::from_static(query::LAST_CONTACT);
+const QUERY_BACKEND: HeaderName = HeaderName::from_static(query::QUERY_BACKEND);
+const FILTERED_BY_ACLS: HeaderName = HeaderName::from_static(query::FILTERED_BY_ACLS);
 const EFFECTIVE_CONSISTENCY: HeaderName = HeaderName::from_static(query::EFFECTIVE_CONSISTENCY);
 
 /// Bodies up to this size fit into one packet anyway, and are sent as a stored block of gzip: to set up a compressor
@@ -44,6 +47,7 @@ pub(super) struct QueryMeta {
     last_contact_ms: u64,
     /// Only catalog and health endpoints return it.
     consistency: Option<ConsistencyMode>,
+    is_filtered: bool,
 }
 
 impl QueryMeta {
@@ -58,17 +62,18 @@ impl QueryMeta {
             known_leader: reply.known_leader,
             last_contact_ms: reply.last_contact_ms,
             consistency: None,
+            is_filtered: reply.is_filtered,
         }
     }
 
     /// For coordinates, which are read from the gossip pool.
     pub(super) fn of_gossip(index: u64, known_leader: bool) -> Self {
-        Self { index: Some(index.max(1)), known_leader, last_contact_ms: 0, consistency: None }
+        Self { index: Some(index.max(1)), known_leader, ..Self::of_empty_state() }
     }
 
     /// For executions of prepared queries, which cannot be waited on.
     pub(super) fn of_execution(known_leader: bool, last_contact_ms: u64, consistency: ConsistencyMode) -> Self {
-        Self { index: Some(1), known_leader, last_contact_ms, consistency: Some(consistency) }
+        Self { known_leader, last_contact_ms, consistency: Some(consistency), ..Self::of_empty_state() }
     }
 
     pub(super) fn without_index(self) -> Self {
@@ -92,7 +97,7 @@ impl QueryMeta {
 
     /// For errors that have query headers: the values of an empty state.
     fn of_empty_state() -> Self {
-        Self { index: Some(1), known_leader: false, last_contact_ms: 0, consistency: None }
+        Self { index: Some(1), known_leader: false, last_contact_ms: 0, consistency: None, is_filtered: false }
     }
 
     pub(super) fn insert_into(self, headers: &mut HeaderMap) {
@@ -104,7 +109,24 @@ impl QueryMeta {
         }
         headers.insert(KNOWN_LEADER, HeaderValue::from_static(if self.known_leader { "true" } else { "false" }));
         headers.insert(LAST_CONTACT, self.last_contact_ms.into());
+        headers.insert(QUERY_BACKEND, HeaderValue::from_static("blocking-query"));
+        if self.is_filtered {
+            headers.insert(FILTERED_BY_ACLS, HeaderValue::from_static("true"));
+        }
     }
+}
+
+/// A JSON response with the rows of this agent that passed the filter.
+pub(super) fn json_filtered<T: Serialize>(
+    request: &ApiRequest,
+    filter: &ReadFilter<'_>,
+    rows: &T,
+) -> Result<Response, ErrorResponse> {
+    let mut response = json(request, rows)?;
+    if filter.is_filtered() {
+        response.headers_mut().insert(FILTERED_BY_ACLS, HeaderValue::from_static("true"));
+    }
+    Ok(response)
 }
 
 /// A JSON response, indented for `?pretty` and in development mode.

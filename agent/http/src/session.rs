@@ -58,7 +58,7 @@ pub(super) async fn create(mut request: ApiRequest) -> Result<Response, ErrorRes
     let session = match session(&fields, &node) {
         Ok(session) => session,
         Err(error) => {
-            let may = |token: &Authorizer| token.allows(Resource::Session, &node, Access::Write);
+            let may = |token: &Authorizer| token.require(Resource::Session, &node, Access::Write);
             return Err(request.invalid_contents(error, may).await.into());
         }
     };
@@ -125,7 +125,7 @@ fn node_checks(fields: &Fields) -> (Option<Vec<String>>, Option<Vec<String>>) {
 async fn id(request: &ApiRequest) -> Result<Uuid, Error> {
     match uuid_param::parse(&request.tail, "session") {
         Ok(id) => Ok(id),
-        Err(error) => Err(request.invalid_contents(error, |_| true).await),
+        Err(error) => Err(request.invalid_contents(error, |_| Ok(())).await),
     }
 }
 
@@ -139,7 +139,7 @@ pub(super) async fn destroy(request: ApiRequest) -> Result<Response, ErrorRespon
                 true => Error::RejectedByServer(format!("Session lookup failed: {error}")),
                 false => error,
             };
-            return Err(request.invalid_contents(error, |_| true).await.into());
+            return Err(request.invalid_contents(error, |_| Ok(())).await.into());
         }
     };
     request.backend.apply(SessionCommand::Destroy { id }).await?;

@@ -1,9 +1,8 @@
-//! Endpoints of features that are not implemented yet: Connect, config entries, snapshots. Reads return what a
-//! Consul without any such data returns, with Connect disabled. Writes fail with status 501 and the name of the
-//! feature.
+//! Endpoints of the service mesh and of cluster peering, which are out of scope. Lists are empty, as on a Consul without
+//! any such data. The rest is refused with the name of the feature.
 
 use agent_backend::calls::catalog::CatalogNode;
-use axum::http::Method;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use serde::Serialize;
 use serde_json::json;
@@ -14,13 +13,13 @@ use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
 
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    Err(request.as_leader_error(Error::ConnectDisabled).into())
+    Err(request.as_leader_error(request.context.no_mesh.into()).into())
 }
 
 /// The same error, with the query headers.
 pub(super) async fn connect_roots(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.read_params()?;
-    Err(request.server_error(Error::ConnectDisabled))
+    Err(request.server_error(request.context.no_mesh.into()))
 }
 
 pub(super) async fn discovery_chain(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -28,7 +27,7 @@ pub(super) async fn discovery_chain(request: ApiRequest) -> Result<Response, Err
     if request.tail.is_empty() {
         return Err(Error::BadRequest("Missing chain name".to_owned()).into());
     }
-    Err(request.server_error(Error::ConnectDisabled))
+    Err(request.server_error(request.context.no_mesh.into()))
 }
 
 pub(super) async fn authorize(_: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -59,7 +58,7 @@ pub(super) async fn config_put(_: ApiRequest) -> Result<Response, ErrorResponse>
     Err(Error::NotImplemented("config entries").into())
 }
 
-/// Kinds of config entries in Consul 1.8.7.
+/// Kinds of config entries in Consul 1.22.
 const KINDS: &[&str] = &[
     "service-defaults",
     "proxy-defaults",
@@ -68,6 +67,18 @@ const KINDS: &[&str] = &[
     "service-resolver",
     "ingress-gateway",
     "terminating-gateway",
+    "service-intentions",
+    "mesh",
+    "exported-services",
+    "sameness-group",
+    "api-gateway",
+    "bound-api-gateway",
+    "http-route",
+    "tcp-route",
+    "inline-certificate",
+    "file-system-certificate",
+    "jwt-provider",
+    "control-plane-request-limit",
 ];
 
 pub(super) async fn config(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -165,4 +176,17 @@ pub(super) async fn ingress(request: ApiRequest) -> Result<Response, ErrorRespon
     let params = request.read_params()?;
     request.require_tail("service name")?;
     response::json_with_meta::<[(); 0]>(&request, meta(&request, params, true).await?, &[])
+}
+
+/// `/v1/peerings` and `/v1/exported-services`
+pub(super) async fn peerings(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    empty_table(&request, &[(); 0]).await
+}
+
+/// Consul: a peering that does not exist has status 404.
+pub(super) async fn peering(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    if request.method != Method::GET {
+        return Err(Error::Peering.into());
+    }
+    Ok(response::text(StatusCode::NOT_FOUND, format!("Peering not found for {:?}: {}", request.tail, Error::Peering)))
 }

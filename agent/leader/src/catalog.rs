@@ -4,16 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use agent_store::SERF_HEALTH;
 use agent_store::command::{
     CheckFields, CheckStatus, Command, Deregistration, NodeFields, Registration, ServiceFields,
 };
 use agent_store::query::NodeHealth;
+use agent_store::{SERF_HEALTH, SERVER_SERVICE};
 use shared_events::consul_server::{ConsulServer, is_client};
 use shared_events::{MemberState, MemberStatus};
-
-/// The name and ID of the service that each server has in the catalog.
-const CONSUL: &str = "consul";
 
 /// Inputs of [`plan`] other than members and catalog.
 #[derive(Clone, Debug)]
@@ -161,8 +158,8 @@ fn server_service(member: &MemberState) -> Option<ServiceFields> {
         ("version", tags.version),
     ];
     Some(ServiceFields {
-        id: CONSUL.to_owned(),
-        name: CONSUL.to_owned(),
+        id: SERVER_SERVICE.to_owned(),
+        name: SERVER_SERVICE.to_owned(),
         port: tags.port,
         meta: meta.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         weights: (1, 1),

@@ -180,10 +180,10 @@ fn is_same_node(local: &NodeFields, remote: &NodeFields) -> bool {
 }
 
 fn is_same_check(local: &CheckFields, remote: &CheckFields, ignores_output: bool) -> bool {
-    match ignores_output {
-        true => CheckFields { output: remote.output.clone(), ..local.clone() } == *remote,
-        false => local == remote,
-    }
+    let output = if ignores_output { &remote.output } else { &local.output }.clone();
+    // Earlier servers do not store it.
+    let timing = remote.timing.as_ref().and(local.timing.clone());
+    CheckFields { output, timing, ..local.clone() } == *remote
 }
 
 #[cfg(test)]

@@ -254,7 +254,7 @@ impl Registry {
             warn_of_dns_names(&service.fields);
             let mut state = self.shared.lock();
             state.put_service(service.fields.clone());
-            state.set_token(EntryId::Service(id.clone()), &service.token);
+            state.set_token(EntryId::Service(id.clone()), &service.token, source);
         }
         if !is_same {
             self.shared.send_service_event(&service.fields, source, ServiceEvent::Registered);
@@ -289,7 +289,7 @@ impl Registry {
                 _ => {}
             }
             state.put_check(fields, check_info(&check, source), clock::now());
-            state.set_token(EntryId::Check(id.clone()), &check.token);
+            state.set_token(EntryId::Check(id.clone()), &check.token, source);
         }
         if let Some(runner) = self.shared.check_runner.get() {
             runner.start(&check);

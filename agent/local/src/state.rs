@@ -8,6 +8,14 @@ use std::time::Duration;
 use agent_store::command::{CheckFields, CheckStatus, NodeFields, Secret, ServiceFields};
 use shared_time::Moment;
 
+/// The token that writes an entry, where that is not the agent's usual one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EntryToken {
+    Own(Secret),
+    /// The agent's `config_file_service_registration` token, while it has one.
+    OfFiles,
+}
+
 #[derive(Clone, Debug)]
 pub struct LocalState {
     node: NodeFields,
@@ -23,7 +31,7 @@ pub struct LocalState {
     /// Since when a critical check has been critical, by its ID.
     critical_since: BTreeMap<String, Moment>,
     /// The tokens of registrations that have one. Kept until the entry is gone from the catalog.
-    tokens: BTreeMap<EntryId, Secret>,
+    tokens: BTreeMap<EntryId, EntryToken>,
 }
 
 /// An entry of this node in the catalog. Ordered as entries are written: the node first, services before checks.
@@ -92,15 +100,15 @@ impl LocalState {
     }
 
     /// Sets the token that writes the entry to the catalog and removes it from there.
-    pub fn set_token(&mut self, entry: EntryId, token: &Secret) {
-        match token.is_empty() {
-            true => drop(self.tokens.remove(&entry)),
-            false => drop(self.tokens.insert(entry, token.clone())),
+    pub fn set_token(&mut self, entry: EntryId, token: &Secret, source: Source) {
+        match (token.is_empty(), source) {
+            (false, _) => drop(self.tokens.insert(entry, EntryToken::Own(token.clone()))),
+            (true, Source::File) => drop(self.tokens.insert(entry, EntryToken::OfFiles)),
+            (true, _) => drop(self.tokens.remove(&entry)),
         }
     }
 
-    /// The entry's own token.
-    pub fn token_of(&self, entry: &EntryId) -> Option<&Secret> {
+    pub fn token_of(&self, entry: &EntryId) -> Option<&EntryToken> {
         self.tokens.get(entry)
     }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use agent_backend::calls::catalog::NodeInfo;
 use agent_backend::{Backend, Error, ReadOptions, Reply};
 use agent_runtime::clock;
-use agent_store::command::Secret;
 use agent_store::query::NodeHealth;
 use futures_util::future::join_all;
 use rand::rngs::SmallRng;
@@ -22,7 +21,7 @@ use tracing::{debug, error, info, warn};
 
 use super::diff::{CatalogWrite, batches, compare, confirm_write, pending_writes};
 use super::shared_state::{SharedState, SyncRequests};
-use super::state::{EntryId, LocalState};
+use super::state::{EntryId, EntryToken, LocalState};
 
 /// Consul: the interval of full syncs in pools of up to [`UNSCALED_POOL_MAX`] members.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
@@ -57,7 +56,7 @@ pub(super) struct Syncer {
     /// There was no leader before: the next one may still be creating the tokens of the configuration.
     expects_tokens: bool,
     /// Entries that their token may not write. Not tried again before the next full sync, or with another token.
-    blocked: BTreeMap<EntryId, Option<Secret>>,
+    blocked: BTreeMap<EntryId, Option<EntryToken>>,
 }
 
 impl Syncer {
@@ -190,8 +189,13 @@ impl Syncer {
     /// the `agent` token, and services with the `default` one.
     fn backend_of(&self, entry: &EntryId) -> Backend {
         let state = self.shared.lock();
-        match (state.token_of(entry), entry) {
-            (Some(token), _) => self.backend.with_token(token.as_str()),
+        let tokens = self.backend.agent_tokens().current();
+        let token = state.token_of(entry).map(|token| match token {
+            EntryToken::Own(secret) => secret.as_str(),
+            EntryToken::OfFiles => &tokens.config_file_service_registration,
+        });
+        match (token.filter(|token| !token.is_empty()), entry) {
+            (Some(token), _) => self.backend.with_token(token),
             (None, EntryId::Service(_)) => self.backend.with_token(""),
             (None, EntryId::Check(id)) if state.checks().get(id).is_some_and(|check| !check.service_id.is_empty()) => {
                 self.backend.with_token("")
@@ -250,7 +254,7 @@ fn entry_of(write: &CatalogWrite) -> &EntryId {
 }
 
 fn is_denied(error: &Error) -> bool {
-    matches!(error.origin(), Error::PermissionDenied | Error::AclNotFound)
+    matches!(error.origin(), Error::PermissionDenied(_) | Error::AclNotFound)
 }
 
 fn log_blocked(entry: &EntryId, is_removal: bool, node_id: &str, accessor: &str) {

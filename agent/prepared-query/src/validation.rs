@@ -48,8 +48,8 @@ pub async fn define(
     let session = (!query.session.is_empty()).then(|| id::parse(&query.session, "session"));
     // Consul: an invalid session is the last fault that is reported.
     let query = PreparedQueryFields::new(id, session.clone().map(Result::unwrap_or_default), query);
-    if query.is_template() && !backend.authorizer().await?.allows(Resource::Query, &query.name, Access::Write) {
-        return Err(agent_backend::Error::PermissionDenied);
+    if query.is_template() {
+        backend.authorizer().await?.require(Resource::Query, &query.name, Access::Write)?;
     }
     Ok(validate(&query).and(session.transpose().map(|_| query).map_err(|error| InvalidQuery::Session(error.fault))))
 }

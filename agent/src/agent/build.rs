@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::{AccessControl, AccessSettings, Backend, RateLimit, ServerPool, Watches};
+use agent_backend::incoming::NoMesh;
+use agent_backend::{AccessControl, AccessSettings, Backend, RateLimit, RequestLimits, ServerPool, Watches};
 use agent_config::{Config, JoinTarget};
 use agent_gossip::keyring::{Key, Keyring};
 use agent_gossip::{Gossip, SerfEvent};
@@ -410,11 +411,20 @@ fn backend_options(config: &Config) -> agent_backend::Options {
 }
 
 /// Consul: 0 and less mean no rate, and the default burst.
-pub(super) fn rate_limit(config: &Config) -> RateLimit {
+pub(super) fn set_limits(backend: &Backend, config: &Config) {
     const BURST_DEFAULT: usize = 1_000;
     let limits = &config.limits;
     let burst = if limits.rpc_max_burst == 0 { BURST_DEFAULT } else { limits.rpc_max_burst };
-    RateLimit { per_second: limits.rpc_rate.filter(|rate| *rate > 0.0), burst }
+    backend.set_rate_limit(RateLimit { per_second: limits.rpc_rate.filter(|rate| *rate > 0.0), burst });
+    backend.set_request_limits(limits.request_limits.map(|it| RequestLimits {
+        is_enforced: it.is_enforced,
+        read_rate: it.read_rate,
+        write_rate: it.write_rate,
+    }));
+}
+
+pub(super) fn no_mesh(config: &Config) -> NoMesh {
+    if config.connect_enabled { NoMesh::Enabled } else { NoMesh::Disabled }
 }
 
 pub(super) fn retention(config: &Config) -> agent_raft::Retention {
@@ -453,7 +463,8 @@ fn backend(
         }
         None => Backend::client(servers, backend_options(config), access),
     };
-    backend.set_rate_limit(rate_limit(config));
+    set_limits(&backend, config);
+    super::last_seen::keep_current(config, workers);
     Ok(backend)
 }
 

@@ -129,6 +129,8 @@ pub(super) fn start(
         response_headers: response_headers(config)?,
         block_endpoints: config.http.block_endpoints.clone(),
         allow_write_from: config.http.allow_write_http_from.clone(),
+        use_cache: config.http.use_cache,
+        no_mesh: super::build::no_mesh(config),
         routes: agent_http::Routes::new(web_view::open(config, backend, lan, local, bus, edges)),
     });
     let addresses = start_http(start, (http, http_unix, https), &context, dns_at, edges)?;
@@ -171,7 +173,8 @@ fn start_http(
 
 /// Parses `http_config.response_headers`. An invalid header prevents the start.
 fn response_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderValue)>, StartError> {
-    let mut headers = Vec::new();
+    let policy = HeaderValue::from_static(if config.acl.default_policy == "deny" { "deny" } else { "allow" });
+    let mut headers = vec![(HeaderName::from_static(shared_api::query::DEFAULT_ACL_POLICY), policy)];
     for (name, value) in &config.http.response_headers {
         let refused = || StartError::ResponseHeader { name: name.clone(), value: value.clone() };
         let name = HeaderName::try_from(name.as_str()).map_err(|_| refused())?;

@@ -11,6 +11,7 @@ mod copied_server;
 mod descriptors;
 mod edges;
 mod error;
+mod last_seen;
 mod local_wiring;
 mod protection;
 pub mod quorum;
@@ -78,6 +79,7 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
                 .map_err(|error| format!("==> {}", shared_text::error::chain(&error)))?,
         );
     }
+    last_seen::check(&config).map_err(|error| format!("==> {error}"))?;
     let node_id = match &data {
         Some(data) => data.node_id(),
         None => config.node_id.unwrap_or_else(uuid::Uuid::new_v4),
@@ -307,11 +309,12 @@ async fn reload(
         config.dns = agent_config::Dns { domain, alt_domain, ..loaded.config.dns.clone() };
     }
     if config.limits != loaded.config.limits {
-        running.backend.set_rate_limit(build::rate_limit(&loaded.config));
+        build::set_limits(&running.backend, &loaded.config);
         start.http_connections.set(loaded.config.limits.http_max_conns_per_client);
         running.rpc_connections.iter().for_each(|limit| limit.set(loaded.config.limits.rpc_max_conns_per_client));
         config.limits.http_max_conns_per_client = loaded.config.limits.http_max_conns_per_client;
         config.limits.rpc_max_conns_per_client = loaded.config.limits.rpc_max_conns_per_client;
+        config.limits.request_limits = loaded.config.limits.request_limits;
         config.limits.rpc_rate = loaded.config.limits.rpc_rate;
         config.limits.rpc_max_burst = loaded.config.limits.rpc_max_burst;
     }

@@ -25,6 +25,7 @@ pub(super) fn serve(
         lan: lan.clone(),
         wan: wan.cloned(),
         datacenter: config.datacenter.clone(),
+        no_mesh: super::build::no_mesh(config),
     };
     let limits = Limits {
         handshake: config.limits.rpc_handshake_timeout,

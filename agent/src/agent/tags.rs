@@ -38,6 +38,12 @@ pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<
         }
     } else {
         tags.insert("role", "node".to_owned());
+        if !config.advertise_reconnect_timeout.is_zero() {
+            tags.insert(
+                agent_swim::RECONNECT_TIMEOUT_TAG,
+                shared_go::duration::format(config.advertise_reconnect_timeout),
+            );
+        }
     }
     tags.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }

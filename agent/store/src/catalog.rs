@@ -18,6 +18,8 @@ use super::status_changes::StatusChanges;
 
 /// The ID of the check that reflects a node's status in gossip.
 pub const SERF_HEALTH: &str = "serfHealth";
+/// The name and ID of the service that each server has.
+pub const SERVER_SERVICE: &str = "consul";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct NodeRow {

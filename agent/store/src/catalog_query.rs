@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use shared_api::operator::ServiceUsage;
 use shared_api::registration::UNREGISTERED_META;
 
 use super::Store;
@@ -59,6 +60,36 @@ impl Store {
     pub fn service_health(&self, service: &str, tag: Option<&str>, meta: &NodeMeta) -> Vec<InstanceHealth> {
         let instances = self.catalog.instances(service, tag).filter(|(row, _)| row.has_meta(meta));
         instances.map(|(row, service)| instance_health(row, service)).collect()
+    }
+
+    /// The proxies of a service, and its instances that are part of the mesh by themselves. Reads all instances.
+    pub fn connect_health(&self, service: &str, meta: &NodeMeta) -> Vec<InstanceHealth> {
+        let serves = |it: &&Arc<Service>| match it.fields.destination() {
+            Some(destination) => is_same(&destination, service),
+            None => it.fields.is_connect_native() && is_same(&it.fields.name, service),
+        };
+        let rows = self.catalog.nodes.values().filter(|row| row.has_meta(meta));
+        rows.flat_map(|row| row.services.values().filter(serves).map(|it| instance_health(row, it))).collect()
+    }
+
+    pub fn usage(&self) -> ServiceUsage {
+        let kinds = ["connect-native", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway"];
+        let mut usage = ServiceUsage {
+            nodes: self.catalog.nodes.len(),
+            services: self.catalog.services.len(),
+            connect_service_instances: kinds.map(|kind| (kind.to_owned(), 0)).into(),
+            ..ServiceUsage::default()
+        };
+        for fields in self.catalog.nodes.values().flat_map(|row| row.services.values()).map(|it| &it.fields) {
+            usage.service_instances += 1;
+            usage.billable_service_instances +=
+                usize::from(fields.kind.is_empty() && fields.name != super::SERVER_SERVICE);
+            let kind = if fields.is_connect_native() { kinds[0] } else { &fields.kind };
+            if let Some(count) = usage.connect_service_instances.get_mut(kind) {
+                *count += 1;
+            }
+        }
+        usage
     }
 
     pub fn service_checks(&self, service: &str, meta: &NodeMeta) -> Vec<Arc<Check>> {

@@ -328,6 +328,10 @@ impl Kv {
 
     // Access for snapshots.
 
+    pub(super) fn count(&self) -> usize {
+        self.entries.len()
+    }
+
     pub(super) fn entries(&self) -> impl Iterator<Item = &KvEntry> {
         self.entries.iter().map(|e| &*e.0)
     }

@@ -41,7 +41,7 @@ use bytes::Bytes;
 use imbl::Vector;
 use shared_time::WallTime;
 
-pub use self::catalog::SERF_HEALTH;
+pub use self::catalog::{SERF_HEALTH, SERVER_SERVICE};
 pub use self::changes::{Changes, Topic};
 pub use self::command::FORMAT;
 use self::command::{Command, Outcome};

@@ -30,6 +30,10 @@ impl Store {
         self.kv.index().max(self.index_min())
     }
 
+    pub fn key_count(&self) -> usize {
+        self.kv.count()
+    }
+
     pub fn kv_entry(&self, key: &str) -> Option<Arc<KvEntry>> {
         self.kv.get(key)
     }

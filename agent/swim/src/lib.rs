@@ -74,6 +74,9 @@ pub use self::push_pull::PushPullError;
 /// Consul: 1.8.7 reports 1 5 2 and 2 5 4.
 pub const VERSIONS: [u8; 6] = [1, 5, 2, 2, 5, 4];
 
+/// The tag in which a member says how long it is kept after a failure, in Go's notation.
+pub const RECONNECT_TIMEOUT_TAG: &str = "rc_tm";
+
 #[derive(Clone, Debug)]
 pub struct Config {
     pub pool: Pool,

@@ -6,11 +6,11 @@ use shared_time::Moment;
 
 use super::broadcast::BroadcastClass;
 use super::deadlines::Timer;
-use super::member::Member;
+use super::member::{Member, to_tags};
 use super::name::Name;
 use super::push_pull::DialPurpose;
 use super::timing::Timing;
-use super::{LogEvent, Notice, Output, Swim};
+use super::{LogEvent, Notice, Output, RECONNECT_TIMEOUT_TAG, Swim};
 
 impl Swim {
     pub(super) fn schedule_reap(&mut self, at: Moment) {
@@ -97,7 +97,36 @@ impl Swim {
 }
 
 fn reap_time(member: &Member, timing: &Timing) -> Moment {
-    let lifetime =
-        if member.status == MemberStatus::Left { timing.tombstone_timeout } else { timing.reconnect_timeout };
+    let advertised = || shared_go::duration::parse(to_tags(&member.meta).get(RECONNECT_TIMEOUT_TAG)?).ok();
+    let lifetime = match member.status {
+        MemberStatus::Left => timing.tombstone_timeout,
+        _ => advertised().unwrap_or(timing.reconnect_timeout),
+    };
     member.state_changed + lifetime
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::codec::Alive;
+    use crate::member::to_meta;
+
+    #[test]
+    fn a_failed_member_is_kept_for_as_long_as_it_asked() {
+        let kept = |asked: &str| {
+            let meta = to_meta(&[(RECONNECT_TIMEOUT_TAG.to_owned(), asked.to_owned())].into());
+            let alive = Alive {
+                incarnation: 1,
+                node: "a",
+                address: ([127, 0, 0, 1], 1).into(),
+                meta: &meta,
+                versions: crate::VERSIONS,
+            };
+            let member = Member { status: MemberStatus::Failed, ..Member::new(&alive, Moment::default()) };
+            reap_time(&member, &Timing::lan()).since(Moment::default())
+        };
+        assert_eq!([kept("5m0s"), kept("soon")], [Duration::from_secs(300), Timing::lan().reconnect_timeout]);
+    }
 }

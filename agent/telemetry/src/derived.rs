@@ -59,6 +59,12 @@ impl Role {
             let leader = "consul.raft.leader.dispatchLog";
             add(if self.is_leader { leader } else { "consul.raft.rpc.appendEntries.storeLogs" }, Kind::Sample);
         }
+        if let Some((method, path)) = name.strip_prefix("consul.http.").and_then(|rest| rest.split_once('.')) {
+            // Consul: a prefix ends with one underscore, as in `v1_kv_`.
+            let path = path.strip_suffix('_').unwrap_or(path).replace('.', "_");
+            let labels = [("method".to_owned(), method.to_owned()), ("path".to_owned(), path)].into();
+            found.push((Series { name: "consul.api.http".to_owned(), labels }, Kind::Sample));
+        }
         found
     }
 }
@@ -133,6 +139,7 @@ mod tests {
             snapshot.counters.iter().map(|(series, sum)| (&*series.name, series.labels.len(), sum.total_sum)).collect();
         assert_eq!(found, [("consul.client.api.catalog_nodes", 1, 20.0), ("consul.rpc.query", 0, 22.0)]);
         assert_eq!(snapshot.samples[0].0.labels["node"], "a");
-        assert_eq!(snapshot.samples[4].0.name, "consul.raft.leader.dispatchLog");
+        let derived: Vec<_> = snapshot.samples[4..].iter().map(|(series, _)| &*series.name).collect();
+        assert_eq!(derived, ["consul.api.http", "consul.api.http", "consul.raft.leader.dispatchLog"]);
     }
 }

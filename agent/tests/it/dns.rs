@@ -527,7 +527,7 @@ async fn answers_are_those_of_the_real_consul() {
     for asked in questions(QUESTIONS) {
         let (ours, mut theirs) = (lines(&asked.of(served.addr)), lines(&asked.of(reference.dns)));
         // Names with names below them exist here: see `compat.md`.
-        let parents = ["", "dc1.", "node.", "node.dc1.", "service.", "_web.service.", "_web._tcp."];
+        let parents = ["", "dc1.", "node.", "node.dc1.", "ns.", "service.", "_web.service.", "_web._tcp."];
         if asked.name.strip_suffix("consul").is_some_and(|name| parents.contains(&name)) {
             theirs[0] = theirs[0].replace("NXDomain", "NoError");
         }

@@ -44,5 +44,6 @@ mod sockets;
 mod support;
 mod systemd;
 mod tls;
+mod today;
 mod watches;
 mod web;

@@ -63,6 +63,9 @@ impl Plan {
             }
             other => return Err(ParameterError::UnsupportedType(other.to_owned())),
         };
+        if matches!(name.as_str(), "services" | "nodes" | "service" | "checks") {
+            parameters.extend(text(from, "filter")?.map(|filter| ("filter", filter)));
+        }
         if name != "event" && flag(from, "stale")? {
             parameters.push(("stale", String::new()));
         }
@@ -185,6 +188,7 @@ mod tests {
         check(json!({"type": "keyprefix", "prefix": "a/", "datacenter": "dc2"}), "/v1/kv/a/?recurse=&dc=dc2&index=7");
         check(json!({"type": "services", "token": "t"}), "/v1/catalog/services?index=7");
         check(json!({"type": "nodes"}), "/v1/catalog/nodes?index=7");
+        check(json!({"type": "nodes", "filter": "Node==a"}), "/v1/catalog/nodes?filter=Node==a&index=7");
         check(
             json!({"type": "service", "service": "web", "tag": ["a", "b"], "passingonly": true}),
             "/v1/health/service/web?tag=a&tag=b&passing=1&index=7",

@@ -72,5 +72,5 @@ impl Failure {
 
 /// Whether a server refused the token.
 fn is_refusal(error: &agent_backend::Error) -> bool {
-    matches!(error.origin(), agent_backend::Error::PermissionDenied | agent_backend::Error::AclNotFound)
+    matches!(error.origin(), agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound)
 }

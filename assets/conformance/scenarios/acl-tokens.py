@@ -144,7 +144,7 @@ for body in (
         title=f"refuses the policy {body}",
     )
 ask("GET /v1/acl/policy/" + ABSENT, status=403)
-ask("GET /v1/acl/policy/name/nobody", status=403)
+ask("GET /v1/acl/policy/name/nobody")
 ask("DELETE /v1/acl/policy/" + ABSENT, status=200)
 ask("DELETE /v1/acl/policy/" + MANAGEMENT, status=500)
 ask(

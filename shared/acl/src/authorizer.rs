@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::rules::NamedRule;
-use super::{Access, Resource, Rules, Scope};
+use super::{Access, Denial, Holder, Resource, Rules, Scope};
 
 /// The answer where no rule matches: `acl.default_policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,6 +39,7 @@ pub struct Authorizer {
     default: DefaultPolicy,
     /// In the order of [`Resource`]: whether it may read all of them. Asked for every read of a list.
     reads_all: [bool; Resource::ALL.len()],
+    holder: Holder,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,8 +50,13 @@ struct NamedRules {
 
 impl Authorizer {
     pub fn new<'a>(rules: impl IntoIterator<Item = &'a Rules>, default: DefaultPolicy) -> Self {
-        let mut all =
-            Self { named: Default::default(), scopes: Default::default(), default, reads_all: Default::default() };
+        let mut all = Self {
+            named: Default::default(),
+            scopes: Default::default(),
+            default,
+            reads_all: Default::default(),
+            holder: Holder::Unnamed,
+        };
         for rules in rules {
             for rule in &rules.named {
                 all.named[rule.resource as usize].insert(rule);
@@ -67,6 +73,34 @@ impl Authorizer {
     /// May do everything, access control included.
     pub fn unrestricted() -> Self {
         Self { scopes: [Some(Access::Write); Scope::ALL.len()], ..Self::new([], DefaultPolicy::Allow) }
+    }
+
+    #[must_use]
+    pub fn held_by(self, holder: Holder) -> Self {
+        Self { holder, ..self }
+    }
+
+    pub fn holder(&self) -> &Holder {
+        &self.holder
+    }
+
+    /// Like [`Self::allows`], with the reason.
+    pub fn require(&self, resource: Resource, name: &str, access: Access) -> Result<(), Denial> {
+        self.deny_unless(self.allows(resource, name, access), resource.name(), Some(name), access)
+    }
+
+    /// Like [`Self::allows_all_below`], with the reason.
+    pub fn require_all_below(&self, resource: Resource, prefix: &str, access: Access) -> Result<(), Denial> {
+        self.deny_unless(self.allows_all_below(resource, prefix, access), resource.name(), Some(prefix), access)
+    }
+
+    /// Like [`Self::allows_scope`], with the reason.
+    pub fn require_scope(&self, scope: Scope, access: Access) -> Result<(), Denial> {
+        self.deny_unless(self.allows_scope(scope, access), scope.name(), None, access)
+    }
+
+    fn deny_unless(&self, is_allowed: bool, kind: &str, name: Option<&str>, access: Access) -> Result<(), Denial> {
+        if is_allowed { Ok(()) } else { Err(Denial::new(&self.holder, kind, name, access)) }
     }
 
     /// Whether the token has this access to the resource with this name.

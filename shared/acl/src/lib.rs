@@ -2,11 +2,15 @@
 //! decides what it may do. Knows no requests.
 
 mod authorizer;
+mod denial;
+mod read_filter;
 mod rules;
 mod tokens;
 mod translate;
 
 pub use self::authorizer::{Authorizer, DefaultPolicy, DownPolicy};
+pub use self::denial::{Denial, Holder};
+pub use self::read_filter::ReadFilter;
 pub use self::rules::{Rules, RulesError, SyntaxError};
 pub use self::tokens::AclTokens;
 pub use self::translate::translate;

@@ -11,6 +11,8 @@ pub struct AclTokens {
     pub agent: String,
     /// For requests without a token.
     pub default: String,
+    /// For the services and checks of configuration files that have none.
+    pub config_file_service_registration: String,
     pub dns: String,
     pub replication: String,
 }

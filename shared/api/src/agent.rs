@@ -52,4 +52,6 @@ pub struct AgentService {
     pub proxy: Option<serde_json::Value>,
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub connect: Option<serde_json::Value>,
+    #[serde(default)]
+    pub datacenter: String,
 }

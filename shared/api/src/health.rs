@@ -24,6 +24,11 @@ pub struct HealthCheck {
     pub service_tags: Option<Vec<String>>,
     #[serde(rename = "Type")]
     pub kind: String,
+    /// In Go's notation, if the agent that runs the check has them.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub interval: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub timeout: String,
     pub definition: CheckDefinition,
     pub create_index: u64,
     pub modify_index: u64,

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
-use shared_go::json::is_empty;
+use shared_go::json::{is_blank, is_empty};
 
 type Fields = Map<String, Value>;
 
@@ -38,7 +38,16 @@ pub fn proxy(given: &Fields, upstream_type: &str) -> Value {
         exposed.insert("Paths".to_owned(), paths.into());
     }
     proxy.insert("Expose".to_owned(), exposed.into());
-    proxy.into()
+    with_later_fields(proxy, given)
+}
+
+/// Adds the fields of Consul's later releases that are set, be they known here or not.
+fn with_later_fields(mut fields: Fields, given: &Fields) -> Value {
+    let mut later: Vec<_> =
+        given.iter().filter(|(name, value)| !fields.contains_key(*name) && !is_blank(value)).collect();
+    later.sort_by_key(|(name, _)| *name);
+    fields.extend(later.into_iter().map(|(name, value)| (name.clone(), sorted(value))));
+    fields.into()
 }
 
 /// Removes the fields of a proxy that [`proxy`] keeps although they are empty.
@@ -66,7 +75,7 @@ fn upstream(given: &Fields, default_type: &str) -> Value {
     upstream.insert("LocalBindPort".to_owned(), port.into());
     upstream.insert("Config".to_owned(), given.get("Config").map_or(Value::Null, sorted));
     upstream.insert("MeshGateway".to_owned(), gateway(given));
-    upstream.into()
+    with_later_fields(upstream, given)
 }
 
 fn gateway(given: &Fields) -> Value {
@@ -79,7 +88,7 @@ fn objects<'a>(given: &'a Fields, name: &str) -> impl Iterator<Item = &'a Fields
 }
 
 /// Fields of a check's definition. Durations are given in nanoseconds.
-const DEFINITION: [&str; 25] = [
+const DEFINITION: [&str; 26] = [
     "Interval",
     "OutputMaxSize",
     "Timeout",
@@ -105,6 +114,7 @@ const DEFINITION: [&str; 25] = [
     "H2PING",
     "H2PingUseTLS",
     "OSService",
+    "SessionName",
 ];
 /// Its durations that Consul shows as a text such as `10s`.
 pub const SHOWN_DURATIONS: [&str; 3] = ["Interval", "Timeout", "DeregisterCriticalServiceAfter"];

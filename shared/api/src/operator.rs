@@ -23,6 +23,22 @@ pub struct RaftServer {
     pub leader: bool,
     pub protocol_version: String,
     pub voter: bool,
+    #[serde(default)]
+    pub last_index: u64,
+}
+
+/// The size of a datacenter's catalog.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ServiceUsage {
+    pub services: usize,
+    pub service_instances: usize,
+    /// By the kind of the service, and `connect-native`.
+    #[serde(deserialize_with = "crate::encoding::null_as_default")]
+    pub connect_service_instances: BTreeMap<String, usize>,
+    /// Those that are neither proxies, gateways nor the servers themselves.
+    pub billable_service_instances: usize,
+    pub nodes: usize,
 }
 
 /// The gossip keys of one pool.

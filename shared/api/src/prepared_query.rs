@@ -49,6 +49,18 @@ pub struct ServiceQuery {
     pub node_meta: Option<BTreeMap<String, String>>,
     pub service_meta: Option<BTreeMap<String, String>>,
     pub connect: bool,
+    /// Only read, so that such a query is not taken for one of the local service.
+    #[serde(skip_serializing)]
+    pub peer: String,
+    #[serde(skip_serializing)]
+    pub sameness_group: String,
+}
+
+impl ServiceQuery {
+    /// Whether it has fields of cluster peering.
+    pub fn needs_peering(&self) -> bool {
+        !(self.peer.is_empty() && self.sameness_group.is_empty()) || self.failover.targets.iter().flatten().count() > 0
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +68,9 @@ pub struct ServiceQuery {
 pub struct QueryFailover {
     pub nearest_n: i64,
     pub datacenters: Option<Vec<String>>,
+    /// Only read, like [`ServiceQuery::peer`].
+    #[serde(skip_serializing)]
+    pub targets: Option<Vec<serde_json::Value>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,6 +4,8 @@ pub const INDEX: &str = "x-consul-index";
 /// `true` if ACLs left rows out of the response.
 pub const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
 pub const KNOWN_LEADER: &str = "x-consul-knownleader";
+pub const QUERY_BACKEND: &str = "x-consul-query-backend";
+pub const DEFAULT_ACL_POLICY: &str = "x-consul-default-acl-policy";
 pub const LAST_CONTACT: &str = "x-consul-lastcontact";
 pub const EFFECTIVE_CONSISTENCY: &str = "x-consul-effective-consistency";
 /// Not in Consul: a warning that a request got Consul's usual response but had no effect.

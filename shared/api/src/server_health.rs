@@ -1,6 +1,9 @@
 //! Autopilot's health report in Consul's RPC, which has numbers where [`OperatorHealth`] has texts.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use shared_go::{duration, time};
 
 use crate::encoding::{Time, null_as_default};
@@ -87,5 +90,62 @@ impl From<RpcHealth> for OperatorHealth {
             failure_tolerance: u64::try_from(health.failure_tolerance).unwrap_or(0),
             servers: health.servers.into_iter().map(server).collect(),
         }
+    }
+}
+
+/// The same report as the clients of Consul 1.9 ask for it.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct RpcState {
+    healthy: bool,
+    failure_tolerance: i64,
+    leader: String,
+    voters: Vec<String>,
+    servers: BTreeMap<String, ServerState>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ServerState {
+    server: Value,
+    state: &'static str,
+    stats: Value,
+    health: Stability,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Stability {
+    healthy: bool,
+    stable_since: Time,
+}
+
+impl From<RpcHealth> for RpcState {
+    fn from(RpcHealth { healthy, failure_tolerance, servers }: RpcHealth) -> Self {
+        let state = |it: Server| ServerState {
+            server: json!({
+                "ID": it.id, "Name": it.name, "Address": it.address, "NodeStatus": STATUSES.get(it.serf_status),
+                "Version": it.version, "IsLeader": it.leader, "NodeType": "voter",
+            }),
+            state: raft_status(it.leader, it.voter),
+            stats: json!({"LastContact": it.last_contact, "LastTerm": it.last_term, "LastIndex": it.last_index}),
+            health: Stability { healthy: it.healthy, stable_since: it.stable_since },
+        };
+        Self {
+            healthy,
+            failure_tolerance,
+            leader: servers.iter().find(|it| it.leader).map(|it| it.id.clone()).unwrap_or_default(),
+            voters: servers.iter().filter(|it| it.voter).map(|it| it.id.clone()).collect(),
+            servers: servers.into_iter().map(|it| (it.id.clone(), state(it))).collect(),
+        }
+    }
+}
+
+/// `Status` of a server in autopilot's state.
+pub fn raft_status(is_leader: bool, is_voter: bool) -> &'static str {
+    match (is_leader, is_voter) {
+        (true, _) => "leader",
+        (_, true) => "voter",
+        _ => "non-voter",
     }
 }

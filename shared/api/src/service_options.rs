@@ -1,8 +1,12 @@
 //! The fields of a service that the agent only passes on: from a request, a configuration file or an archive to the
 //! state, and from there to every response. Each is one row here; `extending.md` has the other steps.
 
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
+use shared_go::json::is_blank;
 
 use crate::encoding::{is_default, null_as_default};
 
@@ -15,6 +19,9 @@ macro_rules! service_options {
         #[serde(default)]
         pub struct ServiceOptions {
             $(#[serde(skip_serializing_if = "is_default")] pub $field: $type,)*
+            /// The fields of a later Consul, from its clients and archives.
+            #[serde(skip_serializing_if = "is_default")]
+            pub unknown: BTreeMap<String, Value>,
         }
 
         /// For `#[serde(flatten, with)]` in a service of Consul, as JSON or MessagePack.
@@ -22,6 +29,8 @@ macro_rules! service_options {
         #[serde(remote = "ServiceOptions")]
         pub struct InService {
             $($(#[$attribute])* #[serde(rename = $name, default)] $field: $type,)*
+            #[serde(flatten, deserialize_with = "kept_fields")]
+            unknown: BTreeMap<String, Value>,
         }
 
         /// The same for a service that is joined with its node.
@@ -29,6 +38,8 @@ macro_rules! service_options {
         #[serde(remote = "ServiceOptions")]
         pub struct InServiceNode {
             $($(#[$attribute])* #[serde(rename = $joined_name, default)] $field: $type,)*
+            #[serde(skip)]
+            unknown: BTreeMap<String, Value>,
         }
 
         impl ServiceOptions {
@@ -36,10 +47,31 @@ macro_rules! service_options {
             pub fn from_consul(service: &Map<String, Value>) -> Self {
                 Self {
                     $($field: service.get($name).and_then(|value| <$type>::deserialize(without_nulls(value)).ok()).unwrap_or_default(),)*
+                    unknown: BTreeMap::new(),
                 }
             }
         }
     };
+}
+
+/// Whether an unknown field of a service is stored. Consul sends all its fields, also the unset and the internal ones.
+pub fn is_kept(name: &str, value: &Value) -> bool {
+    !is_blank(value) && !matches!(name, "LocallyRegisteredAsSidecar" | "Namespace" | "Partition")
+}
+
+fn kept_fields<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, Value>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Field {
+        Json(Value),
+        Binary(IgnoredAny),
+    }
+    let fields = BTreeMap::<String, Field>::deserialize(input)?.into_iter();
+    let kept = |(name, field): (String, Field)| match field {
+        Field::Json(value) if is_kept(&name, &value) => Some((name, value)),
+        Field::Json(_) | Field::Binary(_) => None,
+    };
+    Ok(fields.filter_map(kept).collect())
 }
 
 /// Go: a null in a list of structs is an empty one.

@@ -34,6 +34,11 @@ pub fn is_empty(value: &Value) -> bool {
     }
 }
 
+/// Like [`is_empty`], also for a struct whose fields are all empty.
+pub fn is_blank(value: &Value) -> bool {
+    value.as_object().map_or_else(|| is_empty(value), |fields| fields.values().all(is_blank))
+}
+
 struct GoFormatter<F>(F);
 
 /// Finds the next character that Go escapes and `serde_json` does not: its offset, its length and the escape.

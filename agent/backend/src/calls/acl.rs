@@ -7,7 +7,7 @@ use agent_store::command::Secret;
 use agent_store::query::{AclIdentity, AclPolicy, AclRoleRow, AclTokenRow};
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
-use shared_acl::Authorizer;
+use shared_acl::ReadFilter;
 use shared_api::acl::{Policy, PolicyStub, Role, Token};
 use shared_time::WallTime;
 use uuid::Uuid;
@@ -54,7 +54,7 @@ impl Read for TokenRead {
         }
     }
 
-    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).map(without_secret))
     }
 
@@ -124,7 +124,7 @@ impl Read for TokenList {
         store.acl_tokens(self.policy, self.role)
     }
 
-    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).into_iter().map(without_secret).collect())
     }
 
@@ -175,7 +175,7 @@ impl Read for ExpiringTokens {
         store.expiring_acl_tokens(self.until)
     }
 
-    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).into_iter().map(without_secret).collect())
     }
 }
@@ -209,7 +209,7 @@ impl Read for ResolveToken {
         store.acl_identity(&self.secret, &self.datacenter)
     }
 
-    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store))
     }
 
@@ -251,7 +251,7 @@ impl Read for PolicyRead {
         }
     }
 
-    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store))
     }
 }
@@ -299,7 +299,7 @@ impl Read for PolicyList {
         store.acl_policies()
     }
 
-    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store))
     }
 }
@@ -346,7 +346,7 @@ impl Read for RoleRead {
         }
     }
 
-    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store))
     }
 }
@@ -396,7 +396,7 @@ impl Read for RoleList {
         store.acl_roles(self.policy)
     }
 
-    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store))
     }
 }

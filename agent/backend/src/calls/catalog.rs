@@ -9,9 +9,10 @@ use agent_rpc::msgpack::StructWriter;
 use agent_store::query::{Node, NodeHealth, NodeMeta, NodeServices, Service};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};
-use shared_acl::{Access, Authorizer, Resource};
+use shared_acl::{Access, ReadFilter, Resource};
 use shared_api::catalog as api;
 
+use super::health::ConnectHealth;
 use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
 use crate::consul::{ReplyError, Server, reply};
 use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
@@ -45,7 +46,7 @@ impl Read for ListNodes {
         store.nodes(&self.node_meta)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(retained(self.run(store), |node| reads_node(token, &node.fields.name)))
     }
 }
@@ -90,7 +91,7 @@ impl Read for ListServices {
         store.service_names(&self.node_meta)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).into_iter().filter(|(name, _)| reads_service(token, name)).collect())
     }
 }
@@ -161,7 +162,7 @@ impl Read for MatchingServices {
     }
 
     /// The expression can tell of a node, so that must be readable too.
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.names(&NodeDump.filter(store, token)?))
     }
 }
@@ -196,7 +197,7 @@ impl Read for CatalogNode {
         store.node_services(&self.node)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(readable_services(self.run(store), token))
     }
 
@@ -269,7 +270,7 @@ fn selected_services(found: &NodeServices, filter: &RowFilter) -> Option<Vec<api
     (!is_nil).then(|| filter.select(found.services.iter().map(|service| api::NodeService::from(&**service))))
 }
 
-fn readable_services(found: Option<NodeServices>, token: &Authorizer) -> Option<NodeServices> {
+fn readable_services(found: Option<NodeServices>, token: &ReadFilter<'_>) -> Option<NodeServices> {
     let mut found = found.filter(|found| reads_node(token, &found.node.fields.name))?;
     // Consul: asks for the service's ID here. The name counts too, so that an ID opens no other service.
     found.services.retain(|of| reads_service(token, &of.fields.name) && reads_service(token, &of.fields.id));
@@ -300,7 +301,7 @@ impl Read for ServiceNodes {
         store.service_nodes(&self.service, self.tag.as_deref(), &self.node_meta)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(retained(self.run(store), |(node, service)| {
             reads_node(token, &node.fields.name) && reads_service(token, &service.fields.name)
         }))
@@ -328,12 +329,17 @@ impl ConsulMethod for ServiceNodes {
                 let (meta, found) = incoming.read(AtAddress { address }).await?;
                 (meta, found.and_then(|mut found| Some((found.node, found.services.pop()?))).into_iter().collect())
             }
+            None if args.connect => {
+                let (meta, found) =
+                    incoming.read(ConnectHealth { service, node_meta: incoming.args.node_meta() }).await?;
+                (meta, found.into_iter().map(|it| (it.node, it.service)).collect())
+            }
             None => {
                 let call = Self { service, tag: tags.first().cloned(), node_meta: incoming.args.node_meta() };
                 incoming.read(call).await?
             }
         };
-        found.retain(|(_, service)| !args.wants_mesh() && has_tags(&tags, &service.fields.tags));
+        found.retain(|(_, service)| !args.ingress && has_tags(&tags, &service.fields.tags));
         incoming.sort(&mut found, |(node, _)| &node.fields.name).await;
         let found = found.iter().map(|(node, service)| api::ServiceNode::join((&**node).into(), (&**service).into()));
         Ok(meta.with("ServiceNodes", &filter.select(found)))
@@ -370,7 +376,7 @@ impl Read for AtAddress {
         store.at_address(self.address)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(readable_services(self.run(store), token))
     }
 }
@@ -413,7 +419,7 @@ impl Read for NodeInfo {
         store.node_for_agent(&self.node)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).and_then(|node| readable_node(node, token)))
     }
 }
@@ -454,7 +460,7 @@ impl Read for NodeDump {
         store.node_dump()
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).into_iter().filter_map(|node| readable_node(node, token)).collect())
     }
 }
@@ -477,7 +483,7 @@ impl ConsulMethod for NodeDump {
     }
 }
 
-fn readable_node(mut found: NodeHealth, token: &Authorizer) -> Option<NodeHealth> {
+fn readable_node(mut found: NodeHealth, token: &ReadFilter<'_>) -> Option<NodeHealth> {
     found.services.retain(|service| reads_service(token, &service.fields.name));
     found.checks.retain(|check| check.service_name.is_empty() || reads_service(token, &check.service_name));
     reads_node(token, &found.node.fields.name).then_some(found)
@@ -493,8 +499,9 @@ pub(super) struct ServiceArgs {
     /// The tags count only if this is set.
     tag_filter: bool,
     service_address: String,
-    connect: bool,
-    ingress: bool,
+    pub(super) connect: bool,
+    /// Only ingress gateways are wanted, and there are none.
+    pub(super) ingress: bool,
     /// 1: no critical instances; 2: only passing ones. Clients from Consul 1.19 on do not filter themselves.
     pub(super) health_filter_type: u8,
 }
@@ -516,11 +523,6 @@ impl ServiceArgs {
             _ if self.service_tag.is_empty() => Vec::new(),
             _ => vec![self.service_tag.to_lowercase()],
         }
-    }
-
-    /// Only services of the mesh are wanted, and there is none.
-    pub(super) fn wants_mesh(&self) -> bool {
-        self.connect || self.ingress
     }
 }
 

@@ -8,18 +8,18 @@ use agent_store::command::CheckStatus;
 use agent_store::query::{Check, InstanceHealth, NodeMeta, Service};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};
-use shared_acl::Authorizer;
+use shared_acl::ReadFilter;
 use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::prepared_query::ServiceQuery;
 
 use super::catalog::{CatalogNode, ServiceArgs, has_tags, with_node_meta, with_nodes};
-use super::{ConsulMethod, Read, calls, retained};
-use crate::consul::{ReplyError, reply};
+use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
+use crate::consul::{ReplyError, Server, reply};
 use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
 use crate::permission::{Permission, reads_node, reads_service};
-use crate::{Error, Reply, query_rules};
+use crate::{Error, ReadOptions, Reply, query_rules};
 
-calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: []);
+calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: [ConnectHealth]);
 
 /// The checks of a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ impl Read for NodeChecks {
         store.node_checks(&self.node)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(readable_checks(self.run(store), token))
     }
 }
@@ -96,7 +96,7 @@ impl Read for ServiceChecks {
         store.service_checks(&self.service, &self.node_meta)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(readable_checks(self.run(store), token))
     }
 }
@@ -142,7 +142,7 @@ impl Read for ChecksInState {
         store.checks_in_state(self.state, &self.node_meta)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(readable_checks(self.run(store), token))
     }
 }
@@ -175,7 +175,7 @@ impl ConsulMethod for ChecksInState {
 }
 
 /// Checks of the node belong to no service.
-fn readable_checks(checks: Vec<Arc<Check>>, token: &Authorizer) -> Vec<Arc<Check>> {
+fn readable_checks(checks: Vec<Arc<Check>>, token: &ReadFilter<'_>) -> Vec<Arc<Check>> {
     retained(checks, |check| {
         reads_node(token, &check.node) && (check.service_name.is_empty() || reads_service(token, &check.service_name))
     })
@@ -232,10 +232,8 @@ impl Read for ServiceHealth {
         self.wanted(store.service_health(&self.service, self.tag.as_deref(), &self.node_meta))
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
-        Ok(retained(self.run(store), |found| {
-            reads_node(token, &found.node.fields.name) && reads_service(token, &found.service.fields.name)
-        }))
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(readable_instances(self.run(store), token))
     }
 
     fn select(instances: &mut Self::Reply, query: &ServiceQuery) {
@@ -259,14 +257,61 @@ impl ConsulMethod for ServiceHealth {
             return Err(MethodError::MissingService);
         }
         let (filter, tags) = (incoming.filter(&INSTANCE)?, args.tags());
-        let (tag, node_meta, passing_only) =
-            (tags.first().cloned(), incoming.args.node_meta(), args.health_filter_type == 2);
-        let (meta, mut found) =
-            incoming.read(Self { tag, node_meta, passing_only, service: args.service_name.clone() }).await?;
-        let is_critical = |check: &Arc<Check>| check.fields.status == CheckStatus::Critical;
-        found.retain(|found| args.health_filter_type == 0 || !found.checks.iter().any(is_critical));
-        found.retain(|found| !args.wants_mesh() && has_tags(&tags, &found.service.fields.tags));
+        let (service, node_meta) = (args.service_name.clone(), incoming.args.node_meta());
+        let (meta, mut found) = match args.connect {
+            true => incoming.read(ConnectHealth { service, node_meta }).await?,
+            false => {
+                incoming.read(Self { service, tag: tags.first().cloned(), passing_only: false, node_meta }).await?
+            }
+        };
+        let is_healthy = |found: &InstanceHealth| match args.health_filter_type {
+            0 => true,
+            1 => found.checks.iter().all(|check| check.fields.status != CheckStatus::Critical),
+            _ => found.is_passing(),
+        };
+        found.retain(|found| !args.ingress && is_healthy(found) && has_tags(&tags, &found.service.fields.tags));
         incoming.sort(&mut found, |found| &found.node.fields.name).await;
         Ok(meta.with("Nodes", &filter.select(found.iter().map(ServiceEntry::from))))
+    }
+}
+
+fn readable_instances(instances: Vec<InstanceHealth>, token: &ReadFilter<'_>) -> Vec<InstanceHealth> {
+    retained(instances, |it| reads_node(token, &it.node.fields.name) && reads_service(token, &it.service.fields.name))
+}
+
+/// The proxies of a service, and its instances that are part of the mesh by themselves.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ConnectHealth {
+    pub service: String,
+    pub node_meta: NodeMeta,
+}
+
+impl Read for ConnectHealth {
+    type Reply = Vec<InstanceHealth>;
+    const METHOD: &'static str = "Quorate.ConnectHealth";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Catalog
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.connect_health(&self.service, &self.node_meta)
+    }
+
+    /// Consul: the service must be readable as well as its proxies.
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(readable_instances(retained(self.run(store), |_| reads_service(token, &self.service)), token))
+    }
+}
+
+impl Composed for ConnectHealth {
+    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+        let all = ServiceHealth { node_meta: self.node_meta.clone(), ..ServiceHealth::of(&self.service) };
+        let arguments = all.arguments(server.caller.read_arguments(options)).field("Connect", &true);
+        server.ask(ServiceHealth::METHOD, arguments, |body| all.decode(body, server.caller.datacenter)).await
     }
 }

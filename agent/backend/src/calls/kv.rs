@@ -6,7 +6,7 @@ use agent_rpc::msgpack::StructWriter;
 use agent_store::query::KvEntry;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
-use shared_acl::Authorizer;
+use shared_acl::ReadFilter;
 use shared_api::encoding::ByteString;
 use shared_api::kv::KvPair;
 
@@ -41,7 +41,7 @@ impl Read for KvGet {
         store.kv_entry(&self.key)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).filter(|entry| reads_key(token, &entry.key)))
     }
 }
@@ -86,7 +86,7 @@ impl Read for KvList {
         store.kv_entries(&self.prefix)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(retained(self.run(store), |entry| reads_key(token, &entry.key)))
     }
 }
@@ -134,7 +134,7 @@ impl Read for KvKeys {
     }
 
     /// Folders are made of the keys that the token may read.
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(store.kv_keys(&self.prefix, &self.separator, |key| reads_key(token, key)))
     }
 }

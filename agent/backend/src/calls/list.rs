@@ -7,7 +7,7 @@ use agent_store::command::{Command, Deregistration, KvCommand, SessionCommand};
 use agent_store::list::{ListOf, ListPage, ListQuery};
 use agent_store::query::{KvEntry, NodeHealth, Session};
 use agent_store::{PieceWriter, Store, Topic, fold_name};
-use shared_acl::{Authorizer, Resource};
+use shared_acl::{ReadFilter, Resource};
 use shared_time::WallTime;
 
 use super::catalog::{NodeDump, NodeInfo};
@@ -43,7 +43,7 @@ impl Read for ListQuery {
         store.list(self)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         let mut list = self.clone();
         // The agent that asks adds these from gossip.
         if let ListOf::Nodes { members, .. } = &mut list.of {
@@ -117,7 +117,7 @@ impl Sources {
 }
 
 /// The state without the rows of a list that the token may not read.
-fn visible_state(store: &Store, of: &ListOf, token: &Authorizer) -> Store {
+fn visible_state(store: &Store, of: &ListOf, token: &ReadFilter<'_>) -> Store {
     let mut visible = store.clone();
     let mut remove = |command| {
         visible.apply(0, WallTime::from_micros(0), command);
@@ -157,7 +157,7 @@ fn visible_state(store: &Store, of: &ListOf, token: &Authorizer) -> Store {
 #[cfg(test)]
 mod tests {
     use agent_store::command::{NodeFields, Registration, ServiceFields};
-    use shared_acl::{DefaultPolicy, Rules};
+    use shared_acl::{Authorizer, DefaultPolicy, Rules};
     use shared_api::registration::{AGENT_METADATA, UNREGISTERED_META};
 
     use super::*;
@@ -171,7 +171,7 @@ mod tests {
         whole.apply(5, WallTime::from_micros(0), Registration { node, service, ..Registration::default() }.into());
         let token =
             Authorizer::new([&Rules::parse(r#"node "n" { policy = "read" }"#).expect("rules")], DefaultPolicy::Deny);
-        let visible = visible_state(&whole, &ListOf::Node { node: "n".to_owned() }, &token);
+        let visible = visible_state(&whole, &ListOf::Node { node: "n".to_owned() }, &ReadFilter::new(&token));
         let mut answered = PieceWriter::default();
         answered.node(&visible.node_health("n").expect("visible").node);
         for state in [visible, Store::of(answered).expect("a state")] {

@@ -28,7 +28,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use shared_acl::Authorizer;
+use shared_acl::ReadFilter;
 use shared_api::prepared_query::ServiceQuery;
 use shared_time::WallTime;
 
@@ -68,7 +68,7 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
     fn run(&self, store: &Store) -> Self::Reply;
 
     /// Returns the reply for a token that, by [`Self::permission`], may read only a part of it.
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error>;
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error>;
 
     /// At least 1. Grows whenever the reply changes.
     fn index(&self, store: &Store) -> u64 {

@@ -1,21 +1,22 @@
-//! The read of autopilot's configuration.
+//! The reads of operators: autopilot's configuration, and the size of the catalog.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::{StructWriter, decode, encode};
 use agent_store::query::AutopilotEntry;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
-use shared_acl::Authorizer;
-use shared_api::operator::AutopilotConfiguration;
+use shared_acl::{Denial, ReadFilter};
+use shared_api::operator::{AutopilotConfiguration, ServiceUsage};
 
 use super::{ConsulMethod, Read, calls};
-use crate::consul::ReplyError;
+use crate::consul::{ReplyError, reply};
 use crate::incoming::{Answered, Incoming, MethodError};
 use crate::permission::Permission;
 use crate::{Error, Reply};
 
-calls!(methods: [AutopilotGet], composed: []);
+calls!(methods: [AutopilotGet, Usage], composed: []);
 
 /// Autopilot's configuration. None until the first leader has written it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,8 +39,8 @@ impl Read for AutopilotGet {
     }
 
     /// The configuration has no parts.
-    fn filter(&self, _: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
-        Err(Error::PermissionDenied)
+    fn filter(&self, _: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Err(Denial::default().into())
     }
 }
 
@@ -60,5 +61,47 @@ impl ConsulMethod for AutopilotGet {
     async fn serve(incoming: Incoming) -> Answered {
         let entry = incoming.backend.call(Self, incoming.args.without_blocking()).await?.answer;
         Ok(encode(&AutopilotConfiguration::from(&*entry.ok_or(MethodError::AutopilotNotInitialized)?)))
+    }
+}
+
+/// The numbers of nodes, services and instances.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Usage;
+
+impl Read for Usage {
+    type Reply = ServiceUsage;
+    const METHOD: &'static str = "Operator.Usage";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Operator
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Catalog
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.usage()
+    }
+
+    /// The numbers have no parts.
+    fn filter(&self, _: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Err(Denial::default().into())
+    }
+}
+
+impl ConsulMethod for Usage {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out
+    }
+
+    fn decode(&self, body: &[u8], datacenter: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        let all = reply::field::<BTreeMap<String, ServiceUsage>>(body, "Usage")?;
+        Ok(all.map(|mut all| all.remove(datacenter).unwrap_or_default()))
+    }
+
+    async fn serve(incoming: Incoming) -> Answered {
+        let (meta, usage) = incoming.read(Self).await?;
+        Ok(meta.with("Usage", &BTreeMap::from([(&incoming.args.datacenter, usage)])))
     }
 }

@@ -7,7 +7,7 @@ use agent_store::command::Secret;
 use agent_store::query::PreparedQuery;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
-use shared_acl::{Access, Authorizer, Resource};
+use shared_acl::{Access, ReadFilter, Resource};
 use shared_api::prepared_query as api;
 use uuid::Uuid;
 
@@ -41,13 +41,12 @@ impl Read for QueryGet {
         store.prepared_query(self.id)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
-        match self.run(store) {
-            Some(query) if query.fields.acl_name().is_some_and(|name| !reads_query(token, name)) => {
-                Err(Error::PermissionDenied)
-            }
-            found => Ok(found.map(without_secret)),
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        let found = self.run(store);
+        if let Some(name) = found.as_ref().and_then(|query| query.fields.acl_name()) {
+            token.token().require(Resource::Query, name, Access::Read)?;
         }
+        Ok(found.map(without_secret))
     }
 }
 
@@ -98,9 +97,9 @@ impl Read for QueryList {
     }
 
     /// Queries without a name are known only to their creators.
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         let is_listed =
-            |query: &Arc<PreparedQuery>| query.fields.acl_name().is_some_and(|name| reads_query(token, name));
+            |query: &Arc<PreparedQuery>| query.fields.acl_name().is_some_and(|name| token.reads(Resource::Query, name));
         Ok(self.run(store).into_iter().filter(is_listed).map(without_secret).collect())
     }
 }
@@ -144,7 +143,7 @@ impl Read for QueryResolve {
     }
 
     /// The name is enough to execute a query. Its service is then read with the permissions of the token.
-    fn filter(&self, store: &Store, _: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).map(without_secret))
     }
 }
@@ -169,10 +168,6 @@ impl Composed for QueryResolve {
 /// The reply that stands for Consul's error about a query that does not exist.
 pub(crate) fn none_if_missing<T>(text: &str) -> Option<Option<T>> {
     (text == MethodError::QueryNotFound.to_string()).then_some(None)
-}
-
-fn reads_query(token: &Authorizer, name: &str) -> bool {
-    token.allows(Resource::Query, name, Access::Read)
 }
 
 fn without_secret(mut query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {

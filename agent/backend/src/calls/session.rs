@@ -6,7 +6,7 @@ use agent_rpc::msgpack::StructWriter;
 use agent_store::query::Session;
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
-use shared_acl::{Authorizer, Resource};
+use shared_acl::{ReadFilter, Resource};
 use shared_api::session as api;
 use uuid::Uuid;
 
@@ -55,7 +55,7 @@ impl Read for SessionGet {
         store.session(self.id)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(self.run(store).filter(|session| reads_session(token, &session.fields.node)))
     }
 }
@@ -97,7 +97,7 @@ impl Read for SessionList {
         store.sessions()
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(retained(self.run(store), |session| reads_session(token, &session.fields.node)))
     }
 }
@@ -140,7 +140,7 @@ impl Read for NodeSessions {
         store.node_sessions(&self.node)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
         Ok(retained(self.run(store), |session| reads_session(token, &session.fields.node)))
     }
 }

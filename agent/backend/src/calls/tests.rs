@@ -16,9 +16,9 @@ use super::acl::{ExpiringTokens, PolicyList, PolicyRead, ResolveToken, RoleList,
 use super::catalog::{
     AtAddress, CatalogNode, ListNodes, ListServices, MatchingServices, NodeDump, NodeInfo, ServiceNodes,
 };
-use super::health::{ChecksInState, NodeChecks, ServiceChecks, ServiceHealth};
+use super::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
 use super::kv::{KvGet, KvKeys, KvList};
-use super::operator::AutopilotGet;
+use super::operator::{AutopilotGet, Usage};
 use super::prepared_query::{QueryGet, QueryList, QueryResolve};
 use super::session::{NodeSessions, SessionGet, SessionList};
 use super::txn::ReadOnlyTxn;
@@ -45,7 +45,8 @@ fn page(of: ListOf) -> ListQuery {
 /// Fills every table, and changes the node, its check and a lock on their own.
 fn log() -> Vec<Command> {
     let node = |meta| NodeFields { name: text("n"), address: text("10.0.0.1"), meta, ..NodeFields::default() };
-    let service = ServiceFields { id: text("w"), name: text("web"), tags: vec![text("t")], ..Default::default() };
+    let native = ServiceFields { connect: text(r#"{"Native":true}"#), ..ServiceFields::default() };
+    let service = ServiceFields { id: text("w"), name: text("web"), tags: vec![text("t")], ..native };
     let checks = |status| vec![CheckFields { id: text("c"), service_id: text("w"), status, ..CheckFields::default() }];
     let registration = Registration { node: node(zone("x")), ..Registration::default() };
     let lock = || Box::new(LockFields { key: text("a/b"), session: ID, ..LockFields::default() });
@@ -89,7 +90,7 @@ macro_rules! for_each_call {
             KvGet { key: text("a/b") }, KvList { prefix: text("a") }, KvKeys { prefix: text("a"), separator: text("/") },
             SessionGet { id: ID }, SessionList, NodeSessions { node: text("N") },
             QueryGet { id: ID }, QueryList, QueryResolve { id_or_name: text("q") },
-            AutopilotGet,
+            AutopilotGet, Usage, ConnectHealth { service: text("Web"), node_meta: zone("y") },
             TokenRead::Accessor(ID), TokenRead::Secret(SECRET.into()), TokenList::default(),
             ExpiringTokens { until: i64::MAX }, ResolveToken { secret: SECRET.into(), datacenter: text("dc1") },
             PolicyRead::Id(ID), PolicyRead::Name(text("p")), PolicyList,
@@ -138,8 +139,9 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
         for format in [TOKEN_FORMAT, CALL_FORMAT] {
             let reading = Reading { call, options: ReadOptions::default(), shared: None };
             let request = reading.request(format);
-            // No release has this call.
-            assert!(request.format() <= format || C::METHOD == MatchingServices::METHOD, "{call:?}");
+            // No release has these calls.
+            let is_new = [MatchingServices::METHOD, Usage::METHOD, ConnectHealth::METHOD].contains(&C::METHOD);
+            assert!(request.format() <= format || is_new, "{call:?}");
             let request: Request = payload::decode(&payload::encode(&*request)).expect("a request");
             let response = backend.clone().respond(Origin::Client, request).await.expect("a response");
             let response = payload::decode(&payload::encode(&response)).expect("a response");

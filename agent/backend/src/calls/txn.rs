@@ -4,7 +4,7 @@ use agent_rpc::msgpack::StructWriter;
 use agent_store::command::{TxnError, TxnOutcome, TxnRead, TxnResult};
 use agent_store::{Store, TooLarge, Topic};
 use serde::{Deserialize, Serialize};
-use shared_acl::Authorizer;
+use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource};
 
 use super::{Attempt, Composed, Read, calls, retained};
 use crate::consul::{Server, transaction};
@@ -36,8 +36,8 @@ impl Read for ReadOnlyTxn {
         store.read_txn(&self.reads)
     }
 
-    fn filter(&self, store: &Store, token: &Authorizer) -> Result<Self::Reply, Error> {
-        let errors = denied_operations(self.reads.iter().map(|read| may_read(read, token)));
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        let errors = denied_operations(self.reads.iter().map(|read| may_read(read, token.token())));
         Ok(if errors.is_empty() { readable_results(self.run(store), token) } else { Err(errors) })
     }
 
@@ -67,16 +67,15 @@ impl Composed for ReadOnlyTxn {
 }
 
 /// The errors of the operations that are not allowed.
-pub(crate) fn denied_operations(are_allowed: impl Iterator<Item = bool>) -> Vec<TxnError> {
-    let denied = (0..).zip(are_allowed).filter(|(_, is_allowed)| !is_allowed);
-    denied.map(|(op, _)| TxnError { op, what: Error::PermissionDenied.to_string() }).collect()
+pub(crate) fn denied_operations(decisions: impl Iterator<Item = Result<(), Denial>>) -> Vec<TxnError> {
+    (0..).zip(decisions).filter_map(|(op, decision)| Some(TxnError { op, what: decision.err()?.to_string() })).collect()
 }
 
 /// Consul: results are filtered. Only comparisons fail, since their outcome tells of the key.
-pub(crate) fn may_read(read: &TxnRead, token: &Authorizer) -> bool {
+pub(crate) fn may_read(read: &TxnRead, token: &Authorizer) -> Result<(), Denial> {
     match read {
         TxnRead::CheckIndex { key, .. } | TxnRead::CheckSession { key, .. } | TxnRead::CheckNotExists { key } => {
-            reads_key(token, key)
+            token.require(Resource::Key, key, Access::Read)
         }
         TxnRead::Invalid(_)
         | TxnRead::Get { .. }
@@ -84,12 +83,12 @@ pub(crate) fn may_read(read: &TxnRead, token: &Authorizer) -> bool {
         | TxnRead::GetTree { .. }
         | TxnRead::Node { .. }
         | TxnRead::Service { .. }
-        | TxnRead::Check { .. } => true,
+        | TxnRead::Check { .. } => Ok(()),
     }
 }
 
 /// Removes the results that the token may not read.
-pub(crate) fn readable_results(outcome: TxnOutcome, token: &Authorizer) -> TxnOutcome {
+pub(crate) fn readable_results(outcome: TxnOutcome, token: &ReadFilter<'_>) -> TxnOutcome {
     Ok(retained(outcome?, |result| match result {
         TxnResult::Kv(entry) => reads_key(token, &entry.key),
         TxnResult::Node(node) => reads_node(token, &node.fields.name),

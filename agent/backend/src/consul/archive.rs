@@ -66,7 +66,13 @@ impl Server<'_> {
         let mut received = BytesMut::new();
         let Answer { index, known_leader, last_contact, .. } = self.answer(&mut stream, &mut received).await?;
         let last_contact_ms = to_millis(last_contact);
-        Ok(Reply { index: index.max(1), answer: ArchiveStream { stream, received }, known_leader, last_contact_ms })
+        Ok(Reply {
+            index: index.max(1),
+            answer: ArchiveStream { stream, received },
+            known_leader,
+            last_contact_ms,
+            is_filtered: false,
+        })
     }
 
     /// Replaces the state by that of an archive. The server verifies it first.

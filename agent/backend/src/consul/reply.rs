@@ -71,13 +71,14 @@ impl<'de, T: DeserializeOwned + Default> Visitor<'de> for Field<T> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Reply<T>, A::Error> {
-        let mut reply = Reply { index: 1, answer: T::default(), known_leader: false, last_contact_ms: 0 };
+        let mut reply = Reply { known_leader: false, ..Reply::without_index(T::default()) };
         while let Some(name) = map.next_key::<String>()? {
             match &*name {
                 // Consul: a blocking query with index 0 would return at once.
                 "Index" => reply.index = map.next_value::<u64>()?.max(1),
                 "KnownLeader" => reply.known_leader = map.next_value()?,
                 "LastContact" => reply.last_contact_ms = to_millis(map.next_value()?),
+                "ResultsFilteredByACLs" => reply.is_filtered = map.next_value()?,
                 _ if name == self.0 => reply.answer = map.next_value::<Option<T>>()?.unwrap_or_default(),
                 _ => drop(map.next_value::<IgnoredAny>()?),
             }

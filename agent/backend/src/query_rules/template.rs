@@ -142,7 +142,7 @@ mod tests {
         query.service.service_meta = meta("$${name.full}");
         let expected = ServiceQuery {
             service: "b".to_owned(),
-            failover: QueryFailover { nearest_n: 0, datacenters: list(&["b"]) },
+            failover: QueryFailover { nearest_n: 0, datacenters: list(&["b"]), targets: None },
             ignore_check_ids: list(&["xb"]),
             near: "a-b".to_owned(),
             tags: list(&["a-"]),

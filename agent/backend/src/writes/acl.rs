@@ -109,8 +109,7 @@ impl Change for AclCommand {
         match self {
             // Works only while there is no token that could permit it.
             Self::Bootstrap { .. } => Decision::Allowed,
-            // Only the leader proposes these, for itself.
-            Self::ExpireTokens { .. } | Self::AddBuiltin(_) | Self::Adopt(_) => Decision::Denied,
+            Self::ExpireTokens { .. } | Self::AddBuiltin(_) | Self::Adopt(_) => Decision::internal(),
             Self::CreateToken(_)
             | Self::UpdateToken(_)
             | Self::DeleteToken { .. }
@@ -119,7 +118,7 @@ impl Change for AclCommand {
             | Self::DeletePolicy { .. }
             | Self::CreateRole(_)
             | Self::UpdateRole(_)
-            | Self::DeleteRole { .. } => token.allows_scope(Scope::Acl, Access::Write).into(),
+            | Self::DeleteRole { .. } => token.require_scope(Scope::Acl, Access::Write).into(),
         }
     }
 

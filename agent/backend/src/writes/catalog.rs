@@ -4,7 +4,7 @@ use agent_rpc::msgpack::encode;
 use agent_store::command::{CheckFields, Deregistration, NodeFields, Outcome, Registration, ServiceFields};
 use agent_store::query::{Check, Node, NodeHealth};
 use agent_store::{SERF_HEALTH, Store, is_same_name};
-use shared_acl::{Access, Authorizer, Resource};
+use shared_acl::{Access, Authorizer, Denial, Resource};
 use shared_api::catalog as api;
 use shared_api::health::HealthCheck;
 
@@ -20,34 +20,7 @@ impl Change for Registration {
     /// Consul: a registration needs the permissions for what it changes, so that services can be registered together
     /// with their node by a token that may not change the node.
     fn authorize(&self, view: &Store, token: &Authorizer) -> Decision {
-        let Self { node: fields, skip_node_update, service, checks } = self;
-        let found = view.node_health(&fields.name);
-        let writes_service = |name: &str| token.allows(Resource::Service, name, Access::Write);
-        let writes_node = || writes_on_node(Resource::Node, &fields.name, view, token);
-        let is_node_changed = match &found {
-            Some(found) => !skip_node_update && found.node.fields != *fields,
-            None => true,
-        };
-        if is_node_changed && !may_put_node(fields, view, token) {
-            return Decision::Denied;
-        }
-        if service.as_ref().is_some_and(|service| !may_put_service(found.as_ref(), service, token)) {
-            return Decision::Denied;
-        }
-        for check in checks {
-            let is_allowed = match (&*check.service_id, service) {
-                ("", _) => writes_node(),
-                (id, Some(service)) if is_same_name(&service.id, id) => writes_service(&service.name),
-                (id, _) => match name_of_service(found.as_ref(), id) {
-                    Some(service) => writes_service(service),
-                    None => return Decision::Refused(format!("Unknown service '{id}' for check '{}'", check.id)),
-                },
-            };
-            if !is_allowed || !may_replace_check(&fields.name, &check.id, view, token) {
-                return Decision::Denied;
-            }
-        }
-        Decision::Allowed
+        may_register(self, view, token).unwrap_or_else(Decision::Denied)
     }
 
     fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
@@ -71,12 +44,33 @@ impl Change for Registration {
     }
 }
 
+fn may_register(registration: &Registration, view: &Store, token: &Authorizer) -> Result<Decision, Denial> {
+    let Registration { node: fields, skip_node_update, service, checks } = registration;
+    let found = view.node_health(&fields.name);
+    if found.as_ref().is_none_or(|found| !skip_node_update && found.node.fields != *fields) {
+        may_put_node(fields, view, token)?;
+    }
+    if let Some(service) = service {
+        may_put_service(found.as_ref(), service, token)?;
+    }
+    for check in checks {
+        match (&*check.service_id, service) {
+            ("", _) => writes_on_node(Resource::Node, &fields.name, view, token)?,
+            (id, Some(service)) if is_same_name(&service.id, id) => {}
+            (id, _) => match name_of_service(found.as_ref(), id) {
+                Some(service) => token.require(Resource::Service, service, Access::Write)?,
+                None => return Ok(Decision::Refused(format!("Unknown service '{id}' for check '{}'", check.id))),
+            },
+        }
+        may_replace_check(&fields.name, &check.id, view, token)?;
+    }
+    Ok(Decision::Allowed)
+}
+
 impl Change for Deregistration {
     fn authorize(&self, view: &Store, token: &Authorizer) -> Decision {
         let (Self::Node { node: name } | Self::Service { node: name, .. } | Self::Check { node: name, .. }) = self;
-        if writes_on_node(Resource::Node, name, view, token) {
-            return Decision::Allowed;
-        }
+        let Err(of_node) = writes_on_node(Resource::Node, name, view, token) else { return Decision::Allowed };
         let found = view.node_health(name);
         let service = match self {
             Self::Node { .. } => "",
@@ -92,7 +86,11 @@ impl Change for Deregistration {
                 }
             }
         };
-        (!service.is_empty() && token.allows(Resource::Service, service, Access::Write)).into()
+        if service.is_empty() {
+            Decision::Denied(of_node)
+        } else {
+            token.require(Resource::Service, service, Access::Write).into()
+        }
     }
 
     fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
@@ -123,31 +121,37 @@ pub(super) fn name_of_service<'a>(node: Option<&'a NodeHealth>, id: &str) -> Opt
 
 /// Whether the token may write a resource of the node, under the given name and under the stored one: the store finds
 /// nodes without regard to case, and rules do not.
-pub(super) fn writes_on_node(resource: Resource, name: &str, view: &Store, token: &Authorizer) -> bool {
-    let may_write = |name: &str| token.allows(resource, name, Access::Write);
-    may_write(name) && view.node_name(name).is_none_or(may_write)
+pub(super) fn writes_on_node(resource: Resource, name: &str, view: &Store, token: &Authorizer) -> Result<(), Denial> {
+    let may_write = |name: &str| token.require(resource, name, Access::Write);
+    may_write(name)?;
+    view.node_name(name).map_or(Ok(()), may_write)
 }
 
 /// A node replaces the one that has its ID.
-pub(super) fn may_put_node(node: &NodeFields, view: &Store, token: &Authorizer) -> bool {
+pub(super) fn may_put_node(node: &NodeFields, view: &Store, token: &Authorizer) -> Result<(), Denial> {
     let may_write = |name: &str| writes_on_node(Resource::Node, name, view, token);
-    may_write(&node.name) && view.node_name_by_id(&node.id).is_none_or(may_write)
+    may_write(&node.name)?;
+    view.node_name_by_id(&node.id).map_or(Ok(()), may_write)
 }
 
 /// Whether a check may take this ID: the token could deregister the check that has it. Gossip's check belongs to the
 /// node before it exists.
-pub(super) fn may_replace_check(node: &str, id: &str, view: &Store, token: &Authorizer) -> bool {
+pub(super) fn may_replace_check(node: &str, id: &str, view: &Store, token: &Authorizer) -> Result<(), Denial> {
     let is_own = |service: &str| !service.is_empty() && token.allows(Resource::Service, service, Access::Write);
     let is_free = !is_same_name(id, SERF_HEALTH) && view.service_of_check(node, id).is_none_or(is_own);
-    is_free || writes_on_node(Resource::Node, node, view, token)
+    if is_free { Ok(()) } else { writes_on_node(Resource::Node, node, view, token) }
 }
 
 /// A service replaces the one that has its ID, and a proxy receives the requests of its destination.
-pub(super) fn may_put_service(node: Option<&NodeHealth>, service: &ServiceFields, token: &Authorizer) -> bool {
-    let may_write = |name: &str| token.allows(Resource::Service, name, Access::Write);
-    may_write(&service.name)
-        && name_of_service(node, &service.id).is_none_or(may_write)
-        && service.destination().as_deref().is_none_or(may_write)
+pub(super) fn may_put_service(
+    node: Option<&NodeHealth>,
+    service: &ServiceFields,
+    token: &Authorizer,
+) -> Result<(), Denial> {
+    let destination = service.destination();
+    let mut names =
+        [Some(&*service.name), name_of_service(node, &service.id), destination.as_deref()].into_iter().flatten();
+    names.try_for_each(|name| token.require(Resource::Service, name, Access::Write))
 }
 
 pub(crate) fn to_node(fields: &NodeFields) -> api::Node {

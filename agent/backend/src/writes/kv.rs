@@ -25,14 +25,14 @@ impl Write for KvCommand {
 
 impl Change for KvCommand {
     fn authorize(&self, _: &Store, token: &Authorizer) -> Decision {
-        let is_allowed = match self {
+        let decision = match self {
             Self::Set { key, .. } | Self::Cas { key, .. } | Self::Delete { key } | Self::DeleteCas { key, .. } => {
-                token.allows(Resource::Key, key, Access::Write)
+                token.require(Resource::Key, key, Access::Write)
             }
-            Self::Lock(fields) | Self::Unlock(fields) => token.allows(Resource::Key, &fields.key, Access::Write),
-            Self::DeleteTree { prefix } => token.allows_all_below(Resource::Key, prefix, Access::Write),
+            Self::Lock(fields) | Self::Unlock(fields) => token.require(Resource::Key, &fields.key, Access::Write),
+            Self::DeleteTree { prefix } => token.require_all_below(Resource::Key, prefix, Access::Write),
         };
-        is_allowed.into()
+        decision.into()
     }
 
     fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {

@@ -25,7 +25,7 @@ impl Write for AutopilotCommand {
 
 impl Change for AutopilotCommand {
     fn authorize(&self, _: &Store, token: &Authorizer) -> Decision {
-        token.allows_scope(Scope::Operator, Access::Write).into()
+        token.require_scope(Scope::Operator, Access::Write).into()
     }
 
     fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
@@ -49,7 +49,7 @@ impl Change for AutopilotCommand {
 impl Change for RestoreCommand {
     /// An archive replaces all tokens.
     fn authorize(&self, _: &Store, token: &Authorizer) -> Decision {
-        token.allows_scope(Scope::Acl, Access::Write).into()
+        token.require_scope(Scope::Acl, Access::Write).into()
     }
 
     /// They take the archive as a whole.

@@ -25,14 +25,15 @@ impl Write for PreparedQueryCommand {
 
 impl Change for PreparedQueryCommand {
     fn authorize(&self, view: &Store, token: &Authorizer) -> Decision {
-        let may_write = |name: Option<&str>| name.is_none_or(|name| token.allows(Resource::Query, name, Access::Write));
-        let may_change = |id: Uuid| view.prepared_query(id).is_none_or(|query| may_write(query.fields.acl_name()));
-        let is_allowed = match self {
+        let may_write =
+            |name: Option<&str>| name.map_or(Ok(()), |name| token.require(Resource::Query, name, Access::Write));
+        let may_change = |id: Uuid| view.prepared_query(id).map_or(Ok(()), |query| may_write(query.fields.acl_name()));
+        let decision = match self {
             Self::Create(query) => may_write(query.acl_name()),
-            Self::Update(query) => may_write(query.acl_name()) && may_change(query.id),
+            Self::Update(query) => may_write(query.acl_name()).and_then(|()| may_change(query.id)),
             Self::Delete { id } => may_change(*id),
         };
-        is_allowed.into()
+        decision.into()
     }
 
     fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {

@@ -3,7 +3,7 @@
 use agent_store::Store;
 use agent_store::command::{Command, Outcome, SessionCommand};
 use agent_store::query::Session;
-use shared_acl::{Access, Authorizer, Resource};
+use shared_acl::{Access, Authorizer, Denial, Resource};
 use shared_api::session as api;
 use uuid::Uuid;
 
@@ -29,8 +29,7 @@ impl Change for SessionCommand {
         match self {
             Self::Create(session) => writes_on_node(Resource::Session, &session.node, view, token).into(),
             Self::Destroy { id } => may_change(view, *id, token).into(),
-            // Only the leader proposes it, for itself.
-            Self::Expire { .. } => Decision::Denied,
+            Self::Expire { .. } => Decision::internal(),
         }
     }
 
@@ -53,6 +52,6 @@ impl Change for SessionCommand {
 }
 
 /// A session that does not exist is not changed.
-pub(crate) fn may_change(view: &Store, id: Uuid, token: &Authorizer) -> bool {
-    view.session(id).is_none_or(|session| token.allows(Resource::Session, &session.fields.node, Access::Write))
+pub(crate) fn may_change(view: &Store, id: Uuid, token: &Authorizer) -> Result<(), Denial> {
+    view.session(id).map_or(Ok(()), |session| token.require(Resource::Session, &session.fields.node, Access::Write))
 }

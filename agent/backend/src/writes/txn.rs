@@ -2,7 +2,7 @@
 
 use agent_store::command::{Command, Outcome, TxnOp, TxnOutcome};
 use agent_store::{Store, is_same_name};
-use shared_acl::{Access, Authorizer, Resource};
+use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource};
 
 use super::catalog::{may_put_node, may_put_service, may_replace_check, name_of_service, writes_on_node};
 use super::{Change, Write};
@@ -32,7 +32,7 @@ impl Change for Vec<TxnOp> {
 
     fn filter(&self, outcome: Outcome, token: &Authorizer) -> Outcome {
         match outcome {
-            Outcome::Txn(outcome) => Outcome::Txn(Box::new(readable_results(*outcome, token))),
+            Outcome::Txn(outcome) => Outcome::Txn(Box::new(readable_results(*outcome, &ReadFilter::new(token)))),
             other => other,
         }
     }
@@ -58,21 +58,29 @@ fn registers(operations: &[TxnOp], name: &str, id: &str) -> bool {
     })
 }
 
-fn may_operate(operation: &TxnOp, all: &[TxnOp], view: &Store, token: &Authorizer) -> bool {
+fn may_operate(operation: &TxnOp, all: &[TxnOp], view: &Store, token: &Authorizer) -> Result<(), Denial> {
+    let allowed = |decision| match decision {
+        Decision::Allowed => Ok(()),
+        Decision::Denied(denial) => Err(denial),
+        Decision::Refused(_) | Decision::Outcome(_) => Err(Denial::default()),
+    };
     match operation {
         TxnOp::Read(read) => may_read(read, token),
-        TxnOp::Kv(command) => command.authorize(view, token) == Decision::Allowed,
+        TxnOp::Kv(command) => allowed(command.authorize(view, token)),
         TxnOp::Node { node, .. } => may_put_node(node, view, token),
         TxnOp::Service { node, service, .. } => may_put_service(view.node_health(node).as_ref(), service, token),
-        TxnOp::Check { node, check, .. } if !may_replace_check(node, &check.id, view, token) => false,
-        TxnOp::Check { node: name, check, .. } => match &*check.service_id {
-            "" => writes_on_node(Resource::Node, name, view, token),
-            // The store refuses a check of an unknown service, unless an earlier operation registers it.
-            id => match name_of_service(view.node_health(name).as_ref(), id) {
-                Some(service) => token.allows(Resource::Service, service, Access::Write),
-                None => registers(all, name, id) || writes_on_node(Resource::Node, name, view, token),
-            },
-        },
-        TxnOp::Deregister { what, .. } => what.authorize(view, token) == Decision::Allowed,
+        TxnOp::Check { node: name, check, .. } => {
+            may_replace_check(name, &check.id, view, token)?;
+            match (&*check.service_id, view.node_health(name)) {
+                ("", _) => writes_on_node(Resource::Node, name, view, token),
+                // The store refuses a check of an unknown service, unless an earlier operation registers it.
+                (id, node) => match name_of_service(node.as_ref(), id) {
+                    Some(service) => token.require(Resource::Service, service, Access::Write),
+                    None if registers(all, name, id) => Ok(()),
+                    None => writes_on_node(Resource::Node, name, view, token),
+                },
+            }
+        }
+        TxnOp::Deregister { what, .. } => allowed(what.authorize(view, token)),
     }
 }

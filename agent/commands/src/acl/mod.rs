@@ -76,6 +76,8 @@ const SET_AGENT_TOKEN: Command = Command {
     description: "  Sets a token that the agent uses itself:\n\n    \
             default        for requests without a token, and for services without one\n    \
             agent          to register its node and the checks of the node\n    \
+            config_file_service_registration\n                   \
+            for the services and checks of files that have none\n    \
             dns            for DNS queries\n    \
             recovery       or master: known to this agent alone, valid without servers\n    \
             replication    has no effect, since there is no other datacenter\n\n  \
@@ -130,7 +132,7 @@ async fn set_agent_token(call: &Call) -> Result<Output, Output> {
     };
     let name = match kind {
         "master" | "recovery" => "agent_master",
-        "default" | "agent" | "dns" | "replication" => kind,
+        "default" | "agent" | "config_file_service_registration" | "dns" | "replication" => kind,
         _ => return Err(Output::failure("Unknown token type")),
     };
     let client = call.client()?;

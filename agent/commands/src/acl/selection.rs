@@ -125,6 +125,11 @@ pub(super) fn given_or(call: &Call, flag: &str, present: String) -> String {
     }
 }
 
+/// The values of a flag, and of its twin that appends.
+fn values<'a>(call: &'a Call, flag: &str) -> impl Iterator<Item = &'a String> + use<'a> {
+    call.flags.list(flag).iter().chain(call.flags.list(&format!("append-{flag}")))
+}
+
 /// The policies or roles of `-policy-id`, `-policy-name` and so on.
 pub(super) async fn links(call: &Call, client: &Client, kind: Kind) -> Result<Vec<Link>, Output> {
     let (ids, names) = match kind {
@@ -132,8 +137,8 @@ pub(super) async fn links(call: &Call, client: &Client, kind: Kind) -> Result<Ve
         Kind::Policy | Kind::Token => ("policy-id", "policy-name"),
     };
     let by_name = |name: &String| Link { name: name.clone(), ..Link::default() };
-    let mut links: Vec<Link> = call.flags.list(names).iter().map(by_name).collect();
-    for start in call.flags.list(ids) {
+    let mut links: Vec<Link> = values(call, names).map(by_name).collect();
+    for start in values(call, ids) {
         let id = complete_id(call, client, kind, start).await;
         let failed = |error| Output::failure(format!("Error resolving {} ID {start}: {error}", kind.name()));
         links.push(Link { id: id.map_err(failed)?, ..Link::default() });
@@ -151,7 +156,7 @@ pub(super) fn service_identities(call: &Call) -> Result<Vec<ServiceIdentity>, Ou
         }
         _ => Err(Output::failure(format!("Malformed -service-identity argument: {text:?}"))),
     };
-    call.flags.list("service-identity").iter().map(parse).collect()
+    values(call, "service-identity").map(parse).collect()
 }
 
 /// The values of `-node-identity`.
@@ -160,7 +165,7 @@ pub(super) fn node_identities(call: &Call) -> Result<Vec<NodeIdentity>, Output> 
         [name, datacenter] => Ok(NodeIdentity { node: name.to_owned(), datacenter: datacenter.to_owned() }),
         _ => Err(Output::failure(format!("Malformed -node-identity argument: {text:?}"))),
     };
-    call.flags.list("node-identity").iter().map(parse).collect()
+    values(call, "node-identity").map(parse).collect()
 }
 
 /// Whether one of the flags has a value.

@@ -6,7 +6,7 @@ use shared_go::flags::{Flag, Kind};
 
 use super::output::{FORMAT, Format, META, TOKEN, token_text};
 use super::selection::{
-    ACCESSOR_ID, Grants, Kind as Of, TOKEN_ID, given_id, given_or, links, merge_links, selected_id,
+    ACCESSOR_ID, Grants, Kind as Of, TOKEN_ID, given_id, given_or, has_any, links, merge_links, selected_id,
 };
 use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, requests};
 use crate::{Call, Command, Output, Target, failure};
@@ -16,8 +16,14 @@ pub(super) const UPDATE: Command = Command {
     synopsis: "Changes a token",
     arguments: "[options]",
     description: "  Replaces the policies, roles and identities of a token by the given ones. The\n  \
-            -merge flags add them instead.",
+            -append flags add them instead. Without any of these flags they all stay.",
     flags: &[
+        Flag::new("append-node-identity", Kind::List, "As -node-identity, in addition to the present ones."),
+        Flag::new("append-policy-id", Kind::List, "As -policy-id, in addition to the present ones."),
+        Flag::new("append-policy-name", Kind::List, "As -policy-name, in addition to the present ones."),
+        Flag::new("append-role-id", Kind::List, "As -role-id, in addition to the present ones."),
+        Flag::new("append-role-name", Kind::List, "As -role-name, in addition to the present ones."),
+        Flag::new("append-service-identity", Kind::List, "As -service-identity, in addition to the present ones."),
         Flag::new("description", Kind::String, "New description. The default is the present one."),
         FORMAT,
         ACCESSOR_ID,
@@ -38,6 +44,25 @@ pub(super) const UPDATE: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(update(call).await) }),
 };
 
+/// For each kind of grant, the flag that keeps it and those that replace it.
+const KINDS: [(&str, &[&str]); 4] = [
+    ("merge-policies", &["policy-id", "policy-name"]),
+    ("merge-roles", &["role-id", "role-name"]),
+    ("merge-service-identities", &["service-identity"]),
+    ("merge-node-identities", &["node-identity"]),
+];
+
+/// Whether the token keeps its grants of each of the [`KINDS`]. Consul before 1.15 drops all kinds that are not merged.
+fn kept(call: &Call) -> Result<[bool; 4], Output> {
+    let appends = |flags: &[&str]| flags.iter().any(|flag| has_any(call, &[&format!("append-{flag}")]));
+    if let Some((_, flags)) = KINDS.iter().find(|(_, flags)| appends(flags) && has_any(call, flags)) {
+        return Err(Output::failure(format!("Cannot combine -{0} and -append-{0}: use one of them", flags[0])));
+    }
+    let keeps_others =
+        KINDS.iter().any(|(_, flags)| appends(flags)) || KINDS.iter().all(|(_, flags)| !has_any(call, flags));
+    Ok(KINDS.map(|(merge, flags)| call.flags.is_on(merge) || keeps_others && !has_any(call, flags)))
+}
+
 async fn update(call: &Call) -> Result<Output, Output> {
     if given_id(call).is_empty() {
         return Err(Output::failure("Cannot update a token without specifying the -id parameter"));
@@ -49,14 +74,14 @@ async fn update(call: &Call) -> Result<Output, Output> {
     let token = call.scoped(client.get(&path)).json::<Token>().await;
     let Token { description, policies, roles, service_identities, node_identities, local, .. } =
         token.map_err(failure("Error when retrieving current token"))?;
-    let kept = |flag: &str| call.flags.is_on(flag);
+    let [keeps_policies, keeps_roles, keeps_services, keeps_nodes] = kept(call)?;
     let mut grants = Grants {
-        policies: if kept("merge-policies") { policies } else { Vec::new() },
-        service_identities: if kept("merge-service-identities") { service_identities } else { Vec::new() },
-        node_identities: if kept("merge-node-identities") { node_identities } else { Vec::new() },
+        policies: if keeps_policies { policies } else { Vec::new() },
+        service_identities: if keeps_services { service_identities } else { Vec::new() },
+        node_identities: if keeps_nodes { node_identities } else { Vec::new() },
     };
     grants.merge(Grants::of(call, &client).await?);
-    let mut roles = if kept("merge-roles") { roles } else { Vec::new() };
+    let mut roles = if keeps_roles { roles } else { Vec::new() };
     merge_links(&mut roles, links(call, &client, Of::Role).await?);
     let mut body = grants.fields();
     body["Roles"] = json!(roles);

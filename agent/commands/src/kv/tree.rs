@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use shared_go::base64::decode;
+use shared_go::flags::{Flag, Kind};
 
 use super::super::{Call, Command, Output, Target};
 use super::write::{check_key, put_request, read};
@@ -28,7 +29,7 @@ pub(super) const IMPORT: Command = Command {
     description: "  Writes the keys of an export by \"{program} kv export\".\n\n  \
             From a file or from standard input:\n\n      $ {program} kv import @filename.json\n\n      \
             $ cat filename.json | {program} kv import -",
-    flags: &[],
+    flags: &[Flag::new("prefix", Kind::String, "Folder that the keys are written into.")],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(import(call).await) }),
 };
@@ -111,7 +112,9 @@ async fn import(call: &Call) -> Result<Output, Output> {
     let client = call.client()?;
     let entries = entries(data).map_err(|reason| Output::failure(format!("Cannot unmarshal data: {reason}")))?;
     let mut output = Output::default();
+    let prefix = call.flags.text("prefix").trim_matches('/');
     for Entry { key, flags, value, .. } in entries {
+        let key = if prefix.is_empty() { key } else { format!("{prefix}/{key}") };
         let written = async {
             let error = |e| Output::failure(format!("Error base 64 decoding value for key {key}: {e}"));
             let data = decode(value.unwrap_or_default().as_bytes()).map_err(error)?;

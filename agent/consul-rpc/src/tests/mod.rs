@@ -33,8 +33,14 @@ struct Fixture {
 }
 
 fn copy(context: &Context) -> Context {
-    let Context { backend, lan, wan, datacenter } = context;
-    Context { backend: backend.clone(), lan: lan.clone(), wan: wan.clone(), datacenter: datacenter.clone() }
+    let Context { backend, lan, wan, datacenter, no_mesh } = context;
+    Context {
+        backend: backend.clone(),
+        lan: lan.clone(),
+        wan: wan.clone(),
+        datacenter: datacenter.clone(),
+        no_mesh: *no_mesh,
+    }
 }
 
 impl Fixture {
@@ -57,7 +63,13 @@ impl Fixture {
             serf_events: mpsc::channel(1).0,
         };
         let lan = Gossip::open(options, &server.tasks, mpsc::channel(1).0).await.expect("a pool on loopback");
-        let context = Context { backend: server.backend.clone(), lan, wan: None, datacenter: "dc1".to_owned() };
+        let context = Context {
+            backend: server.backend.clone(),
+            lan,
+            wan: None,
+            datacenter: "dc1".to_owned(),
+            no_mesh: Default::default(),
+        };
         Self { server, context }
     }
 

@@ -127,7 +127,7 @@ async fn a_subscription_gets_only_what_its_token_may_read_or_a_reason() {
     for (request, expected) in [
         (SubscribeRequest { token: "unknown".into(), ..web() }, "2 ACL not found"),
         (SubscribeRequest { datacenter: "dc2".into(), ..web() }, "2 No path to datacenter"),
-        (SubscribeRequest { topic: 2, ..web() }, "12 the service mesh is not supported"),
+        (SubscribeRequest { topic: 3, ..web() }, "12 the service mesh is not supported"),
         (SubscribeRequest { subject: of_peer, ..web() }, "12 cluster peering is not supported"),
         (SubscribeRequest { subject: None, ..web() }, "3 Key is required"),
         (web(), "end"),
@@ -152,4 +152,30 @@ async fn a_change_that_is_too_large_for_one_message_resets_the_client() {
         .expect("registered");
     assert_eq!(client.next().await, "10 subscription reset by server");
     fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn fields_of_a_later_release_come_back_unless_they_are_unset() {
+    let fixture = Fixture::new().await;
+    let unset = json!({"TransparentProxy": {"OutboundListenerPort": 0}, "Mode": ""});
+    let service = json!({"ID": "a", "Service": "web", "Later": {"A": [1]}, "Unset": {"B": false}, "Proxy": unset});
+    let definition = json!({"Node": "cli1", "Address": "10.0.0.1", "Service": service});
+    assert_eq!(fixture.call("Catalog.Register", definition).await, Ok(json!({})));
+    let answer = fixture.call("Health.ServiceNodes", json!({"ServiceName": "web"})).await.expect("instances");
+    let found = &answer["Nodes"][0]["Service"];
+    assert_eq!([&found["Later"], &found["Unset"], &found["Proxy"]], [&service["Later"], &Value::Null, &json!({})]);
+    let usage = fixture.call("Operator.Usage", json!({})).await.expect("numbers");
+    assert_eq!(usage["Usage"]["dc1"]["ServiceInstances"], 1);
+    let query = json!({"Name": "q", "Service": {"Service": "web", "Failover": {"Targets": [{"Peer": "east"}]}}});
+    let refused = fixture.call("PreparedQuery.Apply", json!({"Op": "create", "Query": query})).await;
+    assert_eq!(refused, Err("cluster peering is not supported".to_owned()));
+    fixture.server.end().await;
+}
+
+#[test]
+fn an_archive_keeps_the_unknown_fields_of_a_service() {
+    let given = json!({"ID": "a", "Later": {"A": 1}, "PeerName": "", "LocallyRegisteredAsSidecar": true});
+    let decoded: shared_api::catalog::NodeService = decode(&encode(&given)).expect("a service");
+    let encoded: Value = decode(&encode(&decoded)).expect("a map");
+    assert_eq!((decoded.options.unknown.len(), &encoded["Later"]), (1, &given["Later"]));
 }

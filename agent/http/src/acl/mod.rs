@@ -130,14 +130,15 @@ fn id(request: &ApiRequest, kind: &str) -> Result<Uuid, Error> {
     uuid_param::parse(&request.tail, &format!("acl {kind}")).map_err(|error| request.as_leader_error(error))
 }
 
-/// Answers with the token or policy that was found. Consul: otherwise status 403, with the query headers.
+/// Answers with the entry that was found, or else with `missing` and the query headers.
 fn one<T, J: serde::Serialize>(
     request: &ApiRequest,
     reply: &Reply<Option<T>>,
+    (status, missing): (StatusCode, &'static str),
     to_json: impl FnOnce(&T) -> J,
 ) -> Result<Response, ErrorResponse> {
     let Some(found) = &reply.answer else {
-        let mut response = response::text(StatusCode::FORBIDDEN, "ACL not found");
+        let mut response = response::text(status, missing);
         QueryMeta::new(reply).insert_into(response.headers_mut());
         return Ok(response);
     };

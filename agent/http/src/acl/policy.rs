@@ -7,7 +7,7 @@ use agent_backend::calls::acl::{PolicyList, PolicyRead};
 use agent_definitions::acl;
 use agent_store::command::AclCommand;
 use agent_store::query::AclPolicy;
-use axum::http::Method;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use shared_api::acl::{Policy, PolicyStub};
 use shared_go::unmarshal::{Decoding, INDEX, Struct, TEXT, TEXT_LIST, field};
@@ -82,5 +82,6 @@ pub(crate) async fn policies(request: ApiRequest) -> Result<Response, ErrorRespo
 }
 
 fn found(request: &ApiRequest, reply: &Reply<Option<Arc<AclPolicy>>>) -> Result<Response, ErrorResponse> {
-    one(request, reply, |policy| Policy::from(&**policy))
+    let missing = (StatusCode::NOT_FOUND, "Requested policy does not exist: ACL not found");
+    one(request, reply, missing, |policy| Policy::from(&**policy))
 }

@@ -6,7 +6,7 @@ use agent_backend::writes::acl::AclSet;
 use agent_definitions::acl;
 use agent_store::command::AclCommand;
 use agent_store::query::AclTokenRow;
-use axum::http::Method;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use shared_api::acl::Token;
 use shared_api::encoding::Time;
@@ -20,6 +20,8 @@ use super::{
 use crate::error::{Error, ErrorResponse};
 use crate::request::ApiRequest;
 use crate::response::{self, QueryMeta};
+
+const MISSING: (StatusCode, &str) = (StatusCode::FORBIDDEN, "token does not exist: ACL not found");
 
 static TOKEN: Struct = Struct {
     name: "",
@@ -70,7 +72,10 @@ pub(crate) async fn token(mut request: ApiRequest) -> Result<Response, ErrorResp
     match request.method {
         Method::GET => {
             let reply = read_by_id(&request, "token", TokenRead::Accessor).await?;
-            one(&request, &reply, |row| Token::from(row))
+            if request.params.has("expanded") {
+                return Err(Error::NotImplemented("expanded tokens").into());
+            }
+            one(&request, &reply, MISSING, |row| Token::from(row))
         }
         Method::DELETE => {
             check_tail(&request, "token")?;
@@ -96,7 +101,7 @@ pub(crate) async fn self_token(request: ApiRequest) -> Result<Response, ErrorRes
     let params = request.read_params()?;
     let call = TokenRead::Secret((&*request.token()).into());
     let reply = request.read(call, params).await.map_err(ErrorResponse::with_query_meta)?;
-    one(&request, &reply, |row| Token::from(row))
+    one(&request, &reply, MISSING, |row| Token::from(row))
 }
 
 /// `/v1/acl/tokens`

@@ -27,6 +27,9 @@ pub(super) fn sample_queues(context: &Context) {
 
 pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
     let mut gauges = autopilot(context).await;
+    gauges.extend(usage(context));
+    let labels = [("version", context.version), ("pre_release", "")].map(|(name, value)| (name.into(), value.into()));
+    gauges.push((Series { name: "consul.version".to_owned(), labels: labels.into() }, 1.0));
     if let Some(raft) = context.backend.status().raft {
         gauges.push((Series::named("consul.raft.applied_index"), raft.applied as f64));
         gauges.push((Series::named("consul.raft.last_index"), raft.last_log as f64));
@@ -60,6 +63,24 @@ pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
         gauges.push((Series::named("consul.runtime.alloc_bytes"), memory.anonymous as f64));
     }
     gauges
+}
+
+/// The size of the state and of the cluster. Consul: only servers have them.
+fn usage(context: &Context) -> Vec<(Series, f64)> {
+    let Some((usage, keys)) = context.backend.usage() else { return Vec::new() };
+    let members = context.lan.members().borrow().clone();
+    let with_role = |role: &str| members.iter().filter(|it| it.tags.get("role").is_some_and(|it| it == role)).count();
+    let figures = [
+        ("consul.state.nodes", usage.nodes),
+        ("consul.state.services", usage.services),
+        ("consul.state.service_instances", usage.service_instances),
+        ("consul.state.billable_service_instances", usage.billable_service_instances),
+        ("consul.state.kv_entries", keys),
+        ("consul.members.clients", with_role("node")),
+        ("consul.members.servers", with_role("consul")),
+    ];
+    let labels = BTreeMap::from([("datacenter".to_owned(), context.datacenter.clone())]);
+    figures.map(|(name, value)| (Series { name: name.to_owned(), labels: labels.clone() }, value as f64)).to_vec()
 }
 
 /// Autopilot's gauges. Consul: only the leader has them.

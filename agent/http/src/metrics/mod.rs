@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_telemetry::{QUANTILES, Role, Series, Snapshot, Summary};
+use axum::body::Body;
 use axum::http::HeaderValue;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
 use axum::response::Response;
@@ -19,12 +20,15 @@ use serde::Serialize;
 use shared_time::WallTime;
 use tokio_util::sync::CancellationToken;
 
+use super::access::Needs;
 use super::error::ErrorResponse;
 use super::request::ApiRequest;
 use super::{Context, response};
 
 /// Consul: how often gauges are sent.
 const PUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// Consul: the interval that a report covers.
+const STREAM_INTERVAL: Duration = Duration::from_secs(10);
 /// Consul: it samples the queues of the gossip pools every 30 seconds.
 const PUSHES_PER_QUEUE_SAMPLE: u64 = 30;
 
@@ -44,19 +48,7 @@ pub async fn push_gauges(context: Arc<Context>, end: CancellationToken) {
 
 pub(super) async fn metrics(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let is_prometheus = request.params.get("format") == Some("prometheus") || accepts_prometheus(&request.headers);
-    gauges::sample_queues(&request.context);
-    let mut snapshot = request.context.telemetry.snapshot();
-    snapshot.gauges.extend(gauges::read_gauges(&request.context).await);
-    let context = &request.context;
-    let (node_name, is_leader) = (context.node_name.clone(), request.backend.is_leader());
-    snapshot.complete(&Role { node_name, is_server: context.server, is_leader });
-    context.telemetry.rename(&mut snapshot);
-    if is_prometheus {
-        process::add(&mut snapshot);
-    }
-    snapshot.gauges.sort_by(|a, b| a.0.cmp(&b.0));
-    snapshot.counters.sort_by(|a, b| a.0.cmp(&b.0));
-    snapshot.samples.sort_by(|a, b| a.0.cmp(&b.0));
+    let snapshot = snapshot(&request.context, is_prometheus).await;
     if is_prometheus {
         let mut response = Response::new(prometheus(&snapshot).into());
         let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
@@ -64,6 +56,33 @@ pub(super) async fn metrics(request: ApiRequest) -> Result<Response, ErrorRespon
         return Ok(response);
     }
     response::json(&request, &Report::of(&snapshot))
+}
+
+/// Sends a line of JSON for each interval, while the token may read the agent.
+pub(super) async fn stream(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let lines = futures_util::stream::unfold((request, Duration::ZERO), async |(request, pause)| {
+        request.stop.run_until_cancelled(tokio::time::sleep(pause)).await?;
+        request.require_needed(Needs::AgentRead).await.ok()?;
+        let line = serde_json::to_string(&Report::of(&snapshot(&request.context, false).await));
+        Some((line.map(|line| line + "\n"), (request, STREAM_INTERVAL)))
+    });
+    Ok(response::json_body(Body::from_stream(lines)))
+}
+
+async fn snapshot(context: &Context, with_process: bool) -> Snapshot {
+    gauges::sample_queues(context);
+    let mut snapshot = context.telemetry.snapshot();
+    snapshot.gauges.extend(gauges::read_gauges(context).await);
+    let (node_name, is_leader) = (context.node_name.clone(), context.backend.is_leader());
+    snapshot.complete(&Role { node_name, is_server: context.server, is_leader });
+    context.telemetry.rename(&mut snapshot);
+    if with_process {
+        process::add(&mut snapshot);
+    }
+    snapshot.gauges.sort_by(|a, b| a.0.cmp(&b.0));
+    snapshot.counters.sort_by(|a, b| a.0.cmp(&b.0));
+    snapshot.samples.sort_by(|a, b| a.0.cmp(&b.0));
+    snapshot
 }
 
 /// Whether `Accept` names one of Prometheus' formats. Plain text without a version is what other clients accept too.

@@ -112,6 +112,7 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("PUT /v1/agent/maintenance?enable=true", "", WRITE_NODE, Refused),
     ("GET /v1/agent/members", "", READ_NODE, Filtered("\"one\"")),
     ("GET /v1/agent/metrics", "", READ_AGENT, Refused),
+    ("GET /v1/agent/metrics/stream", "", READ_AGENT, Refused),
     ("GET /v1/agent/monitor", "", READ_AGENT, Refused),
     ("PUT /v1/agent/reload", "", WRITE_AGENT, Refused),
     ("GET /v1/agent/self", "", READ_AGENT, Refused),
@@ -121,6 +122,7 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("GET /v1/agent/service/w1", "", READ_WEB, Refused),
     ("GET /v1/agent/services", "", READ_WEB, Filtered("w1")),
     ("PUT /v1/agent/token/default", r#"{"Token":""}"#, WRITE_AGENT, Refused),
+    ("GET /v1/agent/version", "", "", Public),
     ("GET /v1/catalog/connect/web", "", "", Answered),
     ("GET /v1/catalog/datacenters", "", "", Public),
     ("PUT /v1/catalog/register", r#"{"Node":"ext","Address":"10.0.0.9"}"#, WRITE_EXTERNAL, Refused),
@@ -153,6 +155,7 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("PUT /v1/event/fire/deploy", "", r#"event "deploy" { policy = "write" }"#, Refused),
     ("GET /v1/event/list", "", r#"event "deploy" { policy = "read" }"#, Filtered("deploy")),
     ("GET /v1/health/checks/web", "", READ_WEB_ON_NODE, Filtered("web-up")),
+    ("GET /v1/exported-services", "", "", Answered),
     ("GET /v1/health/connect/web", "", "", Answered),
     ("GET /v1/health/ingress/web", "", "", Answered),
     ("GET /v1/health/node/one", "", READ_NODE, Filtered("serfHealth")),
@@ -176,6 +179,11 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("GET /v1/operator/raft/configuration", "", r#"operator = "read""#, Refused),
     ("DELETE /v1/operator/raft/peer?id=x", "", r#"operator = "write""#, Refused),
     ("POST /v1/operator/raft/transfer-leader?id=x", "", r#"operator = "write""#, Refused),
+    ("GET /v1/operator/usage", "", r#"operator = "read""#, Refused),
+    ("GET /v1/peering/x", "", "", Public),
+    ("POST /v1/peering/x", "", "", Public),
+    ("DELETE /v1/peering/x", "", "", Public),
+    ("GET /v1/peerings", "", "", Answered),
     ("GET /v1/query", "", WRITE_QUERIES, Filtered("my-web")),
     ("POST /v1/query", r#"{"Name":"new","Service":{"Service":"web"}}"#, r#"query "new" { policy = "write" }"#, Refused),
     ("GET /v1/query/00000000-0000-0000-0000-0000000000bb", "", WRITE_QUERIES, Refused),
@@ -238,13 +246,22 @@ impl TestServer {
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
         let response =
             crate::Caller { context: Arc::clone(&self.context), peer, stop: self.tasks.token() }.respond(request).await;
-        let is_stream = ["/v1/agent/events", "/v1/agent/monitor"].contains(&uri) && response.status().is_success();
+        let is_stream = ["/v1/agent/events", "/v1/agent/metrics/stream", "/v1/agent/monitor"].contains(&uri)
+            && response.status().is_success();
         if is_stream {
             return String::new();
         }
         let bytes = axum::body::to_bytes(response.into_body(), 4 << 20).await.expect("a body");
         String::from_utf8_lossy(&bytes).into_owned()
     }
+}
+
+/// A denial as Consul 1.8.7 has it.
+pub(super) fn without_cause(answer: &str) -> &str {
+    [": anonymous token lacks", ": token with AccessorID"]
+        .iter()
+        .find_map(|cause| answer.split_once(cause))
+        .map_or(answer, |it| it.0)
 }
 
 fn is_refused(answer: &str) -> bool {
@@ -374,7 +391,7 @@ async fn an_unknown_token_is_refused_when_consul_refuses_it() {
         for (token, expected) in [("nobody-knows", unknown), ("", none)] {
             let response = server.send(line, body, &[("x-consul-token", token)]).await;
             let answer = format!("{} {}", response.status, response.body.trim_end());
-            assert_eq!(answer, **expected, "{line} {body} with the token {token:?}");
+            assert_eq!(without_cause(&answer), *expected, "{line} {body} with the token {token:?}");
         }
     }
     server.shut_down().await;
@@ -417,7 +434,7 @@ async fn the_permissions_for_a_change_of_a_query_are_checked_before_its_contents
         (unknown, "other", &may_write_new, "Permission denied"),
     ] {
         let answer = server.answer(&format!("PUT /v1/query/{id}"), &format!(r#"{{"Name":"{name}"}}"#), token).await;
-        assert_eq!(answer.trim_end(), expected, "{id} {name}");
+        assert_eq!(without_cause(answer.trim_end()), expected, "{id} {name}");
     }
     server.shut_down().await;
 }

@@ -61,7 +61,7 @@ async fn the_first_token_may_do_everything_and_is_the_only_one() {
     first.refused(&path, Value::Null, 500, reason).await;
     for token in ["", "forgotten"] {
         let response = server.send("GET /v1/acl/token/self", "", &[("x-consul-token", token)]).await;
-        assert_eq!((response.status, &*response.body), (403, "ACL not found"));
+        assert_eq!((response.status, &*response.body), (403, "token does not exist: ACL not found"));
     }
     server.shut_down().await;
 }
@@ -94,7 +94,7 @@ async fn requests_are_refused_for_their_form_first() {
             500,
             "ExpirationTime cannot be less than 1m0s in the future (was 10s)",
         ),
-        ("GET /v1/acl/policy/name/none", "", 403, "ACL not found"),
+        ("GET /v1/acl/policy/name/none", "", 404, "Requested policy does not exist: ACL not found"),
         ("GET /v1/acl/policy/", "", 400, "Bad request: Missing policy ID"),
     ] {
         client.refused(line, body, status, text).await;
@@ -121,7 +121,11 @@ async fn a_token_that_may_only_read_sees_no_secrets() {
     let (_, list) = auditor.ask("GET /v1/acl/tokens", Value::Null).await;
     assert!(list.as_array().is_some_and(|list| list.len() == 3 && list.iter().all(|one| one["SecretID"].is_null())));
     let clone = path.replace("GET", "PUT") + "/clone";
-    auditor.refused(&clone, json!({}), 403, "Permission denied").await;
+    let denial = format!(
+        "Permission denied: token with AccessorID '{}' lacks permission 'acl:write'",
+        text(&created["AccessorID"])
+    );
+    auditor.refused(&clone, json!({}), 403, &denial).await;
     let (_, copy) = client.ask(&clone, json!({"Description": "copy"})).await;
     assert_eq!((&copy["Policies"], &copy["Description"]), (&created["Policies"], &json!("copy")));
     assert_ne!(copy["SecretID"], created["SecretID"]);

@@ -197,7 +197,7 @@ async fn catalog_and_health_responses_are_consuls() {
         (
             "GET /v1/operator/raft/configuration",
             format!(
-                r#"{{"Servers":[{{"ID":"{NODE_ID}","Node":"one","Address":"127.0.0.1:8300","Leader":true,"ProtocolVersion":"3","Voter":true}}],"Index":0}}"#
+                r#"{{"Servers":[{{"ID":"{NODE_ID}","Node":"one","Address":"127.0.0.1:8300","Leader":true,"ProtocolVersion":"3","Voter":true,"LastIndex":0}}],"Index":0}}"#
             ),
         ),
     ] {
@@ -349,12 +349,12 @@ async fn client_agent_without_servers_returns_an_error() {
 async fn local_services_and_checks_have_consuls_fields() {
     let server = TestServer::new().await;
     let service = r#""ID":"w1","Service":"web","Tags":["t"],"Meta":{},"Port":80,"Address":"","Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false"#;
-    server.check("GET /v1/agent/services", 200, &format!(r#"{{"w1":{{{service}}}}}"#)).await;
+    server.check("GET /v1/agent/services", 200, &format!(r#"{{"w1":{{{service},"Datacenter":"dc1"}}}}"#)).await;
     let one = server.request("GET /v1/agent/service/w1").await;
     let hash = one.header("x-consul-contenthash").to_owned();
-    assert_eq!(one.body, format!(r#"{{{service},"ContentHash":"{hash}"}}"#));
+    assert_eq!(one.body, format!(r#"{{{service},"ContentHash":"{hash}","Datacenter":"dc1"}}"#));
     server.check("GET /v1/agent/service/nope", 404, "unknown service ID: nope").await;
-    let check = r#""Node":"one","CheckID":"service:w1","Name":"up","Status":"warning","Notes":"","Output":"hm","ServiceID":"w1","ServiceName":"web","ServiceTags":["t"],"Type":"script","Definition":{},"CreateIndex":0,"ModifyIndex":0"#;
+    let check = r#""Node":"one","CheckID":"service:w1","Name":"up","Status":"warning","Notes":"","Output":"hm","ServiceID":"w1","ServiceName":"web","ServiceTags":["t"],"Type":"script","Interval":"1s","Definition":{},"CreateIndex":0,"ModifyIndex":0"#;
     server.check("GET /v1/agent/checks", 200, &format!(r#"{{"service:w1":{{{check}}}}}"#)).await;
     server.shut_down().await;
 }

@@ -252,6 +252,8 @@ impl TestServer {
             response_headers: Vec::new(),
             block_endpoints: vec!["/v1/agent/reload".to_owned()],
             allow_write_from: Vec::new(),
+            use_cache: true,
+            no_mesh: agent_backend::incoming::NoMesh::Enabled,
             routes: crate::Routes::new(None),
         };
         Self { context: Arc::new(context), watches, tasks }

@@ -119,3 +119,57 @@ async fn a_transaction_has_128_operations_and_may_get_a_missing_key() {
     );
     server.shut_down().await;
 }
+
+#[tokio::test]
+async fn connect_lists_the_proxies_and_native_instances_of_a_service() {
+    let server = TestServer::new().await;
+    let upstream = json!({"DestinationName": "db", "DestinationPeer": "east", "LocalBindSocketPath": "/run/db"});
+    let proxy = json!({"DestinationServiceName": "api", "Mode": "transparent", "Upstreams": [upstream]});
+    for (id, status, mut service) in [
+        ("native", "passing", json!({"Service": "api", "Connect": {"Native": true}})),
+        ("plain", "passing", json!({"Service": "api"})),
+        ("proxy", "critical", json!({"Service": "side", "Kind": "connect-proxy", "Port": 1, "Proxy": proxy})),
+    ] {
+        service["ID"] = id.into();
+        let check = json!({"CheckID": id, "ServiceID": id, "Status": status, "Interval": "5s"});
+        let body = json!({"Node": "n", "Address": "10.0.0.1", "Service": service, "Check": check});
+        assert_eq!(server.ask("PUT /v1/catalog/register", &body).await, (200, json!(true)));
+    }
+    let found = get(&server, "catalog/connect/API").await;
+    assert_eq!(
+        [&found[0]["ServiceID"], &found[1]["ServiceID"], &found[2]],
+        [&json!("native"), &json!("proxy"), &Value::Null]
+    );
+    let stored = &found[1]["ServiceProxy"];
+    assert_eq!([&stored["Mode"], &stored["Upstreams"][0]["DestinationPeer"]], ["transparent", "east"]);
+    let passing = get(&server, "health/connect/api?passing").await;
+    assert_eq!((&passing[0]["Checks"][0]["Interval"], &passing[1]), (&json!("5s"), &Value::Null));
+    let usage = &get(&server, "operator/usage").await["Usage"]["dc1"];
+    let of_mesh = &usage["ConnectServiceInstances"];
+    assert_eq!(
+        [&usage["Nodes"], &usage["BillableServiceInstances"], &of_mesh["connect-proxy"], &of_mesh["connect-native"]],
+        [2, 2, 1, 1]
+    );
+    assert_eq!(get(&server, "peerings").await, json!([]));
+    refused(&server, "GET /v1/connect/ca/roots", Value::Null, "connect.enabled has no effect").await;
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_token_learns_what_it_lacks_and_that_rows_were_left_out() {
+    let server = super::access_control::server().await;
+    let node = server.create_token(1 << 100, r#"node "one" { policy = "read" }"#).await;
+    let denial = format!("Permission denied: token with AccessorID '{node}' lacks permission 'key:write' on \"a\"");
+    assert_eq!(server.answer("PUT /v1/kv/a", "", &node).await, denial);
+    for (path, token, expected) in [
+        ("catalog/services", &*node, "true"),
+        ("agent/services", &node, "true"),
+        ("kv/?recurse", &node, "true"),
+        ("catalog/nodes", &node, "-"),
+        ("catalog/services", "", "-"),
+    ] {
+        let response = server.send(&format!("GET /v1/{path}"), "", &[("x-consul-token", token)]).await;
+        assert_eq!(response.header(shared_api::query::FILTERED_BY_ACLS), expected, "{path} {token}");
+    }
+    server.shut_down().await;
+}

@@ -18,8 +18,8 @@ pub use self::acl::{
 };
 pub use self::txn::{TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult};
 pub use super::record::{
-    AclPolicyFields, AutopilotFields, CheckFields, CheckStatus, LOCK_DELAY_MAX, NodeFields, PreparedQueryFields,
-    Secret, ServiceFields, SessionBehavior, SessionFields, upper_case_spelling,
+    AclPolicyFields, AutopilotFields, CheckFields, CheckStatus, CheckTiming, LOCK_DELAY_MAX, NodeFields,
+    PreparedQueryFields, Secret, ServiceFields, SessionBehavior, SessionFields, upper_case_spelling,
 };
 
 /// The longest value of a key. A message between servers has 64 MiB at most, including the key and its headers.
@@ -47,8 +47,8 @@ pub enum Command {
 /// 1. Nodes, services, checks, keys and the autopilot configuration.
 /// 2. Sessions, locks, transactions and prepared queries.
 /// 3. Tokens, policies and roles.
-/// 4. Tagged pieces of a restore, accessors in upper case, tokens dated by the wall clock, `get-or-empty`, and the
-///    named ports, socket and locality of a service.
+/// 4. Tagged pieces of a restore, accessors in upper case, tokens dated by the wall clock, `get-or-empty`, the
+///    timing of a check, and the named ports, socket, locality and unknown fields of a service.
 pub const FORMAT: u32 = 4;
 
 impl Command {
@@ -56,11 +56,13 @@ impl Command {
     /// command never changes.
     pub fn format(&self) -> u32 {
         match self {
+            Self::Register(registration) if registration.checks.iter().any(|check| check.timing.is_some()) => 4,
             Self::Register(registration) => registration.service.as_ref().map_or(1, of_service),
             Self::Kv(KvCommand::Lock(_) | KvCommand::Unlock(_)) => 2,
             Self::Deregister(_) | Self::Autopilot(_) | Self::Kv(_) => 1,
             Self::Txn(ops) => ops.iter().fold(2, |format, op| match op {
                 TxnOp::Service { service, .. } => format.max(of_service(service)),
+                TxnOp::Check { check, .. } if check.timing.is_some() => 4,
                 TxnOp::Read(TxnRead::GetOrEmpty { .. }) => 4,
                 _ => format,
             }),
@@ -70,12 +72,19 @@ impl Command {
             Self::Acl(command) => of_acl(command),
         }
     }
+
+    /// Removes what agents add by themselves and servers of an earlier format cannot store.
+    pub fn drop_optional_fields(&mut self) {
+        if let Self::Register(registration) = self {
+            registration.checks.iter_mut().for_each(|check| check.timing = None);
+        }
+    }
 }
 
 fn of_service(service: &ServiceFields) -> u32 {
     // Without `..`, so that a new option does not compile until it has its format here.
-    let ServiceOptions { enable_tag_override: _, ports, socket_path, locality } = &service.options;
-    if ports.is_empty() && socket_path.is_empty() && locality.is_none() { 1 } else { 4 }
+    let ServiceOptions { enable_tag_override: _, ports, socket_path, locality, unknown } = &service.options;
+    if ports.is_empty() && socket_path.is_empty() && locality.is_none() && unknown.is_empty() { 1 } else { 4 }
 }
 
 fn of_acl(command: &AclCommand) -> u32 {

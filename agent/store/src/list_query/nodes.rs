@@ -55,7 +55,7 @@ fn node_row<'a>(row: &'a NodeRow, member: Option<&'a ListedMember>, build: &'a s
         address: &row.node.fields.address,
         row: Some(row),
         status: member.map(|member| member.status).or(has_agent.then_some(MemberStatus::Alive)),
-        is_server: member.map_or_else(|| row.services.contains_key("consul"), |member| member.is_server),
+        is_server: member.map_or_else(|| row.services.contains_key(crate::SERVER_SERVICE), |member| member.is_server),
         build: member.map_or(if has_agent { build } else { "" }, |member| &member.build),
         checks,
     }

@@ -45,6 +45,22 @@ pub struct CheckFields {
     /// The JSON of Consul's `Definition`, for clients that run the check. Empty when none was given.
     #[serde(default, skip_serializing_if = "is_default")]
     pub definition: String,
+    /// Only shown, so a registration goes without it while a server of 0.1.0 is in the cluster.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub timing: Option<Box<CheckTiming>>,
+}
+
+/// How the agent runs a check, in Go's notation. Empty: not set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckTiming {
+    pub interval: String,
+    pub timeout: String,
+}
+
+impl CheckTiming {
+    pub fn new(interval: String, timeout: String) -> Option<Box<Self>> {
+        (!interval.is_empty() || !timeout.is_empty()).then(|| Box::new(Self { interval, timeout }))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +88,7 @@ impl Check {
 impl From<&Check> for HealthCheck {
     fn from(check: &Check) -> Self {
         let fields = &check.fields;
+        let CheckTiming { interval, timeout } = fields.timing.as_deref().cloned().unwrap_or_default();
         Self {
             node: check.node.clone(),
             check_id: fields.id.clone(),
@@ -83,6 +100,8 @@ impl From<&Check> for HealthCheck {
             service_name: check.service_name.clone(),
             service_tags: (!check.service_tags.is_empty()).then(|| check.service_tags.clone()),
             kind: fields.kind.clone(),
+            interval,
+            timeout,
             definition: CheckDefinition(fields.definition.clone()),
             create_index: check.create_index,
             modify_index: check.modify_index,
@@ -102,6 +121,7 @@ impl From<HealthCheck> for Check {
             service_id: check.service_id,
             kind: check.kind.replace('\0', ""),
             definition: check.definition.0,
+            timing: CheckTiming::new(check.interval, check.timeout),
         };
         Self {
             node: check.node,

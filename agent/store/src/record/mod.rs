@@ -26,7 +26,7 @@ pub use self::acl::{
     AclTokenFields, AclTokenRow, Secret, upper_case_spelling,
 };
 pub use self::autopilot::{AutopilotEntry, AutopilotFields};
-pub use self::check::{Check, CheckFields, CheckStatus};
+pub use self::check::{Check, CheckFields, CheckStatus, CheckTiming};
 pub use self::health::{InstanceHealth, NodeHealth};
 pub use self::invalid::InvalidRecord;
 pub use self::kv::KvEntry;

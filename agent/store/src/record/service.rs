@@ -49,6 +49,10 @@ impl ServiceFields {
         self.options.ports.iter().find(|it| it.default).map_or(self.port, |it| it.port)
     }
 
+    pub fn is_connect_native(&self) -> bool {
+        !self.connect.is_empty()
+    }
+
     /// The service whose requests a proxy receives. Consul: registering the proxy needs permission to write that one too.
     pub fn destination(&self) -> Option<String> {
         (self.kind == "connect-proxy").then(|| {

@@ -156,7 +156,7 @@ fn prepared_query() -> PreparedQueryFields {
         template: QueryTemplate { kind: text("k"), regexp: text("r"), remove_empty_tags: true },
         service: ServiceQuery {
             service: text("s"),
-            failover: QueryFailover { nearest_n: 3, datacenters: Some(vec![text("d")]) },
+            failover: QueryFailover { nearest_n: 3, datacenters: Some(vec![text("d")]), targets: None },
             only_passing: true,
             ignore_check_ids: Some(vec![text("c")]),
             near: text("n"),
@@ -164,6 +164,7 @@ fn prepared_query() -> PreparedQueryFields {
             node_meta: Some([(text("m"), text("v"))].into()),
             service_meta: None,
             connect: true,
+            ..ServiceQuery::default()
         },
         dns_ttl: text("10s"),
     }

@@ -88,7 +88,17 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
     let lan = runtime.block_on(Gossip::open(options, &tasks, mpsc::channel(1).0)).expect("a pool on loopback");
     let backend = runtime.block_on(in_memory::server(&tasks));
     runtime.block_on(backend.raft_peers(Default::default())).expect("a leader");
-    (runtime, tasks, agent_consul_rpc::Context { backend, lan, wan: None, datacenter: "dc1".to_owned() })
+    (
+        runtime,
+        tasks,
+        agent_consul_rpc::Context {
+            backend,
+            lan,
+            wan: None,
+            datacenter: "dc1".to_owned(),
+            no_mesh: Default::default(),
+        },
+    )
 });
 
 /// Blocking queries are given up after this time.

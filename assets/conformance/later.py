@@ -1,0 +1,40 @@
+"""Takes out of Quorate's answers what Consul has added since 1.8.7, by the list in later.toml."""
+
+import re
+import tomllib
+from dataclasses import dataclass
+from typing import Any
+
+
+@dataclass
+class Addition:
+    since: str
+    what: str
+    field: str = ""
+    text: str = ""
+    uses: int = 0
+
+
+def load(text: str) -> list[Addition]:
+    return [Addition(**entry) for entry in tomllib.loads(text)["additions"]]
+
+
+def without(additions: list[Addition], ours: Any, theirs: Any, path: str = "") -> Any:
+    """Returns our answer in the form of 1.8.7. Leaves alone what Consul's answer has too."""
+    if isinstance(ours, dict):
+        other, kept = theirs if isinstance(theirs, dict) else {}, {}
+        for key, value in ours.items():
+            added = [it for it in additions if it.field and key not in other and re.search(it.field, f"{path}.{key}")]
+            if added:
+                added[0].uses += 1
+            else:
+                kept[key] = without(additions, value, other.get(key), f"{path}.{key}")
+        return kept
+    if isinstance(ours, list):
+        others = [*(theirs if isinstance(theirs, list) else []), *[None] * len(ours)]
+        return [without(additions, value, twin, f"{path}[]") for value, twin in zip(ours, others, strict=False)]
+    for addition in additions:
+        if addition.text and isinstance(ours, str) and ours != theirs:
+            ours, count = re.subn(addition.text, "", ours)
+            addition.uses += count
+    return ours
