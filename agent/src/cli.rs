@@ -11,8 +11,7 @@ use agent_commands::{COMMANDS, Entry, Output, is_connection_flag, list, print, p
 const UNKNOWN_COMMAND: u8 = 127;
 
 /// Commands of Consul that are not implemented.
-const UNSUPPORTED: &[&str] =
-    &["config", "connect", "debug", "intention", "login", "logout", "peering", "resource", "troubleshoot"];
+const UNSUPPORTED: &[&str] = &["config", "debug", "intention", "peering", "resource", "troubleshoot"];
 
 /// Consul's text.
 const FLAGS_FIRST: &str =
@@ -73,11 +72,6 @@ fn parse<'a>(program: &str, words: &'a [String]) -> Choice<'a> {
                 "The command {word:?} of Consul is not implemented yet. Run \"{program} --help\" for a list of commands."
             );
             return Choice::Output(if wants_help { Output::success(text + "\n") } else { Output::failure(text) });
-        }
-        #[cfg(not(feature = "certificates"))]
-        word @ ("secure" | "tls") => {
-            let text = format!("This build lacks the command {word:?}. Use the program \"agent\" for it.");
-            return Choice::Output(Output::failure(text));
         }
         _ => {}
     }
@@ -191,10 +185,10 @@ mod tests {
     #[test]
     fn an_unsupported_command_of_consul_is_reported() {
         let text =
-            r#"The command "login" of Consul is not implemented yet. Run "agent --help" for a list of commands."#;
-        check("login -method x", &format!("1 {text}"));
-        check("login -h", &format!("0 {text}"));
-        check("--help login", &format!("0 {text}"));
+            r#"The command "intention" of Consul is not implemented yet. Run "agent --help" for a list of commands."#;
+        check("intention -deny x", &format!("1 {text}"));
+        check("intention -h", &format!("0 {text}"));
+        check("--help intention", &format!("0 {text}"));
         assert!(UNSUPPORTED.iter().all(|name| COMMANDS.iter().all(|command| command.name() != *name)));
     }
 

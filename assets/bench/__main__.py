@@ -12,7 +12,7 @@ import sys
 import time
 from pathlib import Path
 
-from bench import scale, throughput, timing
+from bench import identity, scale, throughput, timing
 from bench.cluster import BenchError, Run, Samples
 from lab import programs
 from lab.isolation import isolate
@@ -39,10 +39,11 @@ BENCHES = {
         *(throughput.kv_write, throughput.kv_read, throughput.catalog, throughput.dns),
         *(throughput.overload, throughput.ceiling),
         *(timing.startup, timing.bootstrap, timing.elect_kill, timing.elect_stop, timing.gossip, timing.idle),
-        *(scale.blocking, scale.large, scale.big_catalog),
+        *(scale.blocking, scale.large, scale.big_catalog, identity.identity),
     )
 }
 TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["tmux"]}
+TOOLS["identity"] = ["openssl"]
 TOOLS |= {name: ["wrk"] for name in ("kv_write", "kv_read", "catalog", "overload")}
 
 # Values by case and metric, then by program.

@@ -12,6 +12,7 @@ class Addition:
     what: str
     field: str = ""
     text: str = ""
+    row: str = ""
     uses: int = 0
 
 
@@ -31,6 +32,9 @@ def without(additions: list[Addition], ours: Any, theirs: Any, path: str = "") -
                 kept[key] = without(additions, value, other.get(key), f"{path}.{key}")
         return kept
     if isinstance(ours, list):
+        for addition in (it for it in additions if it.row and not re.search(it.row, str(theirs))):
+            rows = [row for row in ours if not re.search(addition.row, str(row))]
+            addition.uses, ours = addition.uses + len(ours) - len(rows), rows
         others = [*(theirs if isinstance(theirs, list) else []), *[None] * len(ours)]
         return [without(additions, value, twin, f"{path}[]") for value, twin in zip(ours, others, strict=False)]
     for addition in additions:

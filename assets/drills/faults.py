@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from lab.hosts import address
+from lab.issuer import Issuer
 
 from .cluster import ACL, CLIENT, OPERATOR, SERVERS, TOKEN, Cluster, until
 
@@ -305,6 +306,15 @@ def short_certificate(cluster: Cluster) -> str:
 def short_token(cluster: Cluster) -> str:
     blocked_by_acls(cluster)
     until("a token", lambda: cluster.ask("acl/token", body={"Description": "deploy", "ExpirationTTL": "2h"}))
+    return "n1"
+
+
+@fault("binding-rule-binds-nothing", "ci")
+def missing_role(cluster: Cluster) -> str:
+    blocked_by_acls(cluster)
+    method = {"Name": "ci", "Type": "jwt", "Config": {"JWTValidationPubKeys": [Issuer().public_key]}}
+    until("a method", lambda: cluster.ask("acl/auth-method", body=method))
+    cluster.ask("acl/binding-rule", body={"AuthMethod": "ci", "BindType": "role", "BindName": "deploy"})
     return "n1"
 
 

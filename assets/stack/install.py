@@ -12,6 +12,7 @@ from lab import programs
 
 PACKAGES = {
     "nomad": ["nomad=1.11.3"],
+    "nomad-acl": ["nomad=1.11.3"],
     "vault": ["vault=2.0.1"],
     "traefik": ["traefik=3.7.1"],
     "terraform": ["terraform=1.15.5"],
@@ -35,7 +36,7 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "real-s
 def install(name: str) -> Path:
     """Returns the directory whose `bin` has the program. Other versions get another directory."""
     packages = PACKAGES[name] + PIP_PACKAGES.get(name, []) if name in PACKAGES else DEBIAN_PACKAGES + GO_PACKAGES
-    prefix = CACHE / f"{name}-{hashlib.sha256(repr(packages).encode()).hexdigest()[:8]}"
+    prefix = CACHE / f"{name.removesuffix('-acl')}-{hashlib.sha256(repr(packages).encode()).hexdigest()[:8]}"
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

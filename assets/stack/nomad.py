@@ -1,7 +1,4 @@
-"""Nomad finds its servers, registers services and checks, and renders templates.
-
-Access control is off: with it, Nomad gives tasks their tokens through auth methods alone.
-"""
+"""Nomad finds its servers, registers services and checks, and renders templates, without access control."""
 
 import os
 import sys
@@ -17,7 +14,10 @@ name = "%(name)s"
 data_dir = "%(here)s/%(name)s-data"
 bind_addr = "%(address)s"
 disable_update_check = true
-consul { address = "%(address)s:8500" }
+consul {
+  address = "%(address)s:8500"
+  %(consul)s
+}
 """
 SERVER_ROLE = """
 server {
@@ -108,23 +108,29 @@ def resolve(service: str) -> list[str]:
     return command("dig", f"@{CLIENT}", "-p", "8600", "+short", f"{service}.service.consul").split()
 
 
-def run() -> None:
+def start_nomad(consul: str = "") -> None:
+    """`consul` has more settings for that block."""
     here = Path.cwd()
     os.environ["NOMAD_ADDR"] = NOMAD
+    with step("Nomad's server registers itself", is_needed=True):
+        config = AGENT % {"name": "nomad-server", "here": here, "address": SERVER, "consul": consul} + SERVER_ROLE
+        start("nomad-server", "nomad", "agent", "-config", write("nomad-server.hcl", config))
+        wait(lambda: healthy_ports("nomad"), [4646, 4647, 4648])
+
+    with step("Nomad's client finds the server in the catalog", is_needed=True):
+        config = AGENT % {"name": "nomad-client", "here": here, "address": CLIENT, "consul": consul} + CLIENT_ROLE
+        start("nomad-client", "nomad", "agent", "-config", write("nomad-client.hcl", config))
+        wait(lambda: [node["Status"] for node in http("GET", f"{NOMAD}/v1/nodes")], ["ready"])
+
+
+def run() -> None:
+    here = Path.cwd()
     certificate("ca", "ca")
     certificate("secure", "secure.test", ca="ca")
     os.environ["SSL_CERT_FILE"] = f"{here}/ca.crt"  # The agent's HTTPS checks trust the host's certificates.
     start_cluster({})
 
-    with step("Nomad's server registers itself", is_needed=True):
-        config = AGENT % {"name": "nomad-server", "here": here, "address": SERVER} + SERVER_ROLE
-        start("nomad-server", "nomad", "agent", "-config", write("nomad-server.hcl", config))
-        wait(lambda: healthy_ports("nomad"), [4646, 4647, 4648])
-
-    with step("Nomad's client finds the server in the catalog", is_needed=True):
-        config = AGENT % {"name": "nomad-client", "here": here, "address": CLIENT} + CLIENT_ROLE
-        start("nomad-client", "nomad", "agent", "-config", write("nomad-client.hcl", config))
-        wait(lambda: [node["Status"] for node in http("GET", f"{NOMAD}/v1/nodes")], ["ready"])
+    start_nomad()
 
     with step("the service of a job is healthy in the catalog and in DNS", is_needed=True):
         put_key("web/greeting", "hello")

@@ -15,7 +15,7 @@ node_prefix "" { policy = "read" }
 agent_prefix "" { policy = "read" }
 """
 BACKENDS = {"one": 8081, "two": 8082}
-WATCHING, POLLING, KEYS = 9001, 9002, 9003
+WATCHING, POLLING, KEYS, CONNECT = 9001, 9002, 9003, 9004
 
 
 def start_traefik(port: int, providers: dict[str, Any]) -> None:
@@ -34,7 +34,7 @@ def answering(port: int) -> set[str]:
 
 
 def run() -> None:
-    start_cluster(WITH_ACL)
+    start_cluster(WITH_ACL | {"connect": {"enabled": True}})
 
     with step("two instances of a service are registered", is_needed=True):
         token = create_token("traefik", RULES)
@@ -69,6 +69,38 @@ def run() -> None:
         request = urllib.request.Request(url, headers={"X-Consul-Token": token})
         with urllib.request.urlopen(request, timeout=WAIT_SECONDS) as response:
             expect(response.headers["X-Cache"], "HIT")
+
+    with step("with connectAware, a request reaches a native service by mutual TLS"):
+        leaf, roots = api("GET", "agent/connect/ca/leaf/native"), api("GET", "connect/ca/roots")["Roots"]
+        files = ["-cert", write("native.crt", leaf["CertPEM"]), "-key", write("native.key", leaf["PrivateKeyPEM"])]
+        files += ["-CAfile", write("root.crt", roots[0]["RootCert"])]
+        start(
+            "native",
+            "openssl",
+            "s_server",
+            "-www",
+            "-Verify",
+            "2",
+            "-verify_return_error",
+            "-accept",
+            f"{CLIENT}:8443",
+            *files,
+        )
+        tags = [
+            "traefik.enable=true",
+            "traefik.consulcatalog.connect=true",
+            "traefik.http.routers.native.rule=Host(`native.test`)",
+        ]
+        api(
+            "PUT", "agent/service/register", {"Name": "native", "Port": 8443, "Tags": tags, "Connect": {"Native": True}}
+        )
+        endpoint = {"address": ADDRESS, "token": create_token("mesh", RULES + 'service "traefik" { policy = "write" }')}
+        start_traefik(
+            CONNECT, {"consulCatalog": catalog | {"endpoint": endpoint, "connectAware": True, "refreshInterval": "1s"}}
+        )
+        wait(
+            lambda: "/svc/traefik" in http("GET", f"http://{CLIENT}:{CONNECT}/", headers={"Host": "native.test"}), True
+        )
 
     server = "traefik/http/services/web/loadbalancer/servers/0/url"
     with step("keys define a route", is_needed=True):

@@ -1,7 +1,7 @@
-//! Tokens, policies and roles in an archive.
+//! Access control in an archive.
 //!
-//! Tokens of the API before Consul 1.4, which have rules of their own, and those of authentication methods are not
-//! converted: the state keeps their records for the next archive.
+//! Tokens of the API before Consul 1.4, which have rules of their own, are not converted: the state keeps their
+//! records for the next archive.
 
 use std::sync::Arc;
 
@@ -30,6 +30,14 @@ pub fn adoption(view: &Store) -> Option<AdoptedAcl> {
             Ok(Record::AclToken(token)) if is_known_kind(&token) => {
                 to_token(*token).map(|token| adopted.tokens.push(token))
             }
+            Ok(Record::AuthMethod(method)) => {
+                adopted.auth_methods.push(method);
+                Ok(())
+            }
+            Ok(Record::BindingRule(rule)) => {
+                adopted.binding_rules.push(rule);
+                Ok(())
+            }
             Ok(Record::TableIndex(index)) if index.key == BOOTSTRAP_INDEX => {
                 adopted.bootstrap_index = index.value;
                 Ok(())
@@ -45,7 +53,7 @@ pub fn adoption(view: &Store) -> Option<AdoptedAcl> {
 }
 
 pub(super) fn is_known_kind(token: &Token) -> bool {
-    token.auth_method.is_empty() && token.rules.is_empty() && token.kind != "client"
+    token.rules.is_empty() && token.kind != "client"
 }
 
 pub(super) fn has_present_syntax(policy: &Policy) -> bool {

@@ -8,16 +8,21 @@ use agent_store::query::{
 };
 use agent_store::{Store, Topic};
 use bytes::Bytes;
+use shared_api::ca::Authority;
 use shared_api::catalog::{Node, Registration};
+use shared_api::login::{AuthMethod, BindingRule};
 
-use super::access_control;
-use super::state_file::{Record, StateWriter, TableIndex, kind};
+use super::state_file::{Record, StateWriter, TableIndex, decode_record, kind};
+use super::{access_control, authority};
 
 /// The tables whose indexes an archive has. After a restore, Consul's answers for them change.
 const TABLES: [&str; 7] = ["checks", "kvs", "nodes", "prepared-queries", "services", "sessions", "tombstones"];
 
 /// The same for access control, if there is any.
-const ACL_TABLES: [&str; 3] = ["acl-policies", "acl-roles", "acl-tokens"];
+const ACL_TABLES: [&str; 5] = ["acl-auth-methods", "acl-binding-rules", "acl-policies", "acl-roles", "acl-tokens"];
+
+/// The same for the CA.
+const CA_TABLES: [&str; 3] = ["connect-ca-builtin", "connect-ca-config", "connect-ca-roots"];
 
 /// The records of a view of the state. They share its memory.
 pub struct Export {
@@ -31,13 +36,33 @@ pub struct Export {
     acl_policies: Vec<Arc<AclPolicy>>,
     acl_roles: Vec<AclRoleRow>,
     acl_bootstrap_index: u64,
+    auth_methods: Vec<Arc<AuthMethod>>,
+    binding_rules: Vec<Arc<BindingRule>>,
+    authority: Option<Arc<Authority>>,
     unused: Vec<(u8, Bytes)>,
 }
 
 impl Export {
     pub fn new(view: &Store) -> Self {
         let all_keys = Topic::KvPrefix(String::new());
-        let topics = [Topic::Catalog, Topic::Sessions, all_keys, Topic::PreparedQueries, Topic::Autopilot, Topic::Acl];
+        let topics = [
+            Topic::Catalog,
+            Topic::Sessions,
+            all_keys,
+            Topic::PreparedQueries,
+            Topic::Autopilot,
+            Topic::Acl,
+            Topic::Ca,
+        ];
+        let authority = view.authority().1.cloned();
+        // A CA that is in use has replaced the restored one.
+        let is_current = |(kind, value): &&(u8, Bytes)| match *kind {
+            _ if authority.is_none() => true,
+            kind::TABLE_INDEX => {
+                !matches!(decode_record(*kind, value), Ok(Record::TableIndex(it)) if CA_TABLES.contains(&&*it.key))
+            }
+            kind => !kind::CA.contains(&kind),
+        };
         Self {
             last_index: topics.iter().map(|topic| view.index_of(topic)).fold(0, u64::max),
             nodes: view.node_dump(),
@@ -49,7 +74,10 @@ impl Export {
             acl_policies: view.acl_policies(),
             acl_roles: view.acl_roles(None),
             acl_bootstrap_index: view.acl_bootstrap_index(),
-            unused: view.unused_records().cloned().collect(),
+            auth_methods: view.auth_methods(),
+            binding_rules: view.binding_rules(""),
+            unused: view.unused_records().filter(is_current).cloned().collect(),
+            authority,
         }
     }
 
@@ -98,24 +126,22 @@ impl Export {
         for role in &self.acl_roles {
             out.write(&Record::AclRole(role.into()))?;
         }
+        let methods = self.auth_methods.iter().map(|method| Record::AuthMethod((**method).clone()));
+        let rules = self.binding_rules.iter().map(|rule| Record::BindingRule((**rule).clone()));
+        let ca = self.authority.as_deref().into_iter().flat_map(authority::records);
         // The indexes come last, because reading other records changes them.
-        for record in unused(false) {
+        for record in methods.chain(rules).chain(ca).chain(unused(false)).chain(unused(true)) {
             out.write(&record)?;
         }
-        for table in TABLES {
+        let has_acls = !self.acl_policies.is_empty() || !self.acl_tokens.is_empty();
+        let of_acls = ACL_TABLES.into_iter().filter(|_| has_acls);
+        let of_ca = CA_TABLES.into_iter().filter(|_| self.authority.is_some());
+        for table in TABLES.into_iter().chain(of_acls).chain(of_ca) {
             out.write(&Record::TableIndex(TableIndex { key: table.to_owned(), value: self.last_index }))?;
-        }
-        if !self.acl_policies.is_empty() || !self.acl_tokens.is_empty() {
-            for table in ACL_TABLES {
-                out.write(&Record::TableIndex(TableIndex { key: table.to_owned(), value: self.last_index }))?;
-            }
         }
         if self.acl_bootstrap_index > 0 {
             let key = access_control::BOOTSTRAP_INDEX.to_owned();
             out.write(&Record::TableIndex(TableIndex { key, value: self.acl_bootstrap_index }))?;
-        }
-        for record in unused(true) {
-            out.write(&record)?;
         }
         Ok(())
     }

@@ -30,18 +30,18 @@ pub struct Contents {
     /// Sessions by ID. A lock of another session is released, since nothing would ever end it.
     sessions: HashSet<Uuid>,
     pub unused: Unused,
-    /// The number of tokens, policies and roles. Only servers of format 3 read them.
+    /// The number of records of access control. Only servers of format 3 and later read them.
     pub access_control: u64,
 }
 
 /// The numbers of records that this version keeps for Consul and does not use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Unused {
-    /// Authentication methods with their rules and tokens, and tokens and policies of Consul before 1.4.
+    /// Tokens and policies of Consul before 1.4.
     pub access_control: u64,
     /// Tokens, policies and roles in a cluster whose access control is off.
     pub switched_off: u64,
-    /// Config entries, intentions and certificates.
+    /// Config entries and intentions.
     pub service_mesh: u64,
     /// Keys whose names are no UTF-8 text.
     pub keys: u64,
@@ -55,8 +55,7 @@ impl Unused {
         let mut parts = Vec::new();
         if self.access_control > 0 {
             parts.push(format!(
-                "this version does not use authentication methods, nor tokens and policies of Consul before 1.4 ({} \
-                 records): their clients are refused",
+                "this version does not use tokens and policies of Consul before 1.4 ({} records): their clients are refused",
                 self.access_control
             ));
         }
@@ -172,6 +171,17 @@ impl Import<'_> {
                 self.see_access_control(role.create_index, role.modify_index);
                 self.pieces.acl_role(&role);
             }
+            Record::AuthMethod(method) => {
+                self.see_access_control(method.create_index, method.modify_index);
+                self.pieces.auth_method(&method);
+            }
+            Record::BindingRule(rule) => {
+                self.see_access_control(rule.create_index, rule.modify_index);
+                self.pieces.binding_rule(&rule);
+            }
+            Record::CaRoot(_) => self.keep(kind::CA_ROOT, value),
+            Record::CaKey(_) => self.keep(kind::CA_KEY, value),
+            Record::CaConfig(_) => self.keep(kind::CA_CONFIG, value),
             Record::AclToken(_) => self.keep(kind::ACL_TOKEN, value),
             Record::AclPolicy(_) => self.keep(kind::ACL_POLICY, value),
             Record::TableIndex(_) => self.keep(kind::TABLE_INDEX, value),
@@ -240,6 +250,8 @@ impl Import<'_> {
 /// Whether the index belongs to a table of this version.
 fn is_used(index: &TableIndex) -> bool {
     let names = [
+        "acl-auth-methods",
+        "acl-binding-rules",
         "acl-policies",
         "acl-roles",
         "acl-token-bootstrap",

@@ -11,9 +11,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shared_api::acl::{Policy, Role, Token};
+use shared_api::ca::{Configuration, HIDDEN, PrivateKey, ProviderState, Root};
 use shared_api::catalog::Registration;
 use shared_api::encoding::ByteString;
 use shared_api::kv::KvPair;
+use shared_api::login::{AuthMethod, BindingRule};
 use shared_api::operator::AutopilotConfiguration;
 use shared_api::prepared_query::PreparedQuery;
 use shared_api::session::Session;
@@ -40,10 +42,16 @@ pub(super) mod kind {
     pub(crate) const ACL_TOKEN: u8 = 17;
     pub(crate) const ACL_POLICY: u8 = 19;
     pub(crate) const ACL_ROLE: u8 = 23;
-    /// The same with binding rules, authentication methods and the tokens of earlier versions of Consul.
-    pub(crate) const ACCESS_CONTROL: [u8; 7] = [4, 11, ACL_TOKEN, ACL_POLICY, ACL_ROLE, 25, 27];
-    /// Intentions, certificates and config entries.
-    pub(crate) const SERVICE_MESH: [u8; 5] = [12, 13, 14, 15, 22];
+    pub(crate) const BINDING_RULE: u8 = 25;
+    pub(crate) const AUTH_METHOD: u8 = 27;
+    /// The kinds that may be of Consul before 1.4.
+    pub(crate) const ACCESS_CONTROL: [u8; 4] = [4, 11, ACL_TOKEN, ACL_POLICY];
+    pub(crate) const CA_ROOT: u8 = 13;
+    pub(crate) const CA_KEY: u8 = 14;
+    pub(crate) const CA_CONFIG: u8 = 15;
+    pub(crate) const CA: [u8; 3] = [CA_ROOT, CA_KEY, CA_CONFIG];
+    /// Intentions and config entries.
+    pub(crate) const SERVICE_MESH: [u8; 2] = [12, 22];
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -59,6 +67,11 @@ pub enum Record {
     AclToken(Box<Token>),
     AclPolicy(Policy),
     AclRole(Role),
+    AuthMethod(AuthMethod),
+    BindingRule(BindingRule),
+    CaRoot(Box<Root>),
+    CaKey(ProviderState),
+    CaConfig(Configuration),
     /// A record of a kind that this version does not use, with its encoded value.
     Other(u8, Bytes),
 }
@@ -82,6 +95,11 @@ impl Record {
             Self::AclToken(it) => json!(it),
             Self::AclPolicy(it) => json!(it),
             Self::AclRole(it) => json!(it),
+            Self::AuthMethod(it) => json!(it),
+            Self::BindingRule(it) => json!(it),
+            Self::CaRoot(it) => json!(it),
+            Self::CaKey(it) => json!(ProviderState { private_key: PrivateKey(HIDDEN.to_owned()), ..it }),
+            Self::CaConfig(it) => json!(it.shown()),
             Self::Other(_, value) => decode(&value).unwrap_or_default(),
         }
     }
@@ -200,6 +218,11 @@ pub(super) fn decode_record(kind: u8, value: &[u8]) -> Result<Record, RecordErro
         kind::ACL_TOKEN => Record::AclToken(decode(value)?),
         kind::ACL_POLICY => Record::AclPolicy(decode(value)?),
         kind::ACL_ROLE => Record::AclRole(decode(value)?),
+        kind::AUTH_METHOD => Record::AuthMethod(decode(value)?),
+        kind::BINDING_RULE => Record::BindingRule(decode(value)?),
+        kind::CA_ROOT => Record::CaRoot(decode(value)?),
+        kind::CA_KEY => Record::CaKey(decode(value)?),
+        kind::CA_CONFIG => Record::CaConfig(decode(value)?),
         other => Record::Other(other, Bytes::copy_from_slice(value)),
     })
 }
@@ -301,6 +324,11 @@ impl<W: Write> StateWriter<W> {
             Record::AclToken(token) => self.put(kind::ACL_TOKEN, token),
             Record::AclPolicy(policy) => self.put(kind::ACL_POLICY, policy),
             Record::AclRole(role) => self.put(kind::ACL_ROLE, role),
+            Record::AuthMethod(method) => self.put(kind::AUTH_METHOD, method),
+            Record::BindingRule(rule) => self.put(kind::BINDING_RULE, rule),
+            Record::CaRoot(root) => self.put(kind::CA_ROOT, root),
+            Record::CaKey(key) => self.put(kind::CA_KEY, key),
+            Record::CaConfig(config) => self.put(kind::CA_CONFIG, config),
             Record::Other(kind, value) => {
                 self.out.write_all(&[*kind])?;
                 self.out.write_all(value)

@@ -62,6 +62,7 @@ pub struct AccessControl(Arc<Inner>);
 struct Inner {
     /// None: access control is off.
     settings: Option<AccessSettings>,
+    node_name: String,
     datacenter: String,
     tokens: AgentTokens,
     /// The permissions of the token that only this agent knows.
@@ -167,6 +168,7 @@ impl AccessControl {
         let remembered = Remembered { tokens: LruCache::new(TOKENS_MAX), retry_at: None };
         Self(Arc::new(Inner {
             settings,
+            node_name: node_name.to_owned(),
             datacenter: datacenter.to_owned(),
             tokens,
             of_agent: Arc::new(Authorizer::new([&Rules::of_agent(node_name)], DefaultPolicy::Deny)),
@@ -184,6 +186,10 @@ impl AccessControl {
 
     pub fn settings(&self) -> Option<&AccessSettings> {
         self.0.settings.as_ref()
+    }
+
+    pub(super) fn node_name(&self) -> &str {
+        &self.0.node_name
     }
 
     pub(super) fn tasks(&self) -> &Tasks {

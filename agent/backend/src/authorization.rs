@@ -7,6 +7,7 @@ use agent_store::Store;
 use agent_store::command::{AclCommand, Command, Outcome};
 use shared_acl::{Access, Authorizer, Denial, Scope};
 
+use super::authority::CaRequest;
 use super::wire::Request;
 use super::writes::{change, session};
 
@@ -39,6 +40,7 @@ pub(super) fn is_public(request: &Request) -> bool {
     match request {
         // Consul: anybody may know the addresses of the servers.
         Request::RaftPeers { .. } => true,
+        Request::Login(_) | Request::Ca(CaRequest::Create) => true,
         // Works only while nobody has a token that could permit it.
         Request::Write(_) => is_bootstrap(request),
         _ => false,
@@ -54,8 +56,12 @@ pub(super) fn decide(request: &Request, view: &Store, token: &Authorizer) -> Dec
     match request {
         Request::Write(command) => change(command).authorize(view, token),
         // Public.
-        Request::RaftPeers { .. } => Decision::Allowed,
-        Request::Operate(_) | Request::RemovePeer(_) => token.require_scope(Scope::Operator, Access::Write).into(),
+        Request::RaftPeers { .. } | Request::Login(_) | Request::Ca(CaRequest::Create) => Decision::Allowed,
+        // The leader asks for the service or node, once it has read its name.
+        Request::Ca(CaRequest::Sign(_)) => Decision::Allowed,
+        Request::Operate(_) | Request::RemovePeer(_) | Request::Ca(CaRequest::Configure(_)) => {
+            token.require_scope(Scope::Operator, Access::Write).into()
+        }
         Request::Health => token.require_scope(Scope::Operator, Access::Read).into(),
         Request::RenewSession(id) => session::may_change(view, *id, token).into(),
         // The archive has the secrets of all tokens.

@@ -6,6 +6,8 @@ use agent_rpc::payload;
 use agent_store::command::{AclOutcome, Outcome, TxnOutcome};
 use agent_store::query::{AclPolicy, AclRoleRow, AclTokenRow, Session};
 use bytes::Bytes;
+use shared_api::ca::IssuedCert;
+use shared_api::login::{AuthMethod, BindingRule};
 use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
 
@@ -53,6 +55,7 @@ macro_rules! expected {
 expected!(Response {
     (u64, Outcome) { Response::Written { index, outcome } => Ok((index, outcome)) }
     RaftPeers { Response::RaftPeers(peers) => Ok(peers) }
+    IssuedCert { Response::Issued(issued) => Ok(*issued) }
     String { Response::Operated(name) => Ok(name) }
     OperatorHealth { Response::Health(health) => Ok(health) }
     Option<Arc<Session>> { Response::Session(session) => Ok(session) }
@@ -72,6 +75,8 @@ expected!(Outcome {
     AclTokenRow { Outcome::Acl(outcome) => Self::take(*outcome) }
     Arc<AclPolicy> { Outcome::Acl(outcome) => Self::take(*outcome) }
     AclRoleRow { Outcome::Acl(outcome) => Self::take(*outcome) }
+    Arc<AuthMethod> { Outcome::Acl(outcome) => Self::take(*outcome) }
+    Arc<BindingRule> { Outcome::Acl(outcome) => Self::take(*outcome) }
     Bootstrapped { Outcome::Acl(outcome) => Self::take(*outcome) }
 });
 
@@ -79,6 +84,8 @@ expected!(AclOutcome {
     AclTokenRow { AclOutcome::Token(token) => Ok(token) }
     Arc<AclPolicy> { AclOutcome::Policy(policy) => Ok(policy) }
     AclRoleRow { AclOutcome::Role(role) => Ok(role) }
+    Arc<AuthMethod> { AclOutcome::AuthMethod(method) => Ok(method) }
+    Arc<BindingRule> { AclOutcome::BindingRule(rule) => Ok(rule) }
     Bootstrapped {
         AclOutcome::Token(token) => Ok(Ok(token)),
         AclOutcome::Bootstrapped { reset_index } => Ok(Err(AlreadyBootstrapped { reset_index })),

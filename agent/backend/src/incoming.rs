@@ -63,7 +63,7 @@ pub enum NoMesh {
     #[default]
     #[error("Connect must be enabled in order to use this endpoint, and Quorate does not support the service mesh")]
     Disabled,
-    #[error("Quorate does not support the service mesh: connect.enabled has no effect")]
+    #[error("Quorate does not support the service mesh: connect.enabled only switches its CA on")]
     Enabled,
 }
 

@@ -8,6 +8,7 @@ mod access_control;
 #[cfg(test)]
 mod access_control_tests;
 pub mod agent_tokens;
+mod authority;
 mod authorization;
 mod cache;
 mod call;
@@ -24,7 +25,9 @@ mod identity;
 pub mod incoming;
 pub mod keyring;
 mod latencies;
+mod leaves;
 mod local_server;
+mod logins;
 mod options;
 mod permission;
 mod query_execution;
@@ -44,6 +47,7 @@ mod snapshot_export;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod token_expansion;
 mod token_expiry;
 mod tokens;
 pub mod topology;
@@ -74,6 +78,7 @@ use self::cache::Cache;
 pub use self::cache::Cached;
 use self::calls::Read;
 use self::identity::Identity;
+use self::leaves::Leaves;
 use self::local_server::LocalServer;
 pub use self::options::Options;
 pub use self::query_execution::QueryExecution;
@@ -83,6 +88,7 @@ use self::route::Origin;
 pub use self::server_pool::ServerPool;
 pub use self::session_timers::{ActiveTimers, SessionTimers};
 pub use self::snapshot::{RestoreError, SnapshotReader};
+pub use self::token_expansion::synthetic_policy;
 pub use self::watches::{WAITING_MAX, WatchCounts, Watches};
 use self::wire::{Envelope, Request, Response};
 
@@ -293,6 +299,7 @@ pub struct Backend {
     /// The writes of other agents that this one executes. Closed: it stops.
     sent_writes: TaskTracker,
     cache: Cache,
+    leaves: Leaves,
 }
 
 impl Backend {
@@ -313,6 +320,7 @@ impl Backend {
             other_datacenter: None,
             sent_writes,
             cache: Cache::default(),
+            leaves: Leaves::default(),
         }
     }
 

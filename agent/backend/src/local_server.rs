@@ -27,12 +27,14 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use super::authority::Signing;
 use super::authorization::{self, Decision};
 use super::calls::Read;
 use super::exchange::Reading;
 use super::identity::{Grant, Permissions};
 use super::incoming::MethodError;
 use super::latencies::Latencies;
+use super::logins::Logins;
 use super::permission::Permission;
 use super::request_limits::Limiter;
 use super::route::{AttemptError, LocalRole};
@@ -64,6 +66,8 @@ pub(super) struct LocalServer {
     latencies: Latencies,
     exports: Exports,
     pub(super) limiter: Limiter,
+    pub(super) logins: Arc<Logins>,
+    pub(super) signing: Arc<Signing>,
     /// Permits another first token. Not set in tests.
     pub(super) reset_file: OnceLock<PathBuf>,
 }
@@ -88,6 +92,8 @@ impl LocalServer {
             latencies: Latencies::new(),
             exports: Exports::default(),
             limiter: Limiter::default(),
+            logins: Arc::default(),
+            signing: Arc::default(),
             reset_file: OnceLock::new(),
         }
     }
@@ -136,6 +142,10 @@ impl LocalServer {
                         AclCommand::Bootstrap { accessor, secret, .. } => {
                             self.bootstrap(*accessor, secret.clone()).boxed().await?
                         }
+                        AclCommand::Login(login) => {
+                            self.until_consistent(Consistency::Default, hold_until).await?;
+                            self.write(self.complete(login).boxed().await?.into()).boxed().await?
+                        }
                         _ => self.write(command.clone()).boxed().await?,
                     },
                     _ => self.write(command.clone()).boxed().await?,
@@ -160,6 +170,14 @@ impl LocalServer {
                 chunk.map(Response::SnapshotChunk).map_err(refused)
             }
             Request::RenewSession(id) => self.renew_session(*id, hold_until).boxed().await,
+            Request::Login(login) => {
+                self.until_consistent(Consistency::Default, hold_until).await?;
+                self.login(login).boxed().await
+            }
+            Request::Ca(request) => {
+                self.until_consistent(Consistency::Default, hold_until).await?;
+                self.execute_ca(request, authorizer).boxed().await
+            }
         }
     }
 
@@ -258,6 +276,10 @@ impl LocalServer {
 
     pub(super) fn exports(&self) -> &Exports {
         &self.exports
+    }
+
+    pub(super) fn datacenter(&self) -> &str {
+        self.servers.datacenter()
     }
 
     pub(super) fn id(&self) -> Uuid {

@@ -18,6 +18,8 @@ pub enum Permission<'a> {
     KeyPrefix(&'a str),
     /// `operator:read`.
     Operator,
+    /// `operator:write`.
+    OperatorWrite,
     /// `acl:read`. The reply is filtered without `acl:write`.
     Acl,
     /// Any token may read. The reply has secrets, and is filtered without `acl:write`.
@@ -41,11 +43,12 @@ impl Permission<'_> {
             Self::Key(key) => token.require(Resource::Key, key, Access::Read)?,
             Self::KeyPrefix(prefix) if needs_list => token.require(Resource::Key, prefix, Access::List)?,
             Self::Operator => token.require_scope(Scope::Operator, Access::Read)?,
+            Self::OperatorWrite => token.require_scope(Scope::Operator, Access::Write)?,
             Self::Acl => token.require_scope(Scope::Acl, Access::Read)?,
             _ => {}
         }
         let is_whole = match self {
-            Self::Public | Self::Key(_) | Self::Operator => true,
+            Self::Public | Self::Key(_) | Self::Operator | Self::OperatorWrite => true,
             Self::Rows(resources) => resources.iter().all(|resource| token.reads_all(*resource)),
             Self::Instances(_) => return Self::CATALOG.extent(token, needs_list),
             Self::PerOperation => false,

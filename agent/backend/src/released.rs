@@ -121,7 +121,9 @@ pub(crate) enum Answer {
 /// The query that stands for a call. None: these releases do not have it.
 pub(crate) fn query(call: &dyn Any) -> Option<Query> {
     let is_later = |read: &TxnRead| matches!(read, TxnRead::GetOrEmpty { .. });
-    if call.downcast_ref::<ReadOnlyTxn>().is_some_and(|txn| txn.reads.iter().any(is_later)) {
+    if call.downcast_ref::<ReadOnlyTxn>().is_some_and(|txn| txn.reads.iter().any(is_later))
+        || call.downcast_ref::<TokenList>().is_some_and(|list| !list.auth_method.is_empty())
+    {
         return None;
     }
     let on = |meta: NodeMeta, of| if meta.is_empty() { of } else { Query::OnNodes { meta, of: Box::new(of) } };
@@ -177,7 +179,7 @@ fn acl_query(call: &dyn Any) -> Option<AclQuery> {
     of(call, token)
         .or_else(|| of(call, policy))
         .or_else(|| of(call, role))
-        .or_else(|| of(call, |TokenList { policy, role }| AclQuery::Tokens { policy, role }))
+        .or_else(|| of(call, |TokenList { policy, role, .. }| AclQuery::Tokens { policy, role }))
         .or_else(|| of(call, |ExpiringTokens { until }| AclQuery::ExpiringTokens { until }))
         .or_else(|| of(call, |PolicyList| AclQuery::Policies))
         .or_else(|| of(call, |RoleList { policy }| AclQuery::Roles { policy }))
@@ -270,7 +272,9 @@ impl Reader {
 
     fn answer_acl(self, query: AclQuery) -> BoxFuture<'static, Result<Response, Error>> {
         match query {
-            AclQuery::Tokens { policy, role } => self.read(TokenList { policy, role }, Answer::AclTokens),
+            AclQuery::Tokens { policy, role } => {
+                self.read(TokenList { policy, role, ..TokenList::default() }, Answer::AclTokens)
+            }
             AclQuery::Token { accessor } => self.read(TokenRead::Accessor(accessor), listed(Answer::AclTokens)),
             AclQuery::TokenWithSecret { secret } => self.read(TokenRead::Secret(secret), listed(Answer::AclTokens)),
             AclQuery::ExpiringTokens { until } => self.read(ExpiringTokens { until }, Answer::AclTokens),

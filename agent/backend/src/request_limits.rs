@@ -27,11 +27,14 @@ pub enum Throttled {
     Elsewhere,
     #[error("rate limit exceeded for operation that can only be performed by the leader, try again later")]
     Later,
+    /// `CSRMaxPerSecond` of the CA.
+    #[error("Rate limit reached, try again later")]
+    Signing,
 }
 
 impl Throttled {
     pub(super) fn parse(text: &str) -> Option<Self> {
-        [Self::Elsewhere, Self::Later].into_iter().find(|error| error.to_string() == text)
+        [Self::Elsewhere, Self::Later, Self::Signing].into_iter().find(|error| error.to_string() == text)
     }
 }
 

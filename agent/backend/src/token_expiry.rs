@@ -1,7 +1,7 @@
 //! The time from which tokens expire, when the log's time is not that of the wall clock.
 
 use agent_store::Store;
-use agent_store::command::{AclCommand, Command};
+use agent_store::command::{AclCommand, Command, LoginCommand};
 use shared_time::WallTime;
 
 /// Less is the usual difference between the clocks of servers.
@@ -12,7 +12,9 @@ const LOG_AHEAD_MICROS_MAX: i64 = 10_000_000;
 /// Tokens that do not expire get no such time, since servers of the last release cannot read it.
 pub(super) fn date_tokens(command: &mut Command, store: &Store, wall: WallTime) {
     if let Command::Acl(acl) = command
-        && let AclCommand::CreateToken(draft) | AclCommand::UpdateToken(draft) = &mut **acl
+        && let AclCommand::CreateToken(draft)
+        | AclCommand::UpdateToken(draft)
+        | AclCommand::Login(LoginCommand::CreateToken { draft, .. }) = &mut **acl
     {
         let expires = draft.ttl != 0
             || draft.expires_at.is_some()

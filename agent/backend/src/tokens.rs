@@ -34,12 +34,16 @@ impl Backend {
         let original = self.call(TokenRead::Accessor(accessor), ReadOptions::default()).await?.answer;
         let original = original.ok_or(Error::AclNotFound)?;
         let of = &original.token.fields;
+        if !of.auth_method.is_empty() {
+            return Err(Error::Refused("Cannot clone a token created from an auth method".to_owned()));
+        }
         let ids = |links: &[AclLink]| links.iter().map(|link| AclReference::Id(link.id)).collect();
         let grants = AclDraft {
             description: if description.is_empty() { of.description.clone() } else { description },
             policies: ids(&original.policies),
             service_identities: of.grants.service_identities.clone(),
             node_identities: of.grants.node_identities.clone(),
+            templated_policies: of.grants.templated_policies.clone(),
         };
         Ok(AclTokenDraft {
             accessor: Uuid::new_v4(),

@@ -11,9 +11,12 @@ use agent_store::query::Session;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shared_acl::Denial;
+use shared_api::ca::IssuedCert;
+use shared_api::login::Login;
 use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
 
+use super::authority::CaRequest;
 use super::credentials::Execution;
 use super::query_execution::{ExecutedQuery, QueryExecution};
 use super::released::{Answer, Query};
@@ -90,6 +93,9 @@ pub(super) enum Request {
         min_index: u64,
         wait_ms: u64,
     },
+    /// Answered with the token as its outcome.
+    Login(Box<Login>),
+    Ca(CaRequest),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -137,6 +143,7 @@ pub(super) enum Response {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_filtered: bool,
     },
+    Issued(Box<IssuedCert>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,7 +180,7 @@ impl Request {
             Self::Read { query, .. } => query.format(),
             Self::RenewSession(_) | Self::OpenSnapshot { .. } | Self::ReadSnapshot { .. } => 2,
             Self::WithToken { .. } => TOKEN_FORMAT,
-            Self::Call { .. } => CALL_FORMAT,
+            Self::Call { .. } | Self::Login(_) | Self::Ca(_) => CALL_FORMAT,
             Self::RaftPeers { .. }
             | Self::Operate(_)
             | Self::RemovePeer(_)
@@ -188,7 +195,12 @@ impl Request {
             | Self::Call { consistency, .. }
             | Self::ExecuteQuery { consistency, .. } => RequestKind::Read(*consistency),
             // The last one is never executed: its token is taken off first.
-            Self::Write(_) | Self::Operate(_) | Self::RemovePeer(_) | Self::WithToken { .. } => RequestKind::Write,
+            Self::Write(_)
+            | Self::Operate(_)
+            | Self::RemovePeer(_)
+            | Self::Login(_)
+            | Self::Ca(_)
+            | Self::WithToken { .. } => RequestKind::Write,
             Self::RaftPeers { stale: true } | Self::OpenSnapshot { stale: true } | Self::ReadSnapshot { .. } => {
                 RequestKind::Read(Consistency::Stale)
             }

@@ -9,6 +9,7 @@ mod argument;
 mod autopilot;
 mod catalog;
 mod child;
+mod connect;
 mod connection;
 mod event;
 mod exec;
@@ -16,6 +17,7 @@ mod format;
 mod keyring;
 mod kv;
 mod lock;
+mod login;
 mod maint;
 mod members;
 mod monitor;
@@ -23,7 +25,6 @@ mod offline;
 mod operator;
 mod requests;
 mod rtt;
-#[cfg(feature = "certificates")]
 mod secure;
 mod services;
 mod session;
@@ -33,7 +34,6 @@ mod stdout;
 mod table;
 #[cfg(test)]
 mod tests;
-#[cfg(feature = "certificates")]
 mod tls;
 mod usage;
 mod watch;
@@ -97,6 +97,7 @@ pub const COMMANDS: &[Entry] = &[
     Entry::Group(&acl::GROUP),
     Entry::Command(&offline::AGENT),
     Entry::Group(&catalog::GROUP),
+    Entry::Group(&connect::GROUP),
     Entry::Command(&event::EVENT),
     Entry::Command(&exec::EXEC),
     Entry::Command(&members::FORCE_LEAVE),
@@ -107,17 +108,17 @@ pub const COMMANDS: &[Entry] = &[
     Entry::Group(&kv::GROUP),
     Entry::Command(&agent::LEAVE),
     Entry::Command(&lock::LOCK),
+    Entry::Command(&login::LOGIN),
+    Entry::Command(&login::LOGOUT),
     Entry::Command(&maint::MAINT),
     Entry::Command(&members::MEMBERS),
     Entry::Command(&monitor::MONITOR),
     Entry::Group(&operator::GROUP),
     Entry::Command(&agent::RELOAD),
     Entry::Command(&rtt::RTT),
-    #[cfg(feature = "certificates")]
     Entry::Group(&secure::GROUP),
     Entry::Group(&services::GROUP),
     Entry::Group(&snapshot::GROUP),
-    #[cfg(feature = "certificates")]
     Entry::Group(&tls::GROUP),
     Entry::Command(&offline::VALIDATE),
     Entry::Command(&offline::VERSION_COMMAND),
@@ -214,6 +215,14 @@ impl Call {
         match self.flags.rest().len() {
             0 => Ok(()),
             count => Err(Output::failure(format!("Too many arguments (expected 0, got {count})"))),
+        }
+    }
+
+    /// The value of a flag that must be given.
+    fn required(&self, flag: &str) -> Result<&str, Output> {
+        match self.flags.text(flag) {
+            "" => Err(Output::failure(format!("Missing required '-{flag}' flag"))),
+            text => Ok(text),
         }
     }
 

@@ -30,6 +30,7 @@ const INIT: Command = Command {
     flags: &[
         Flag::new("address", Kind::String, "Address of a server, for the folder of the operators.")
             .default("127.0.0.1"),
+        Flag::new("auto-encrypt", Kind::Bool, "Give clients no certificate: servers sign and renew one for each."),
         Flag::new("config-dir", Kind::String, "Configuration directory of the agents.").default("/etc/quorate"),
         Flag::new("days", Kind::Int, "Days for which the certificates are valid.").default("365"),
         Flag::new("dc", Kind::String, "Datacenter of the agents.").default("dc1"),
@@ -63,6 +64,7 @@ struct Plan<'a> {
     gossip_key: String,
     ca: Pair,
     validity: Validity,
+    auto_encrypt: bool,
 }
 
 fn init(call: &Call) -> Result<Output, Output> {
@@ -82,6 +84,7 @@ fn init(call: &Call) -> Result<Output, Output> {
         gossip_key: offline::gossip_key()?,
         ca,
         validity,
+        auto_encrypt: call.flags.is_on("auto-encrypt"),
     };
     plan.write(servers).map_err(|error| Output::failure(format!("Error writing {}: {error}", directory.display())))?;
     Ok(Output::success(plan.next_steps(servers, &call.program)))
@@ -135,7 +138,9 @@ impl Plan<'_> {
     fn agent(&self, name: &str, role: Role) -> Result<(), WriteError> {
         let folder = self.folder(name)?;
         let certificates = self.folder(&format!("{name}/{CERTIFICATES_DIR}"))?;
-        tls::save(&self.sign(role)?, &certificates.join("agent.pem"), &certificates.join("agent-key.pem"))?;
+        if role == Role::Server || !self.auto_encrypt {
+            tls::save(&self.sign(role)?, &certificates.join("agent.pem"), &certificates.join("agent-key.pem"))?;
+        }
         tls::write_new(&certificates.join("ca.pem"), &self.ca.certificate, 0o644)?;
         Ok(tls::write_new(&folder.join("secure.hcl"), &self.configuration(role), 0o600)?)
     }
@@ -147,6 +152,14 @@ impl Plan<'_> {
             Role::Server => "\nports     { https = 8501 }\naddresses { https = \"0.0.0.0\" }\n",
             _ => "",
         };
+        let pair = format!(
+            "cert_file = \"{config_dir}/{CERTIFICATES_DIR}/agent.pem\"\nkey_file  = \"{config_dir}/{CERTIFICATES_DIR}/agent-key.pem\""
+        );
+        let certificate = match (self.auto_encrypt, role) {
+            (false, _) => pair,
+            (true, Role::Server) => pair + "\nauto_encrypt { allow_tls = true }",
+            (true, _) => "auto_encrypt { tls = true }".to_owned(),
+        };
         format!(
             "# Secures this agent. Made by the command \"secure init\"; the key is a secret.
 datacenter = \"{dc}\"
@@ -154,8 +167,7 @@ domain     = \"{domain}\"
 encrypt    = \"{gossip_key}\"
 
 ca_file   = \"{config_dir}/{CERTIFICATES_DIR}/ca.pem\"
-cert_file = \"{config_dir}/{CERTIFICATES_DIR}/agent.pem\"
-key_file  = \"{config_dir}/{CERTIFICATES_DIR}/agent-key.pem\"
+{certificate}
 
 # A running cluster needs more steps: see the manual's page on security.
 verify_incoming        = true
@@ -187,6 +199,10 @@ export CONSUL_TLS_SERVER_NAME=server.{}.{}
     fn next_steps(&self, servers: u32, program: &str) -> String {
         let (directory, config_dir) = (self.directory.display(), self.config_dir);
         let last = if servers > 1 { format!(" to server-{servers}") } else { String::new() };
+        let tokens = match self.auto_encrypt {
+            true => "6. Give each client its agent token. It gets its certificate with that.\n",
+            false => "",
+        };
         format!(
             "==> Saved certificates, gossip key and configuration in {directory}
 
@@ -198,7 +214,7 @@ export CONSUL_TLS_SERVER_NAME=server.{}.{}
 4. Restart the agents, the servers first.
 5. Make the first token, which may do everything. The manual's page on security goes on from here:
        cd {directory}/operator && . ./environment && {program} acl bootstrap
-"
+{tokens}"
         )
     }
 }

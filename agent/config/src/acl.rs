@@ -43,13 +43,8 @@ impl Acl {
             "deny" => DefaultPolicy::Deny,
             other => return Err(PolicyError::Default(other.to_owned())),
         };
-        let down = match self.down_policy.as_str() {
-            "allow" => DownPolicy::Allow,
-            "deny" => DownPolicy::Deny,
-            "extend-cache" => DownPolicy::ExtendCache,
-            "async-cache" => DownPolicy::AsyncCache,
-            other => return Err(PolicyError::Down(other.to_owned())),
-        };
+        let down = DownPolicy::ALL.into_iter().find(|policy| policy.name() == self.down_policy);
+        let down = down.ok_or_else(|| PolicyError::Down(self.down_policy.clone()))?;
         Ok((default, down))
     }
 }

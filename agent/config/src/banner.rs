@@ -45,10 +45,11 @@ pub fn banner(config: &Config, node_id: &str, version: &str) -> String {
             "Encrypt",
             format!(
                 // Consul: shows verify_incoming, without its halves for RPC and HTTPS.
-                "Gossip: {}, TLS-Outgoing: {}, TLS-Incoming: {}, Auto-Encrypt-TLS: false",
+                "Gossip: {}, TLS-Outgoing: {}, TLS-Incoming: {}, Auto-Encrypt-TLS: {}",
                 config.encrypt.is_some(),
                 config.tls.rpc.verify_outgoing,
-                config.tls.verify_incoming
+                config.tls.verify_incoming,
+                config.tls.auto_encrypt.tls || config.tls.auto_encrypt.allow_tls
             ),
         ),
     ];

@@ -66,6 +66,7 @@ fn config(v: &mut Values<'_>) -> Config {
         advertise_reconnect_timeout: advertise_reconnect_timeout(v),
         server_rejoin_age_max: v.duration("server_rejoin_age_max"),
         connect_enabled: v.bool("connect.enabled"),
+        authority: super::tls::authority(v),
         gossip_lan: gossip(v, "gossip_lan"),
         gossip_wan: gossip(v, "gossip_wan"),
         protocol: protocol(v),

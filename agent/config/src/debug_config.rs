@@ -277,6 +277,10 @@ fn tls(c: &Config) -> Shown {
         ("VerifyIncoming", json!(tls.verify_incoming)),
         ("VerifyIncomingHTTPS", json!(c.tls.https.verify_incoming && !tls.verify_incoming)),
         ("VerifyIncomingRPC", json!(rpc.verify_incoming && !tls.verify_incoming)),
+        ("AutoEncryptAllowTLS", json!(tls.auto_encrypt.allow_tls)),
+        ("AutoEncryptDNSSAN", json!(tls.auto_encrypt.dns_san)),
+        ("AutoEncryptIPSAN", json!(tls.auto_encrypt.ip_san)),
+        ("AutoEncryptTLS", json!(tls.auto_encrypt.tls)),
         ("VerifyOutgoing", json!(rpc.verify_outgoing)),
         ("VerifyServerHostname", json!(rpc.verify_server_hostname)),
     ]

@@ -159,6 +159,8 @@ pub struct Config {
     pub server_rejoin_age_max: Duration,
     /// Only decides about the text that refuses requests for the service mesh.
     pub connect_enabled: bool,
+    /// The configuration of a new CA. None: this server makes none.
+    pub authority: Option<shared_api::ca::Configuration>,
     pub gossip_lan: Gossip,
     pub gossip_wan: Gossip,
     pub encrypt: Option<EncryptKey>,

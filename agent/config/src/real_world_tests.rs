@@ -41,10 +41,7 @@ const BIND: &str = "bind_addr = \"10.2.0.9\"";
 fn service_mesh_settings_are_ignored_with_a_warning() {
     let config = loads(
         &format!("{BIND} server = true connect {{ enabled = true }} ports {{ grpc = 8502 grpc_tls = 8503 }}"),
-        &[
-            "connect.enabled has no effect: the service mesh is not supported",
-            "ports.grpc, ports.grpc_tls have no effect: gRPC",
-        ],
+        &["ports.grpc, ports.grpc_tls have no effect: gRPC"],
     );
     assert_eq!((config.ports.grpc, config.listen.grpc), (None, Vec::new()));
     loads(&format!("{BIND} connect {{ enabled = false }} ports {{ grpc = -1 }}"), &[]);

@@ -9,8 +9,6 @@ use super::key::Kind::{
 use super::key::{Key, deprecated, enterprise, ignored, refused, unneeded, works};
 
 const ONE_DATACENTER: &str = "tokens are not copied between datacenters";
-const AUTO_ENCRYPT: &str =
-    "servers sign no certificates for clients; make certificates with the command \"tls cert create -client\"";
 const CHECKS_TLS: &str = "HTTPS checks show no client certificate";
 const OWN_NAMES: &str = "certificates of servers are checked for the name server.DATACENTER.DOMAIN";
 const SUITE_ORDER: &str = "every suite is strong, so the client's order counts";
@@ -97,8 +95,11 @@ pub(super) const KEYS: &[Key] = &[
     ignored("atlas_join", Bool, ATLAS),
     ignored("atlas_token", Text, ATLAS),
     enterprise("audit", Block),
-    refused("auto_config", Block, "distributing certificates and keys is not implemented yet"),
-    refused("auto_encrypt", Block, AUTO_ENCRYPT),
+    refused("auto_config", Block, "servers distribute no settings and keys; auto_encrypt distributes certificates"),
+    works("auto_encrypt.allow_tls", Bool, "false", "Lets this server sign the certificates of clients, and accept them."),
+    works("auto_encrypt.dns_san", TextList, "", "Names in the certificate of this client, beside localhost."),
+    works("auto_encrypt.ip_san", TextList, "", "Addresses in the certificate of this client, beside 127.0.0.1 and ::1."),
+    works("auto_encrypt.tls", Bool, "false", "Lets this client get its certificate from the servers; needs ca_file."),
     works("auto_reload_config", Bool, "false", "Reloads the configuration when one of its files or certificates changes."),
     works("autopilot.cleanup_dead_servers", Bool, "true", "Removes dead servers from the Raft configuration."),
     unneeded("autopilot.disable_upgrade_migration", Bool, NO_AUTOPILOT),
@@ -131,10 +132,10 @@ pub(super) const KEYS: &[Key] = &[
     works("client_addr", Addresses, "127.0.0.1", "Addresses to serve HTTP and DNS on."),
     ignored("cloud", Block, "HashiCorp Cloud is not supported"),
     ignored("config_entries", Block, NO_MESH),
-    ignored("connect.ca_config", Block, NO_MESH),
-    ignored("connect.ca_provider", Text, NO_MESH),
+    works("connect.ca_config", Block, "", "First configuration of the CA; connect ca set-config changes it."),
+    works("connect.ca_provider", Text, "consul", "Provider of the CA. Only consul, the built-in one, signs."),
     ignored("connect.enable_mesh_gateway_wan_federation", Bool, NO_MESH),
-    ignored("connect.enabled", Bool, NO_MESH),
+    works("connect.enabled", Bool, "(true)", "Lets this server create the CA when it is first needed, and sign with it."),
     unneeded("consul.coordinate.update_batch_size", Int, INTERNAL),
     unneeded("consul.coordinate.update_max_batches", Int, INTERNAL),
     unneeded("consul.coordinate.update_period", Duration, INTERNAL),

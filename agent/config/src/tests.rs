@@ -280,7 +280,7 @@ fn unsupported_features_are_refused_unless_they_are_off() {
     );
     refused(
         "-dev -hcl auto_config{enabled=true}",
-        "==> auto_config is not supported: distributing certificates and keys is not implemented yet",
+        "==> auto_config is not supported: servers distribute no settings and keys; auto_encrypt distributes certificates",
     );
     let secret = format!("{:?}", loaded("-dev -encrypt pUqJrVyVRj5jsiYEkM/tFQ==").map(|loaded| loaded.config.encrypt));
     assert!(secret.contains("hidden") && !secret.contains("pUqJ"), "{secret}");

@@ -5,7 +5,9 @@
 
 use std::path::PathBuf;
 
-use agent_tls::settings::{Tls, TlsInterface};
+use agent_tls::authority::{Settings, initial_configuration};
+use agent_tls::settings::{AutoEncrypt, Tls, TlsInterface};
+use shared_api::ca::{BUILT_IN, Configuration};
 
 use super::values::Values;
 use super::{Config, Listen};
@@ -36,7 +38,9 @@ const CIPHER_SUITES: &[(&str, Option<&str>)] = &[
 ];
 
 pub(super) fn tls(v: &mut Values<'_>) -> Tls {
-    let rpc = interface(v, "internal_rpc", "verify_incoming_rpc");
+    let (mut rpc, auto_encrypt) = (interface(v, "internal_rpc", "verify_incoming_rpc"), auto_encrypt(v));
+    // The request for the certificate has a token.
+    rpc.verify_outgoing |= auto_encrypt.tls;
     let https = interface(v, "https", "verify_incoming_https");
     let min_version = v.text_if_filled("tls_min_version").unwrap_or_else(|| "tls12".to_owned());
     Tls {
@@ -45,6 +49,7 @@ pub(super) fn tls(v: &mut Values<'_>) -> Tls {
         shown_cipher_suites: rpc.cipher_suites.clone(),
         rpc,
         https,
+        auto_encrypt,
         ..Tls::default()
     }
 }
@@ -52,7 +57,10 @@ pub(super) fn tls(v: &mut Values<'_>) -> Tls {
 /// Adds what follows from other settings.
 pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     // Consul starts, and fails each handshake. Its test harness always sets the port.
-    if config.tls.https.cert_file.is_none() && !std::mem::take(&mut config.listen.https).is_empty() {
+    if config.tls.https.cert_file.is_none()
+        && !config.tls.auto_encrypt.tls
+        && !std::mem::take(&mut config.listen.https).is_empty()
+    {
         config.ports.https = None;
         v.warn("ports.https", "the HTTPS port stays closed: set cert_file and key_file, and restart the agent");
     }
@@ -61,16 +69,47 @@ pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     config.tls.server_name = format!("server.{}.{}", config.datacenter, config.dns.domain.trim_end_matches('.'));
 }
 
-/// Refuses `auto_encrypt` on the wrong kind of agent with Consul's texts. On the right one it is refused as unsupported.
-pub(super) fn auto_encrypt(v: &mut Values<'_>, is_server: bool) {
-    let key = "auto_encrypt";
-    let is_on = |name: &str| v.settings.get(key).is_some_and(|setting| setting.value[name] == true);
-    let text = match (is_server, is_on("tls"), is_on("allow_tls")) {
-        (true, true, _) => "auto_encrypt.tls can only be used on a client.",
-        (false, _, true) => "auto_encrypt.allow_tls can only be used on a server.",
+fn auto_encrypt(v: &mut Values<'_>) -> AutoEncrypt {
+    let mut ip_san = Vec::new();
+    for text in v.texts("auto_encrypt.ip_san") {
+        match text.parse() {
+            Ok(address) => ip_san.push(address),
+            Err(_) => v.refuse("auto_encrypt.ip_san", format!("auto_encrypt.ip_san: {text:?} is no IP address")),
+        }
+    }
+    let (tls, allow_tls) = (v.bool("auto_encrypt.tls"), v.bool("auto_encrypt.allow_tls"));
+    AutoEncrypt { tls, allow_tls, dns_san: v.texts("auto_encrypt.dns_san"), ip_san }
+}
+
+/// The first two texts are Consul's.
+pub(super) fn check_auto_encrypt(v: &mut Values<'_>, config: &Config) {
+    let (key, text) = match (config.server, &config.tls.auto_encrypt) {
+        (true, AutoEncrypt { tls: true, .. }) => ("auto_encrypt.tls", "can only be used on a client."),
+        (false, AutoEncrypt { allow_tls: true, .. }) => ("auto_encrypt.allow_tls", "can only be used on a server."),
+        (_, AutoEncrypt { tls: true, .. }) if !config.tls.rpc.has_ca() => {
+            ("auto_encrypt.tls", "needs ca_file or ca_path with the CA of the servers, or anybody could pose as one.")
+        }
+        (_, AutoEncrypt { allow_tls: true, .. }) if config.tls.rpc.cert_file.is_none() => {
+            ("auto_encrypt.allow_tls", "needs the server's own certificate: set cert_file and key_file.")
+        }
         _ => return,
     };
-    v.refuse_secret(key, text);
+    v.refuse_secret(key, format!("{key} {text}"));
+}
+
+/// The configuration of a new CA. None if `connect.enabled` is false. Consul: `auto_encrypt` overrides that.
+pub(super) fn authority(v: &mut Values<'_>) -> Option<Configuration> {
+    let (key, provider) = ("connect.ca_config", v.text("connect.ca_provider"));
+    // HCL: a block is a list with one object.
+    let given = v.settings.get(key).map(|setting| setting.value.get(0).unwrap_or(&setting.value).clone());
+    let config =
+        initial_configuration(&provider, given.and_then(|it| serde_json::from_value(it).ok()).unwrap_or_default());
+    match Settings::read(&config) {
+        Err(error) if provider == BUILT_IN => v.warn(key, &format!("the CA will not sign: {error}")),
+        Err(_) => v.warn("connect.ca_provider", "only the built-in provider, consul, signs certificates"),
+        Ok(_) => {}
+    }
+    (v.bool_if_set("connect.enabled") != Some(false) || v.bool("auto_encrypt.allow_tls")).then_some(config)
 }
 
 /// The keys that can hold a setting of an interface, the strongest first.
@@ -241,7 +280,7 @@ mod tests {
             "* tls_cipher_suites: invalid tls cipher suites: unsupported cipher \"nope\"",
         );
         check_refused("auto_encrypt { tls = true }", "==> auto_encrypt.tls can only be used on a client.");
-        check_refused("auto_encrypt { allow_tls = true }", "make certificates with the command \"tls cert create");
+        check_refused("auto_encrypt { allow_tls = true }", "needs the server's own certificate");
         check_refused("tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA\"", "this agent has none of these suites");
         let both = "tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305\"";
         let (tls, notices) = loaded(both).expect("a suite is left");

@@ -15,7 +15,7 @@ const META_VALUE_BYTES_MAX: usize = 512;
 
 pub(super) fn check(v: &mut Values<'_>, config: &mut Config) {
     data_dir(v, config);
-    super::tls::auto_encrypt(v, config.server);
+    super::tls::check_auto_encrypt(v, config);
     super::tls::complete(v, config);
     bootstrap(v, config);
     names(v, config);

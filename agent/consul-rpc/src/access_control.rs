@@ -1,20 +1,21 @@
-//! Tokens, policies and roles: the methods that begin with `ACL.` and are no plain reads.
+//! Access control: the methods that begin with `ACL.` and are no plain reads.
 //!
 //! A client with access control decides itself what its users may do there. For that it reads the token of each request
 //! with `TokenRead`, and its rules with `PolicyResolve` and `RoleResolve`.
 
 use std::collections::BTreeSet;
 
-use agent_backend::calls::acl::{AclArgs, PolicyList, PolicyRead, RoleRead, TokenRead};
+use agent_backend::calls::acl::{AclArgs, PolicyRead, RoleRead, TokenRead};
 use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
 use agent_backend::writes::acl::{AclSet, Bootstrap};
 use agent_backend::{Error, ReadOptions, id};
 use agent_definitions::acl;
 use agent_rpc::msgpack::encode;
-use agent_store::command::AclCommand;
+use agent_store::command::{AclCommand, LoginCommand};
 use agent_store::query::{AclRoleRow, AclTokenRow};
 use serde::Deserialize;
 use shared_api::acl::{Policy, Role, Token};
+use shared_api::login::{AuthMethod, BindingRule, Login};
 use uuid::Uuid;
 
 use super::Context;
@@ -28,13 +29,11 @@ struct Entries {
     token: Token,
     policy: Policy,
     role: Role,
+    auth_method: AuthMethod,
+    binding_rule: BindingRule,
+    auth: Option<Login>,
     /// Creates the token with the accessor that it has.
     create: bool,
-}
-
-/// Lists authentication methods or binding rules, of which there are none.
-pub(super) async fn none(incoming: Incoming, field: &str) -> Answered {
-    Ok(incoming.read(PolicyList).await?.0.with(field, &[(); 0]))
 }
 
 /// The token of a call with its roles. It needs no permission to read these, or their policies.
@@ -132,4 +131,37 @@ pub(super) async fn set_policy(_: &Context, mut incoming: Incoming) -> Answered 
 pub(super) async fn set_role(_: &Context, mut incoming: Incoming) -> Answered {
     let write = acl::role(incoming.take_arguments::<Entries>()?.role).map_err(MethodError::rejected)?;
     Ok(encode(&Role::from(&apply(&incoming.backend, write).await?)))
+}
+
+pub(super) async fn set_auth_method(_: &Context, mut incoming: Incoming) -> Answered {
+    let method = incoming.take_arguments::<Entries>()?.auth_method;
+    Ok(encode(&apply(&incoming.backend, method).await?))
+}
+
+pub(super) async fn delete_auth_method(_: &Context, mut incoming: Incoming) -> Answered {
+    let AclArgs { auth_method_name: name, .. } = incoming.take_arguments()?;
+    write(&incoming.backend, LoginCommand::DeleteMethod { name }.into()).await?;
+    Ok(encode(&true))
+}
+
+pub(super) async fn set_binding_rule(_: &Context, mut incoming: Incoming) -> Answered {
+    let write = acl::binding_rule(incoming.take_arguments::<Entries>()?.binding_rule).map_err(MethodError::rejected)?;
+    Ok(encode(&apply(&incoming.backend, write).await?))
+}
+
+pub(super) async fn delete_binding_rule(_: &Context, mut incoming: Incoming) -> Answered {
+    let id = id::parse(&incoming.take_arguments::<AclArgs>()?.binding_rule_id, "acl binding rule")?;
+    write(&incoming.backend, LoginCommand::DeleteRule { id }.into()).await?;
+    Ok(encode(&true))
+}
+
+pub(super) async fn login(_: &Context, mut incoming: Incoming) -> Answered {
+    let login = incoming.take_arguments::<Entries>()?.auth;
+    let login = login.ok_or_else(|| MethodError::rejected("Invalid Login request: Missing auth parameters"))?;
+    Ok(encode(&Token::from(&incoming.backend.login(login).await?)))
+}
+
+pub(super) async fn logout(_: &Context, incoming: Incoming) -> Answered {
+    incoming.backend.logout().await?;
+    Ok(encode(&true))
 }

@@ -7,8 +7,9 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_backend::incoming::MethodError;
 use agent_rpc::msgpack::{EMPTY, Malformed, Scan, StructWriter, decode};
-use agent_rpc::{ConsulConnection, FRAME_BYTES_MAX, YamuxStream};
+use agent_rpc::{AUTO_ENCRYPT_SIGN, ConsulConnection, FRAME_BYTES_MAX, YamuxStream};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
 use bytes::{Bytes, BytesMut};
@@ -99,36 +100,64 @@ pub(super) async fn serve_stream(
 ) {
     let mut received = BytesMut::new();
     loop {
-        let (header, arguments, permits) = match read_call(&mut stream, &mut received, memory).await {
+        let call = match read_call(&mut stream, &mut received, memory).await {
             Ok(Some(call)) => call,
             Ok(None) => break,
             Err(error) => return error.count(),
         };
-        let Ok(Header { service_method: method, seq }) = decode(&header) else { return ReadError::Garbage.count() };
-        drop(header);
-        metrics::counter!("consul.rpc.request").increment(1);
-        // Boxed, so that an idle stream takes no memory for a call.
-        let answer = table::call(context, &method, arguments).boxed().await;
-        drop(permits);
-        let (error, body) = match answer {
-            Ok(body) => (String::new(), body),
-            Err(error) => {
-                metrics::counter!("consul.rpc.request_error").increment(1);
-                let error = error.to_string();
-                // An error about a token may quote a secret that was given as its accessor.
-                let logged = if method.starts_with("ACL.Token") { "<hidden>" } else { &error };
-                tracing::debug!(target: "agent.server.rpc", %method, error = %logged, "RPC failed");
-                (error, EMPTY.to_vec())
-            }
-        };
-        let header = StructWriter::default().field("Error", &error).field("Seq", &seq).field("ServiceMethod", &method);
-        let mut bytes = BytesMut::from(&*header.finish());
-        bytes.extend_from_slice(&body);
-        if !agent_rpc::flush(&mut stream, &mut bytes).await {
+        if !answer(&mut stream, context, call, None).await {
             return;
         }
     }
     let _ = stream.shutdown().await;
+}
+
+/// Serves a client that has shown no certificate: one small call, soon, and only the request for a certificate.
+pub(super) async fn serve_stranger(mut stream: impl AsyncRead + AsyncWrite + Unpin, context: &Context) {
+    let (mut received, no_memory) = (BytesMut::new(), Arc::new(Semaphore::new(0)));
+    let call = timeout(IDLE_MAX, read_call(&mut stream, &mut received, &no_memory)).await;
+    match call.unwrap_or(Err(ReadError::Stalled)) {
+        Ok(Some(call)) => drop(answer(&mut stream, context, call, Some(AUTO_ENCRYPT_SIGN)).await),
+        Ok(None) => {}
+        Err(error) => error.count(),
+    }
+    let _ = timeout(IDLE_MAX, stream.shutdown()).await;
+}
+
+/// `only`: other methods do not exist. Returns whether the stream is good for another call.
+async fn answer(
+    stream: &mut (impl AsyncWrite + Unpin),
+    context: &Context,
+    (header, arguments, permits): Call,
+    only: Option<&str>,
+) -> bool {
+    let Ok(Header { service_method: method, seq }) = decode(&header) else {
+        ReadError::Garbage.count();
+        return false;
+    };
+    drop(header);
+    metrics::counter!("consul.rpc.request").increment(1);
+    let answer = match only {
+        Some(only) if only != method => Err(MethodError::UnknownMethod(method.clone())),
+        // Boxed, so that an idle stream takes no memory for a call.
+        _ => table::call(context, &method, arguments).boxed().await,
+    };
+    drop(permits);
+    let (error, body) = match answer {
+        Ok(body) => (String::new(), body),
+        Err(error) => {
+            metrics::counter!("consul.rpc.request_error").increment(1);
+            let error = error.to_string();
+            // An error about a token may quote a secret that was given as its accessor.
+            let logged = if method.starts_with("ACL.Token") { "<hidden>" } else { &error };
+            tracing::debug!(target: "agent.server.rpc", %method, error = %logged, "RPC failed");
+            (error, EMPTY.to_vec())
+        }
+    };
+    let header = StructWriter::default().field("Error", &error).field("Seq", &seq).field("ServiceMethod", &method);
+    let mut bytes = BytesMut::from(&*header.finish());
+    bytes.extend_from_slice(&body);
+    agent_rpc::flush(stream, &mut bytes).await
 }
 
 type Call = (Bytes, Bytes, Vec<OwnedSemaphorePermit>);

@@ -7,6 +7,7 @@
 //! Clients from Consul 1.10 on watch the health of services by gRPC on the same port: `grpc` and `subscription`.
 
 mod access_control;
+mod authority;
 mod connection;
 mod grpc;
 mod legacy_policy;
@@ -29,6 +30,7 @@ use agent_gossip::Gossip;
 use agent_rpc::{ConsulHandler, ConsulProtocol};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
+use agent_tls::Certificates;
 
 pub use self::table::call;
 
@@ -44,6 +46,7 @@ pub struct Context {
     pub wan: Option<Gossip>,
     pub datacenter: String,
     pub no_mesh: NoMesh,
+    pub certificates: Certificates,
 }
 
 /// Returns the handler of HashiCorp's agents for [`rpc::serve`](agent_rpc::serve).
@@ -55,6 +58,7 @@ pub fn handler(context: Context, tasks: &Tasks) -> ConsulHandler {
             match connection.protocol {
                 ConsulProtocol::Multiplexed => connection::serve(connection, &context, &streams, &tasks).await,
                 ConsulProtocol::Grpc => grpc::serve(connection, &context, &streams, &tasks).await,
+                ConsulProtocol::AutoEncrypt => connection::serve_stranger(connection.stream, &context).await,
                 ConsulProtocol::Snapshot => snapshot::serve(connection, &context).await,
             }
         })

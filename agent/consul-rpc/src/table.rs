@@ -9,7 +9,7 @@ use agent_backend::writes;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::{Context, access_control, legacy_policy, methods, operator, transaction};
+use super::{Context, access_control, authority, legacy_policy, methods, operator, transaction};
 
 type Handler = for<'a> fn(&'a Context, Incoming) -> BoxFuture<'a, Answered>;
 
@@ -27,10 +27,14 @@ static GLOBAL: &[(&str, Handler)] = methods![
 ];
 
 static METHODS: &[(&str, Handler)] = methods![
-    "ACL.AuthMethodList"                 => |_, incoming| access_control::none(incoming, "AuthMethods"),
-    "ACL.BindingRuleList"                => |_, incoming| access_control::none(incoming, "BindingRules"),
+    writes::login::DELETE_METHOD         => access_control::delete_auth_method,
+    writes::login::SET_METHOD            => access_control::set_auth_method,
+    writes::login::DELETE_RULE           => access_control::delete_binding_rule,
+    writes::login::SET_RULE              => access_control::set_binding_rule,
     writes::acl::BOOTSTRAP               => access_control::bootstrap,
     "ACL.GetPolicy"                      => legacy_policy::get_policy,
+    writes::login::LOGIN                 => access_control::login,
+    writes::login::LOGOUT                => access_control::logout,
     writes::acl::DELETE_POLICY           => access_control::delete_policy,
     "ACL.PolicyResolve"                  => access_control::resolve_policies,
     writes::acl::SET_POLICY              => access_control::set_policy,
@@ -42,11 +46,14 @@ static METHODS: &[(&str, Handler)] = methods![
     "ACL.TokenClone"                     => access_control::clone_token,
     writes::acl::DELETE_TOKEN            => access_control::delete_token,
     writes::acl::SET_TOKEN               => access_control::set_token,
+    agent_rpc::AUTO_ENCRYPT_SIGN         => authority::auto_encrypt,
     writes::catalog::DEREGISTER          => methods::deregister,
     "Catalog.NodeServiceList"            => |_, incoming| CatalogNode::serve_list(incoming),
     writes::catalog::REGISTER            => methods::register,
     "ConfigEntry.List"                   => methods::list_config_entries,
     "ConfigEntry.ResolveServiceConfig"   => methods::resolve_service_config,
+    "ConnectCA.ConfigurationSet"         => authority::configure,
+    "ConnectCA.Sign"                     => authority::sign,
     "Coordinate.ListNodes"               => |context, incoming| methods::coordinates(context, incoming, None),
     "Coordinate.Node"                    => methods::node_coordinates,
     "Coordinate.Update"                  => methods::update_coordinate,
@@ -71,10 +78,9 @@ static METHODS: &[(&str, Handler)] = methods![
     ReadOnlyTxn::METHOD                  => transaction::read,
 ];
 
-/// Prefixes of the methods of the service mesh, and that of `auto_encrypt`. The lists that other datacenters replicate are
+/// Prefixes of the methods of the service mesh. The lists that other datacenters replicate are
 /// refused too: an empty one would delete their entries.
-const MESH: [&str; 9] = [
-    "AutoEncrypt.",
+const MESH: [&str; 8] = [
     "Catalog.GatewayServices",
     "Catalog.ServiceList",
     "ConfigEntry.",

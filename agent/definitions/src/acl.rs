@@ -1,4 +1,4 @@
-//! Turns the token, policy or role of a request into its write. An entry without an ID is a new one. The state checks
+//! Turns the token, policy, role or binding rule of a request into its write. An entry without an ID is a new one. The state checks
 //! the rest.
 
 use agent_backend::id::{self, InvalidId};
@@ -6,6 +6,7 @@ use agent_backend::writes::acl::AclSet;
 use agent_store::command::{AclDraft, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft, upper_case_spelling};
 use shared_acl::{Rules, RulesError};
 use shared_api::acl::{Link, Policy, Role, Token};
+use shared_api::login::BindingRule;
 use uuid::Uuid;
 
 /// The texts are those of Consul's servers.
@@ -31,13 +32,14 @@ pub fn accessor(text: &str) -> Result<Uuid, AclError> {
 
 /// `is_new`: creates the token even if it has an accessor.
 pub fn token(token: Token, is_new: bool) -> Result<AclSet<AclTokenDraft>, AclError> {
-    let Token { accessor_id, description, service_identities, node_identities, .. } = token;
+    let Token { accessor_id, description, service_identities, node_identities, templated_policies, .. } = token;
     let is_new = is_new || accessor_id.is_empty();
     let accessor = if accessor_id.is_empty() { Uuid::new_v4() } else { accessor(&accessor_id)? };
     if !token.rules.is_empty() {
         return Err(AclError::TokenRules);
     }
-    if !token.auth_method.is_empty() {
+    // An update may send back what it has read. The token keeps its auth method.
+    if is_new && !token.auth_method.is_empty() {
         return Err(AclError::AuthMethod);
     }
     let secret = token.secret_id.unwrap_or_default();
@@ -50,6 +52,7 @@ pub fn token(token: Token, is_new: bool) -> Result<AclSet<AclTokenDraft>, AclErr
             policies: references(token.policies, "policy")?,
             service_identities,
             node_identities,
+            templated_policies,
         },
         roles: references(token.roles, "role")?,
         is_local: token.local,
@@ -69,11 +72,23 @@ pub fn policy(policy: Policy) -> Result<AclSet<AclPolicyFields>, AclError> {
 }
 
 pub fn role(role: Role) -> Result<AclSet<AclRoleDraft>, AclError> {
-    let Role { id: given, name, description, policies, service_identities, node_identities, .. } = role;
+    let Role {
+        id: given, name, description, policies, service_identities, node_identities, templated_policies, ..
+    } = role;
     let id = id_or_new(&given, "Role")?;
-    let grants =
-        AclDraft { description, policies: references(policies, "policy")?, service_identities, node_identities };
+    let grants = AclDraft {
+        description,
+        policies: references(policies, "policy")?,
+        service_identities,
+        node_identities,
+        templated_policies,
+    };
     Ok(set(AclRoleDraft { id, name, grants }, given.is_empty()))
+}
+
+pub fn binding_rule(rule: BindingRule) -> Result<AclSet<BindingRule>, AclError> {
+    let is_new = rule.id.is_empty();
+    Ok(set(BindingRule { id: id_or_new(&rule.id, "Binding Rule")?.to_string(), ..rule }, is_new))
 }
 
 fn set<T>(entry: T, is_new: bool) -> AclSet<T> {

@@ -121,6 +121,8 @@ struct Predicate {
     selector: Vec<String>,
     operator: Operator,
     operand: Operand,
+    /// The result if the selector names a key that its map lacks.
+    if_missing: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -137,6 +139,13 @@ impl Filter {
         let expression = parser::parse(text)?;
         let patterns = count_patterns(&expression);
         Ok(Self { root: compile_expression(expression, schema, patterns)?, schema })
+    }
+
+    /// A key that a map lacks then matches no pattern. For expressions that grant something.
+    #[must_use]
+    pub fn strict(mut self) -> Self {
+        self.root.make_strict();
+        self
     }
 
     pub fn matches(&self, row: &Value) -> bool {
@@ -180,7 +189,9 @@ fn compile_comparison(comparison: Comparison, schema: &'static Schema, patterns:
         (_, Schema::Bool) => Operand::Bool(strconv::parse_bool(&value).map_err(invalid)?),
         _ => Operand::Text(value),
     };
-    Ok(Predicate { selector, operator, operand })
+    // Consul: these three operators are false and all others true, even `matches`.
+    let if_missing = !matches!(operator, Operator::Equal | Operator::In | Operator::IsNotEmpty);
+    Ok(Predicate { selector, operator, operand, if_missing })
 }
 
 /// The shortest prefix of a selector that the schema does not have.
@@ -194,6 +205,14 @@ fn compile_regex(pattern: String, patterns: usize) -> Result<Regex, Error> {
 }
 
 impl Condition {
+    fn make_strict(&mut self) {
+        match self {
+            Self::Not(inner) => inner.make_strict(),
+            Self::And(list) | Self::Or(list) => list.iter_mut().for_each(Self::make_strict),
+            Self::Predicate(predicate) => predicate.if_missing &= predicate.operator != Operator::Matches,
+        }
+    }
+
     fn matches(&self, row: &Value, schema: &Schema) -> bool {
         match self {
             Self::Not(inner) => !inner.matches(row, schema),
@@ -216,8 +235,7 @@ impl Predicate {
                 .is_some_and(|(name, schema)| self.matches(value.get(*name).unwrap_or(&Value::Null), schema, rest)),
             Schema::Map(schema) => match value.get(first.as_str()) {
                 Some(value) => self.matches(value, schema, rest),
-                // Consul: for a missing map key these three operators are false and all others true.
-                None => !matches!(self.operator, Operator::Equal | Operator::In | Operator::IsNotEmpty),
+                None => self.if_missing,
             },
             // Consul: one matching element suffices, for negated operators too.
             Schema::List(schema) => {

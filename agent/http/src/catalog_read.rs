@@ -10,8 +10,6 @@ use agent_backend::calls::{Call, Read};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Distances;
 use agent_store::query::NodeMeta;
-use axum::http::HeaderValue;
-use axum::http::header::AGE;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -151,11 +149,7 @@ impl ApiRequest {
         let failed = |error: agent_backend::Error| ErrorResponse::with_query_meta(error.into());
         let Cached { reply, age } = reading.ok_or(Error::ShuttingDown)?.map_err(failed)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
-        let mut response = response::json_bytes(meta, (read.render)(reply.answer, &renderer)?, false);
-        let headers = response.headers_mut();
-        headers.insert("x-cache", HeaderValue::from_static(if age.is_some() { "HIT" } else { "MISS" }));
-        headers.extend(age.map(|age| (AGE, HeaderValue::from(age.as_secs()))));
-        Ok(response)
+        Ok(response::from_cache(response::json_bytes(meta, (read.render)(reply.answer, &renderer)?, false), age))
     }
 
     /// The pairs of all `?node-meta=name:value`.

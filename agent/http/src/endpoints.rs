@@ -8,9 +8,9 @@ use super::access::Needs;
 use super::error::ErrorResponse;
 use super::request::ApiRequest;
 use super::{
-    acl, agent, agent_health, agent_register, agent_services, agent_token, autopilot, catalog, catalog_register,
-    coordinate, health, host, keyring, kv, metrics, monitor, operator, prepared_query, session, snapshot, status, txn,
-    unsupported, user_event,
+    acl, agent, agent_health, agent_register, agent_services, agent_token, authority, autopilot, catalog,
+    catalog_register, coordinate, health, host, keyring, kv, metrics, monitor, operator, prepared_query, session,
+    snapshot, status, txn, unsupported, user_event,
 };
 
 pub(super) struct Endpoint {
@@ -53,9 +53,10 @@ impl Endpoint {
     }
 
     /// Whether `?dc=` names the datacenter of a request. Consul: the endpoints of the agent itself, and changes of access
-    /// control, ignore it too.
+    /// control but login and logout, ignore it too.
     pub(super) fn takes_datacenter(&self, method: &Method) -> bool {
-        let is_acl_change = self.has(Flag::AccessControl) && method != Method::GET;
+        let is_acl_change =
+            self.has(Flag::AccessControl) && method != Method::GET && !self.path.starts_with("/v1/acl/log");
         !(self.has(Flag::IgnoresDc) || self.path.starts_with("/v1/agent/") || is_acl_change)
     }
 
@@ -108,18 +109,18 @@ macro_rules! endpoints {
 pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/acl/auth-method"                      PUT                 : ByRequest     => acl::auth_method [AccessControl RejectsNs],
     "/v1/acl/auth-method/"                     GET PUT DELETE      : ByRequest     => acl::auth_method [AccessControl RejectsNs],
-    "/v1/acl/auth-methods"                     GET                 : ByRequest     => acl::empty_list [AccessControl RejectsNs],
+    "/v1/acl/auth-methods"                     GET                 : ByRequest     => acl::auth_methods [AccessControl RejectsNs],
     "/v1/acl/binding-rule"                     PUT                 : ByRequest     => acl::binding_rule [AccessControl RejectsNs],
     "/v1/acl/binding-rule/"                    GET PUT DELETE      : ByRequest     => acl::binding_rule [AccessControl RejectsNs],
-    "/v1/acl/binding-rules"                    GET                 : ByRequest     => acl::empty_list [AccessControl RejectsNs],
+    "/v1/acl/binding-rules"                    GET                 : ByRequest     => acl::binding_rules [AccessControl RejectsNs],
     "/v1/acl/bootstrap"                        PUT                 : ByRequest     => acl::bootstrap [AccessControl],
     "/v1/acl/clone/"                           PUT                 : ByRequest     => acl::legacy [AccessControl],
     "/v1/acl/create"                           PUT                 : ByRequest     => acl::legacy [AccessControl],
     "/v1/acl/destroy/"                         PUT                 : ByRequest     => acl::legacy [AccessControl],
     "/v1/acl/info/"                            GET                 : ByRequest     => acl::legacy [AccessControl],
     "/v1/acl/list"                             GET                 : ByRequest     => acl::legacy [AccessControl],
-    "/v1/acl/login"                            POST                : ByRequest     => acl::legacy [AccessControl],
-    "/v1/acl/logout"                           POST                : ByRequest     => acl::legacy [AccessControl],
+    "/v1/acl/login"                            POST                : Nothing       => acl::login [AccessControl RejectsNs],
+    "/v1/acl/logout"                           POST                : ByRequest     => acl::logout [AccessControl],
     "/v1/acl/policies"                         GET                 : ByRequest     => acl::policies [AccessControl RejectsNs],
     "/v1/acl/policy"                           PUT                 : ByRequest     => acl::put_policy [AccessControl RejectsNs],
     "/v1/acl/policy/name/"                     GET                 : ByRequest     => acl::policy_named [AccessControl RejectsNs],
@@ -131,6 +132,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/acl/roles"                            GET                 : ByRequest     => acl::roles [AccessControl RejectsNs],
     "/v1/acl/rules/translate"                  POST                : ByRequest     => acl::translate [AccessControl],
     "/v1/acl/rules/translate/"                 GET                 : ByRequest     => acl::legacy [AccessControl],
+    "/v1/acl/templated-policies"               GET                 : ByRequest     => acl::templates [AccessControl RejectsNs],
+    "/v1/acl/templated-policy/name/"           GET                 : ByRequest     => acl::template [AccessControl RejectsNs],
+    "/v1/acl/templated-policy/preview/"        POST                : ByRequest     => acl::preview_template [AccessControl RejectsNs],
     "/v1/acl/token"                            PUT                 : ByRequest     => acl::put_token [AccessControl RejectsNs],
     "/v1/acl/token/self"                       GET                 : ByRequest     => acl::self_token [AccessControl RejectsNs],
     "/v1/acl/token/"                           GET PUT DELETE      : ByRequest     => acl::token [AccessControl RejectsNs],
@@ -144,8 +148,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/agent/check/warn/"                    PUT                 : ByRequest     => agent_register::warn [RejectsNs],
     "/v1/agent/checks"                         GET                 : ByRequest     => agent_services::checks [RejectsNs],
     "/v1/agent/connect/authorize"              POST                : Nothing       => unsupported::authorize,
-    "/v1/agent/connect/ca/leaf/"               GET                 : Nothing       => unsupported::connect,
-    "/v1/agent/connect/ca/roots"               GET                 : Nothing       => unsupported::connect,
+    "/v1/agent/connect/ca/leaf/"               GET                 : ByRequest     => authority::leaf [RejectsNs],
+    "/v1/agent/connect/ca/roots"               GET                 : Nothing       => authority::cached_roots,
     "/v1/agent/events"                         GET                 : AgentRead     => agent::events,
     "/v1/agent/force-leave/"                   PUT                 : OperatorWrite => agent::force_leave,
     "/v1/agent/health/service/id/"             GET                 : ByRequest     => agent_health::by_id [RejectsNs],
@@ -179,8 +183,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/catalog/services"                     GET                 : ByRequest     => catalog::services [FastPath RejectsNs],
     "/v1/config"                               PUT                 : Nothing       => unsupported::config_put,
     "/v1/config/"                              GET DELETE          : ByRequest     => unsupported::config [RejectsNs],
-    "/v1/connect/ca/configuration"             GET PUT             : Nothing       => unsupported::connect [IgnoresDc],
-    "/v1/connect/ca/roots"                     GET                 : Nothing       => unsupported::connect_roots,
+    "/v1/connect/ca/configuration"             GET PUT             : ByRequest     => authority::configuration,
+    "/v1/connect/ca/roots"                     GET                 : Nothing       => authority::roots,
     "/v1/connect/intentions"                   GET POST            : ByRequest     => unsupported::intentions,
     "/v1/connect/intentions/check"             GET                 : ByRequest     => unsupported::intentions_check [IgnoresDc],
     "/v1/connect/intentions/match"             GET                 : ByRequest     => unsupported::intentions_match [IgnoresDc],

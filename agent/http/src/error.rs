@@ -279,7 +279,7 @@ impl Error {
 fn backend_status(error: &agent_backend::Error) -> StatusCode {
     match error.origin() {
         agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound => StatusCode::FORBIDDEN,
-        agent_backend::Error::Throttled(Throttled::Elsewhere) => StatusCode::TOO_MANY_REQUESTS,
+        agent_backend::Error::Throttled(Throttled::Elsewhere | Throttled::Signing) => StatusCode::TOO_MANY_REQUESTS,
         agent_backend::Error::Throttled(Throttled::Later) => StatusCode::SERVICE_UNAVAILABLE,
         _ if error.is_too_many_requests() => StatusCode::TOO_MANY_REQUESTS,
         _ => StatusCode::INTERNAL_SERVER_ERROR,

@@ -13,6 +13,7 @@ mod agent_health;
 mod agent_register;
 mod agent_services;
 mod agent_token;
+mod authority;
 mod autopilot;
 mod catalog;
 mod catalog_read;

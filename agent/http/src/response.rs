@@ -215,6 +215,14 @@ pub(super) fn error(error: &ErrorResponse, allow: &str) -> Response {
     response
 }
 
+/// Adds the headers of the agent cache. `age` is none if the answer was not in it.
+pub(super) fn from_cache(mut response: Response, age: Option<std::time::Duration>) -> Response {
+    let headers = response.headers_mut();
+    headers.insert("x-cache", HeaderValue::from_static(if age.is_some() { "HIT" } else { "MISS" }));
+    headers.extend(age.map(|age| (axum::http::header::AGE, HeaderValue::from(age.as_secs()))));
+    response
+}
+
 pub(super) fn insert_allow(response: &mut Response, allow: &str) {
     if let Ok(value) = HeaderValue::from_str(allow) {
         response.headers_mut().insert(ALLOW, value);

@@ -12,16 +12,6 @@ use super::error::{Error, ErrorResponse};
 use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
 
-pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    Err(request.as_leader_error(request.context.no_mesh.into()).into())
-}
-
-/// The same error, with the query headers.
-pub(super) async fn connect_roots(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    request.read_params()?;
-    Err(request.server_error(request.context.no_mesh.into()))
-}
-
 pub(super) async fn discovery_chain(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.read_params()?;
     if request.tail.is_empty() {

@@ -5,7 +5,9 @@ use std::time::Duration;
 use agent_backend::calls::acl::{ExpiringTokens, PolicyList, PolicyRead, TokenRead};
 use agent_backend::{Backend, Error, ReadOptions};
 use agent_runtime::clock;
-use agent_store::command::{ANONYMOUS_TOKEN, AclBuiltin, AclCommand, AclOutcome, MANAGEMENT_POLICY, Outcome, Secret};
+use agent_store::command::{
+    ANONYMOUS_TOKEN, AclBuiltin, AclCommand, AclOutcome, MANAGEMENT_POLICY, Outcome, READ_ONLY_POLICY, Secret,
+};
 use agent_store::query::AclTokenRow;
 use tracing::{debug, error, info, warn};
 use uuid::Uuid;
@@ -29,7 +31,7 @@ impl AccessControl {
     pub(super) async fn run(&self, backend: &Backend) {
         info!(target: "agent.server", "initializing acls");
         // A restored snapshot may have nothing of what every cluster needs.
-        let mut initialized = None;
+        let (mut initialized, mut is_complete) = (None, false);
         loop {
             let restore = backend.last_restore();
             if initialized != Some(restore) {
@@ -38,10 +40,13 @@ impl AccessControl {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                     continue;
                 }
+                is_complete = false;
                 if initialized.replace(restore).is_none() {
                     info!(target: "agent.leader", routine = "acl token reaping", "started routine");
                 }
             }
+            // Refused while servers of the last release are left.
+            is_complete = is_complete || complete(backend).await.is_ok();
             tokio::time::sleep(EXPIRE_INTERVAL).await;
             if let Err(error) = expire_tokens(backend).await {
                 debug!(target: "agent.server", %error, "failed to delete expired ACL tokens, trying again");
@@ -52,13 +57,9 @@ impl AccessControl {
     async fn initialize(&self, backend: &Backend) -> Result<(), Error> {
         // Waits until this leader knows everything that an earlier one acknowledged.
         backend.call(PolicyList, ReadOptions::default()).await?;
-        if let Some(adopted) = backend.unused_access_control() {
-            let (tokens, policies, roles) = (adopted.tokens.len(), adopted.policies.len(), adopted.roles.len());
-            backend.write(AclCommand::Adopt(adopted).into()).await?;
-            info!(
-                target: "agent.server", { tokens = tokens, policies = policies, roles = roles },
-                "the ACLs of the restored snapshot take effect"
-            );
+        // Before the built-in entries, of which the archive has its own. `complete` repeats it.
+        if let Err(error) = adopt(backend).await {
+            warn!(target: "agent.server", %error, "the ACLs of the restored snapshot do not take effect yet");
         }
         if add(backend, AclBuiltin::ManagementPolicy).await? {
             info!(target: "agent.server", "Created ACL 'global-management' policy");
@@ -79,14 +80,32 @@ impl AccessControl {
     }
 }
 
+/// Lets the access control of an archive take effect that an earlier version restored without using it.
+async fn adopt(backend: &Backend) -> Result<(), Error> {
+    let Some(adopted) = backend.unused_access_control() else { return Ok(()) };
+    let (tokens, policies, roles) = (adopted.tokens.len(), adopted.policies.len(), adopted.roles.len());
+    backend.write(AclCommand::Adopt(adopted).into()).await?;
+    info!(
+        target: "agent.server", { tokens = tokens, policies = policies, roles = roles },
+        "the ACLs of the restored snapshot take effect"
+    );
+    Ok(())
+}
+
+/// Adds what only servers of this version read.
+async fn complete(backend: &Backend) -> Result<(), Error> {
+    add(backend, AclBuiltin::ReadOnlyPolicy).await?;
+    adopt(backend).await
+}
+
 /// Adds a built-in entry. Returns whether it was missing.
 async fn add(backend: &Backend, builtin: AclBuiltin) -> Result<bool, Error> {
     let options = ReadOptions::default();
     let lacks_token = async |call: TokenRead| backend.call(call, options).await.map(|reply| reply.answer.is_none());
+    let lacks_policy = async |id| backend.call(PolicyRead::Id(id), options).await.map(|reply| reply.answer.is_none());
     let is_missing = match &builtin {
-        AclBuiltin::ManagementPolicy => {
-            backend.call(PolicyRead::Id(MANAGEMENT_POLICY), options).await?.answer.is_none()
-        }
+        AclBuiltin::ManagementPolicy => lacks_policy(MANAGEMENT_POLICY).await?,
+        AclBuiltin::ReadOnlyPolicy => lacks_policy(READ_ONLY_POLICY).await?,
         AclBuiltin::AnonymousToken => lacks_token(TokenRead::Accessor(ANONYMOUS_TOKEN)).await?,
         AclBuiltin::MasterToken { secret, .. } => lacks_token(TokenRead::Secret(secret.clone())).await?,
     };

@@ -299,11 +299,14 @@ pub(super) async fn open_stream(
     before_tls: &[u8],
 ) -> Result<Stream, DialError> {
     let failed = dial_error;
+    if tls.as_ref().is_some_and(|tls| tls.is_waiting) {
+        return Err(DialError::Tls("no server has signed the certificate of this client yet (auto_encrypt)".into()));
+    }
     let mut stream = sockets::connect(address, source).await.map_err(failed)?;
     set_socket_options(&stream).map_err(failed)?;
     match tls {
         None => Ok(Stream::Plain(stream)),
-        Some(RpcClient { config, name }) => {
+        Some(RpcClient { config, name, .. }) => {
             stream.write_all(before_tls).await.map_err(failed)?;
             let connected = TlsConnector::from(config).connect(name, stream).await;
             Ok(Stream::Tls(Box::new(connected.map_err(failed)?.into())))

@@ -36,6 +36,9 @@ const BACKOFF: Duration = Duration::from_millis(500);
 const ADDRESSES_MAX: usize = 4_096;
 /// The most calls in progress, with those that were given up. Further ones fail without being sent.
 const CALLS_MAX: usize = 16_384;
+/// A server may wait for a leader before it signs.
+const SIGNING_TIME_MAX: Duration = Duration::from_secs(15);
+pub const AUTO_ENCRYPT_SIGN: &str = "AutoEncrypt.Sign";
 /// Room for the next bytes of an answer.
 const READ_BYTES: usize = 4 << 10;
 
@@ -135,6 +138,22 @@ impl Pool {
         Ok(answer)
     }
 
+    /// Calls `AutoEncrypt.Sign` on a server of either program, on a connection of its own.
+    pub async fn request_certificate(&self, address: SocketAddr, arguments: Vec<u8>) -> Result<ConsulAnswer, Error> {
+        let undialled = |error| Error::NeverSent { address, reason: Unsent::Dial(error) };
+        let call = async {
+            // The request has a token, so it is never sent in plain text.
+            let tls =
+                self.inner.certificates.anonymous().ok_or(DialError::Tls("set ca_file".into())).map_err(undialled)?;
+            let opened = open_stream(address, self.inner.source, Some(tls), &[ConsulProtocol::AutoEncrypt as u8]).await;
+            let mut stream = opened.map_err(undialled)?.into_whole();
+            let answer = exchange(&mut stream, AUTO_ENCRYPT_SIGN, arguments).await;
+            let _ = stream.shutdown().await;
+            answer.ok_or(Error::Closed(address))
+        };
+        timeout(SIGNING_TIME_MAX, call).await.unwrap_or(Err(Error::TimedOut(address)))
+    }
+
     /// Opens a connection for the transfer of a snapshot, and sends the request, which is MessagePack.
     pub async fn open_consul_snapshot(
         &self,
@@ -231,7 +250,7 @@ impl Pool {
 }
 
 /// Sends a call and returns its answer. None: the connection ended, or what arrived is no answer.
-async fn exchange(stream: &mut YamuxStream, method: &str, arguments: Vec<u8>) -> Option<ConsulAnswer> {
+async fn exchange(stream: &mut impl ByteStream, method: &str, arguments: Vec<u8>) -> Option<ConsulAnswer> {
     let header = StructWriter::default().field("ServiceMethod", method).field("Seq", &1).finish();
     let mut request = BytesMut::from(&*header);
     request.extend_from_slice(&arguments);

@@ -30,7 +30,7 @@ use futures_util::future::BoxFuture;
 use shared_time::Moment;
 
 pub use self::connection::{Connection, flush};
-pub use self::consul_calls::{ConsulAnswer, read_message};
+pub use self::consul_calls::{AUTO_ENCRYPT_SIGN, ConsulAnswer, read_message};
 #[cfg(feature = "simulation")]
 pub use self::pool::SimulatedNetwork;
 pub use self::pool::{LONG_CALLS_MAX, Pool};
@@ -150,6 +150,8 @@ pub enum ConsulProtocol {
     /// Calls, each on a stream of its own.
     Multiplexed = 4,
     Snapshot = 5,
+    /// The request of a certificate. The byte comes before the TLS handshake, in which the client shows none.
+    AutoEncrypt = 7,
     Grpc = 8,
 }
 

@@ -142,6 +142,14 @@ impl StructWriter {
         self
     }
 
+    /// Adds a value that is MessagePack already.
+    pub fn encoded_field(mut self, name: &str, value: &[u8]) -> Self {
+        self.0[0] += 1;
+        append(&mut self.0, name);
+        self.0.extend_from_slice(value);
+        self
+    }
+
     pub fn finish(self) -> Vec<u8> {
         self.0
     }

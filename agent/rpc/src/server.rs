@@ -140,6 +140,11 @@ async fn open(mut stream: TcpStream, peer: SocketAddr, server: &Server) -> Optio
     set_socket_options(&stream).ok()?;
     let is_tls = match handshake::first_byte(&stream).await? {
         CONSUL_TLS => stream.read_u8().await.is_ok(),
+        byte if byte == ConsulProtocol::AutoEncrypt as u8 => {
+            stream.read_u8().await.ok()?;
+            let stream = Box::new(handshake::accept(&server.certificates, Purpose::AutoEncrypt, stream, peer).await?);
+            return Some(Opened::Consul(ConsulConnection { protocol: ConsulProtocol::AutoEncrypt, stream, peer }));
+        }
         byte => byte == handshake::HANDSHAKE,
     };
     let certificates = server.certificates.fixed();

@@ -36,7 +36,9 @@ use super::servers::{self, LogStyle};
 use super::start_context::StartContext;
 use super::systemd::Systemd;
 use super::tags::tags;
-use super::{auto_reload, certificates, coordinate_updates, local_wiring, protection, rpc_server, watch_api};
+use super::{
+    auto_encrypt, auto_reload, certificates, coordinate_updates, local_wiring, protection, rpc_server, watch_api,
+};
 
 /// Notices that wait for the event stream. Senders count those that are dropped when it is full.
 const NOTICES_MAX: usize = 4_096;
@@ -102,6 +104,7 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     let workers = tasks.child();
     session_events::start(bus.clone(), session_notices, raft.as_ref(), &workers);
     let backend = backend(start, raft.as_ref(), watches, pool.clone(), &lan, &workers)?;
+    auto_encrypt::start(start, &pool, &lan, &backend, &workers);
     let bootstrap = raft.as_ref().map(|raft| bootstrap_coordinator(start, raft, pool.clone(), &lan, &workers));
     relay(start, &bus, pool, &lan, &backend).start(&workers);
     let (server, handlers) = (tasks.child(), handlers(&backend, raft.as_ref(), bootstrap.as_ref(), &bus));
@@ -456,10 +459,8 @@ fn backend(
     let backend = match raft {
         Some(raft) => {
             let backend = Backend::server(raft.clone(), watches, servers, backend_options(config), access);
-            match &config.data_dir {
-                Some(path) => backend.with_data_dir(path),
-                None => backend,
-            }
+            let backend = config.authority.clone().into_iter().fold(backend, Backend::with_authority);
+            config.data_dir.iter().fold(backend, |backend, path| backend.with_data_dir(path))
         }
         None => Backend::client(servers, backend_options(config), access),
     };

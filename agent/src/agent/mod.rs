@@ -2,6 +2,7 @@
 //!
 //! Called by `cli`. Only this module reads the host name, network interfaces and signals.
 
+mod auto_encrypt;
 mod auto_reload;
 mod build;
 mod certificates;

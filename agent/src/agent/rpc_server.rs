@@ -26,6 +26,7 @@ pub(super) fn serve(
         wan: wan.cloned(),
         datacenter: config.datacenter.clone(),
         no_mesh: super::build::no_mesh(config),
+        certificates: start.certificates.clone(),
     };
     let limits = Limits {
         handshake: config.limits.rpc_handshake_timeout,

@@ -34,8 +34,9 @@ pub enum Topic {
     Sessions,
     Session(Uuid),
     PreparedQueries,
-    /// Any change of tokens, policies or roles.
+    /// Any change of tokens, policies, roles, auth methods or binding rules.
     Acl,
+    Ca,
 }
 
 impl Store {
@@ -64,6 +65,7 @@ impl Store {
             Topic::Session(id) => self.sessions.index_of(id),
             Topic::PreparedQueries => self.prepared_queries.index(),
             Topic::Acl => self.acl.index(),
+            Topic::Ca => self.authority().0,
         };
         index.max(self.index_min())
     }

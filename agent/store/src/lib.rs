@@ -7,6 +7,7 @@
 mod acl;
 mod address_index;
 mod autopilot;
+mod ca;
 mod catalog;
 mod catalog_query;
 mod changes;
@@ -36,9 +37,11 @@ mod tests;
 mod txn;
 
 use std::io::{self, Read, Write};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::Vector;
+use shared_api::ca::Authority;
 use shared_time::WallTime;
 
 pub use self::catalog::{SERF_HEALTH, SERVER_SERVICE};
@@ -63,8 +66,10 @@ pub struct Store {
     sessions: sessions::Sessions,
     prepared_queries: prepared_queries::PreparedQueries,
     acl: acl::Acl,
+    /// With the index of its last change.
+    ca: Option<(u64, Arc<Authority>)>,
     restored: staged::Restored,
-    /// Records of a restored archive that this version does not use, such as access control: Consul's number for the
+    /// Records of a restored archive that this version does not use, such as config entries: Consul's number for the
     /// kind, and the bytes. They are part of the archives that this cluster writes.
     unused: Vector<(u8, Bytes)>,
     /// A restore that is not finished.
@@ -140,6 +145,7 @@ impl Store {
             }
             Command::Restore(command) => self.restore(at, command, &mut changes),
             Command::Acl(command) => self.apply_acl(at, *command, &mut changes),
+            Command::Ca(command) => self.apply_ca(index, command, &mut changes),
         };
         (outcome, changes)
     }

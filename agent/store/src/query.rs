@@ -12,6 +12,7 @@ use super::list::{ListPage, ListQuery};
 pub use super::record::{
     AclGrants, AclIdentity, AclLink, AclPolicy, AclRole, AclRoleFields, AclRoleRow, AclToken, AclTokenFields,
     AclTokenRow, AutopilotEntry, Check, InstanceHealth, KvEntry, Node, NodeHealth, PreparedQuery, Service, Session,
+    templated_rules,
 };
 use super::{Store, list_query};
 

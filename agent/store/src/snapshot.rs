@@ -10,6 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+use shared_api::ca::Authority;
+use shared_api::login::{AuthMethod, BindingRule};
 
 use super::catalog::{Catalog, NodeRow, ServiceRow};
 use super::kv::{Kv, Tombstone};
@@ -112,6 +114,11 @@ pub(super) enum Record<'a> {
     AclPolicy(Cow<'a, AclPolicy>),
     AclRole(Cow<'a, AclRole>),
     AclToken(Cow<'a, AclToken>),
+    // Format 4 from here on.
+    AuthMethod(Cow<'a, AuthMethod>),
+    BindingRule(Cow<'a, BindingRule>),
+    /// With the index of its last change.
+    Ca(u64, Cow<'a, Authority>),
 }
 
 #[derive(Default)]
@@ -197,6 +204,9 @@ fn dump_tables(store: &Store, records: &mut Records<impl Write>) -> io::Result<(
     }
     if store.format >= Format(3) {
         store.acl.records().try_for_each(|record| records.write(&record))?;
+    }
+    if let Some((index, authority)) = &store.ca {
+        records.write(&Record::Ca(*index, Borrowed(authority)))?;
     }
     Ok(())
 }
@@ -327,6 +337,9 @@ impl Store {
             Record::AclPolicy(policy) => self.acl.insert_policy(Arc::new(policy.into_owned())),
             Record::AclRole(role) => self.acl.insert_role(Arc::new(role.into_owned())),
             Record::AclToken(token) => self.acl.insert_token(Arc::new(token.into_owned())),
+            Record::AuthMethod(method) => self.acl.insert_method(Arc::new(method.into_owned())),
+            Record::BindingRule(rule) => self.acl.insert_rule(Arc::new(rule.into_owned())),
+            Record::Ca(index, authority) => self.ca = Some((index, Arc::new(authority.into_owned()))),
             Record::End { .. } | Record::Staged(_) => return Err(Damage::Misplaced),
         }
         Ok(())
@@ -428,6 +441,14 @@ impl PieceWriter {
 
     pub fn acl_token(&mut self, token: &AclToken) {
         self.write(&Record::AclToken(Borrowed(token)));
+    }
+
+    pub fn auth_method(&mut self, method: &AuthMethod) {
+        self.write(&Record::AuthMethod(Borrowed(method)));
+    }
+
+    pub fn binding_rule(&mut self, rule: &BindingRule) {
+        self.write(&Record::BindingRule(Borrowed(rule)));
     }
 
     /// Adds a record of Consul that this version does not use.

@@ -6,6 +6,7 @@
 mod access_limits;
 mod agent_tokens;
 mod anti_entropy;
+mod auto_encrypt;
 mod bad_input;
 mod catalog;
 mod client_swarm;
@@ -27,6 +28,7 @@ mod identity;
 mod kill;
 mod lab;
 mod log_files;
+mod login;
 mod memory;
 mod metrics;
 mod nemesis;

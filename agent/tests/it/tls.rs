@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::support::{Agent, Stream, eventually, own_address, reserve_core, scratch};
+use crate::support::{Agent, Stream, eventually, http_request, own_address, reserve_core, scratch};
 
 /// Runs a command of the agent's program in this directory.
 #[track_caller]
@@ -19,21 +19,21 @@ fn run(directory: &Path, line: &str, environment: &[(&str, &str)]) -> Output {
 }
 
 #[track_caller]
-fn succeeds(directory: &Path, line: &str, environment: &[(&str, &str)]) -> String {
+pub(crate) fn succeeds(directory: &Path, line: &str, environment: &[(&str, &str)]) -> String {
     let output = run(directory, line, environment);
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// Makes a CA with a certificate of each kind.
-fn make_certificates(directory: &Path) {
+pub(crate) fn make_certificates(directory: &Path) {
     succeeds(directory, "tls ca create", &[]);
     for kind in ["server", "client", "cli"] {
         succeeds(directory, &format!("tls cert create -{kind}"), &[]);
     }
 }
 
-fn settings(directory: &Path, kind: &str, more: &str) -> String {
+pub(crate) fn settings(directory: &Path, kind: &str, more: &str) -> String {
     let at = directory.display();
     format!(
         "ca_file = \"{at}/consul-agent-ca.pem\"\ncert_file = \"{at}/dc1-{kind}-consul-0.pem\"\n\
@@ -42,10 +42,10 @@ fn settings(directory: &Path, kind: &str, more: &str) -> String {
 }
 
 const OUTGOING: &str = "verify_outgoing = true\nverify_server_hostname = true\n";
-const STRICT: &str = "verify_incoming = true\nverify_outgoing = true\nverify_server_hostname = true\n";
+pub(crate) const STRICT: &str = "verify_incoming = true\nverify_outgoing = true\nverify_server_hostname = true\n";
 
 /// Ends the writer also when the test fails.
-struct EndsWriter<'a>(&'a AtomicBool);
+pub(crate) struct EndsWriter<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for EndsWriter<'_> {
     fn drop(&mut self) {
@@ -54,10 +54,11 @@ impl Drop for EndsWriter<'_> {
 }
 
 /// Writes keys through the client until told to end. Returns their number, and the answer to the first failed write.
-fn write(client: &Agent, ends: &AtomicBool) -> (usize, Option<String>) {
+pub(crate) fn write(client: &str, ends: &AtomicBool) -> (usize, Option<String>) {
     let mut count = 0;
     while !ends.load(Ordering::Relaxed) {
-        let answer = client.put(&format!("/v1/kv/{count}"), "x");
+        let answer =
+            http_request(client, &format!("PUT /v1/kv/{count}"), "x", Duration::from_secs(30)).expect("an answer");
         if answer.status != 200 || answer.body.trim() != "true" {
             return (count, Some(format!("{} {}", answer.status, answer.body)));
         }
@@ -68,7 +69,7 @@ fn write(client: &Agent, ends: &AtomicBool) -> (usize, Option<String>) {
 }
 
 /// Starts three servers with this configuration file, and waits for a leader.
-fn start_servers(dir: &Path, config: &Path) -> Vec<Agent> {
+pub(crate) fn start_servers(dir: &Path, config: &Path) -> Vec<Agent> {
     let addresses: Vec<_> = (0..3).map(|_| own_address()).collect();
     let start = |number: usize| {
         let home = dir.join(format!("s{number}"));
@@ -94,7 +95,7 @@ fn wait_for_any_leader(server: &Agent) {
 }
 
 /// Starts a client of this server, with one more argument.
-fn start_client(dir: &Path, name: &str, server: &Agent, more: &str) -> Agent {
+pub(crate) fn start_client(dir: &Path, name: &str, server: &Agent, more: &str) -> Agent {
     let home = dir.join(name);
     std::fs::create_dir(&home).expect("a directory");
     let data = format!("-data-dir={}", home.join("data").display());
@@ -117,7 +118,7 @@ fn a_running_cluster_switches_to_tls_server_by_server_without_a_failed_write() {
     );
     let ends = AtomicBool::new(false);
     let (count, failed) = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| write(&client, &ends));
+        let writer = scope.spawn(|| write(&client.http(), &ends));
         let guard = EndsWriter(&ends);
         // First each agent takes TLS connections, then each uses them, then each demands them.
         for more in ["", OUTGOING, STRICT] {

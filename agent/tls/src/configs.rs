@@ -21,20 +21,22 @@ use super::settings::TlsInterface;
 use super::{Expiry, LoadError, OwnCertificateError, Purpose, ca_certificates};
 
 /// The files of one interface, with its rules.
+#[derive(Clone)]
 pub(super) struct Interface {
     pub(super) identity: Option<Identity>,
-    cas: Vec<CertificateDer<'static>>,
+    pub(super) cas: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
-    rules: TlsInterface,
+    pub(super) rules: TlsInterface,
 }
 
 impl Interface {
-    /// Reads the files, and checks that there are those which the rules need.
-    pub(super) fn load(rules: &TlsInterface) -> Result<Self, LoadError> {
+    /// Reads the files, and checks that there are those which the rules need. `is_automatic`: the certificate comes
+    /// later, by `auto_encrypt`.
+    pub(super) fn load(rules: &TlsInterface, is_automatic: bool) -> Result<Self, LoadError> {
         let provider = Arc::new(provider(&rules.cipher_suites));
         let identity = Identity::load(rules)?;
         let cas = ca_certificates::load(rules)?;
-        match (cas.is_empty(), identity.is_none()) {
+        match (cas.is_empty(), identity.is_none() && !is_automatic) {
             (true, _) if rules.verify_outgoing => Err(LoadError::OutgoingWithoutCa),
             (true, _) if rules.verify_incoming => Err(LoadError::IncomingWithoutCa),
             (_, true) if rules.verify_incoming => Err(LoadError::IncomingWithoutCertificate),
@@ -57,9 +59,8 @@ impl Interface {
         let (certificate, intermediates) = identity.key.cert.split_first()?;
         let verifier = Verifier::with_roots(self.cas.iter().cloned());
         let verifier = if is_server && self.rules.verify_server_hostname { verifier } else { verifier.for_any_name() };
-        let now = UnixTime::since_unix_epoch(Duration::from_micros(clock::wall().micros().unsigned_abs()));
         let Err(Error::InvalidCertificate(error)) =
-            verifier.verify_server_cert(certificate, intermediates, server_name, &[], now)
+            verifier.verify_server_cert(certificate, intermediates, server_name, &[], now())
         else {
             return None;
         };
@@ -69,6 +70,16 @@ impl Interface {
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } if !is_server => None,
             error => Some(OwnCertificateError { file: identity.file.clone(), cause: explain_certificate(&error) }),
         }
+    }
+
+    pub(super) fn without_identity(self) -> Self {
+        Self { identity: None, ..self }
+    }
+
+    /// Whether one of its CAs has signed a client's chain.
+    pub(super) fn trusts(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let verifier = Verifier::with_roots(self.cas.iter().cloned());
+        chain.split_first().is_some_and(|(leaf, rest)| verifier.verify_client_cert(leaf, rest, now()).is_ok())
     }
 
     fn versions(&self) -> Vec<&'static SupportedProtocolVersion> {
@@ -95,6 +106,10 @@ impl Interface {
     }
 }
 
+fn now() -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_micros(clock::wall().micros().unsigned_abs()))
+}
+
 /// The provider with all suites of TLS 1.3 and the permitted ones of TLS 1.2. An empty list permits all.
 fn provider(permitted: &[&str]) -> CryptoProvider {
     let mut provider = crypto_provider();
@@ -108,13 +123,21 @@ fn provider(permitted: &[&str]) -> CryptoProvider {
 pub(super) struct Servers {
     https: Option<Arc<ServerConfig>>,
     rpc: Option<Arc<ServerConfig>>,
+    auto_encrypt: Option<Arc<ServerConfig>>,
     dns_tls: Option<Arc<ServerConfig>>,
     dns_https: Option<Arc<ServerConfig>>,
 }
 
 impl Servers {
-    pub(super) fn new(rpc: &Interface, https: &Interface) -> Result<Self, LoadError> {
+    /// `roots` are those of the built-in CA. Only clients of the RPC port are verified with them.
+    pub(super) fn new(
+        rpc: &Interface,
+        https: &Interface,
+        roots: &[CertificateDer<'static>],
+    ) -> Result<Self, LoadError> {
+        let rpc = Interface { cas: [&rpc.cas, roots].concat(), ..rpc.clone() };
         Ok(Self {
+            auto_encrypt: rpc.server(&[], false)?,
             https: https.server(&["h2", "http/1.1"], https.rules.verify_incoming)?,
             rpc: rpc.server(&[], rpc.rules.verify_incoming)?,
             dns_tls: https.server(&["dot"], false)?,
@@ -126,6 +149,7 @@ impl Servers {
         match purpose {
             Purpose::Https => self.https.clone(),
             Purpose::Rpc => self.rpc.clone(),
+            Purpose::AutoEncrypt => self.auto_encrypt.clone(),
             Purpose::DnsTls => self.dns_tls.clone(),
             Purpose::DnsHttps => self.dns_https.clone(),
         }
@@ -150,10 +174,12 @@ pub struct RpcClient {
     pub config: Arc<ClientConfig>,
     /// The name that every server's certificate has: `server.dc1.consul`.
     pub name: ServerName<'static>,
+    /// `auto_encrypt` has not brought the certificate yet, so that servers would refuse this agent.
+    pub is_waiting: bool,
 }
 
 impl Outgoing {
-    pub(super) fn new(rpc: &Interface, server_name: &str) -> Result<Self, LoadError> {
+    pub(super) fn new(rpc: &Interface, server_name: &str, is_waiting: bool) -> Result<Self, LoadError> {
         if !rpc.rules.has_ca() {
             return Ok(Self::Never);
         }
@@ -174,7 +200,7 @@ impl Outgoing {
             None => builder.with_no_client_auth(),
         };
         let name = ServerName::try_from(server_name.to_owned()).map_err(LoadError::ServerName)?;
-        let client = RpcClient { config: Arc::new(config), name };
+        let client = RpcClient { config: Arc::new(config), name, is_waiting };
         Ok(if rpc.rules.verify_outgoing { Self::Always(client) } else { Self::IfAnnounced(client) })
     }
 }

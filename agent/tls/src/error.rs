@@ -20,6 +20,8 @@ pub enum LoadError {
     EmptyCaDirectory(PathBuf),
     #[error("Failed to load cert/key pair: {0}")]
     Identity(FileError),
+    #[error("the certificate of auto_encrypt: {0}")]
+    Issued(IdentityError),
     #[error("VerifyOutgoing set, and no CA certificate provided!")]
     OutgoingWithoutCa,
     #[error("VerifyIncoming set but no CA certificates were provided")]

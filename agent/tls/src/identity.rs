@@ -1,9 +1,10 @@
-//! A certificate with its private key, read from `cert_file` and `key_file`.
+//! A certificate with its private key, read from `cert_file` and `key_file`, or signed by a server.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
+use shared_api::ca::IssuedCert;
 use shared_client::identity::{self, IdentityError};
 use shared_client::x509::valid_until;
 
@@ -22,6 +23,11 @@ impl Identity {
     pub(super) fn load(from: &TlsInterface) -> Result<Option<Self>, LoadError> {
         let (Some(cert_file), Some(key_file)) = (&from.cert_file, &from.key_file) else { return Ok(None) };
         Self::read(cert_file, key_file).map(Some).map_err(LoadError::Identity)
+    }
+
+    pub(super) fn issued(issued: &IssuedCert) -> Result<Self, LoadError> {
+        let key = identity::load(issued.cert_pem.as_bytes(), issued.private_key_pem.0.as_bytes());
+        Ok(Self { key: Arc::new(key.map_err(LoadError::Issued)?), file: String::new() })
     }
 
     fn read(cert_file: &Path, key_file: &Path) -> Result<Self, FileError> {

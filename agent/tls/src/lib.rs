@@ -2,14 +2,14 @@
 //!
 //! The root opens one set of [`Certificates`] and gives a clone to each part that accepts or opens connections.
 //! A reload replaces the set. Callers take a configuration for each connection, so that open ones go on and new ones
-//! use the new certificates.
+//! use the new certificates. `auto_encrypt` adds to the set: the certificate of a client, or the roots that signed it.
 
+pub mod authority;
 mod ca_certificates;
 mod configs;
 mod error;
 pub mod handshake;
 mod identity;
-#[cfg(any(test, feature = "certificates"))]
 pub mod pki;
 pub mod settings;
 #[cfg(any(test, feature = "testing"))]
@@ -23,13 +23,17 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
+use shared_api::ca::{Roots, SignedResponse};
 use shared_client::verifier::verify_name;
 use shared_go::os::OpenError;
 use shared_time::WallTime;
 
+use self::configs::Interface;
 pub use self::configs::{Outgoing, RpcClient};
 pub use self::error::{Content, FileError, LoadError};
+use self::identity::Identity;
 use self::settings::Tls;
 
 /// A port that takes TLS connections, each with its own protocol names (ALPN) and rules for client certificates.
@@ -39,6 +43,8 @@ pub enum Purpose {
     Https,
     /// Calls between agents.
     Rpc,
+    /// The same port, for a client that asks for its certificate and so has none.
+    AutoEncrypt,
     /// DNS over TLS. No client certificate is asked for.
     DnsTls,
     /// DNS over HTTPS, by HTTP/2. No client certificate is asked for.
@@ -50,7 +56,7 @@ impl Purpose {
     fn name(self) -> &'static str {
         match self {
             Self::Https => "https",
-            Self::Rpc => "rpc",
+            Self::Rpc | Self::AutoEncrypt => "rpc",
             Self::DnsTls => "dns_tls",
             Self::DnsHttps => "dns_https",
         }
@@ -61,11 +67,36 @@ impl Purpose {
 #[derive(Clone, Default)]
 pub struct Certificates {
     current: Arc<ArcSwap<Set>>,
+    /// Held while the set is replaced.
+    changing: Arc<parking_lot::Mutex<()>>,
+}
+
+/// What a set is made of.
+#[derive(Clone)]
+struct Sources {
+    settings: Tls,
+    rpc: Interface,
+    https: Interface,
+    automatic: Automatic,
+}
+
+/// What `auto_encrypt` adds to the files.
+#[derive(Clone, Default)]
+struct Automatic {
+    /// On a server: the roots of the built-in CA.
+    roots: Vec<CertificateDer<'static>>,
+    /// On a client: its certificate, and how the servers verify each other.
+    identity: Option<Identity>,
+    server_cas: Vec<CertificateDer<'static>>,
+    verify_server_hostname: bool,
 }
 
 /// Everything that was loaded at one time.
 #[derive(Default)]
 struct Set {
+    sources: Option<Sources>,
+    /// For the request of a certificate.
+    anonymous: Outgoing,
     servers: configs::Servers,
     expiries: Vec<Expiry>,
     paths: Vec<PathBuf>,
@@ -99,19 +130,63 @@ pub struct OwnCertificateError {
 impl Certificates {
     /// Reads the files that the configuration names. Without any, there are no configurations and RPC is not encrypted.
     pub fn open(settings: &Tls) -> Result<Self, LoadError> {
-        Ok(Self { current: Arc::new(ArcSwap::from_pointee(Set::load(settings)?)) })
+        let set = Set::new(Sources::load(settings)?)?;
+        Ok(Self { current: Arc::new(ArcSwap::from_pointee(set)), ..Self::default() })
     }
 
     /// Reads the files again. After an error the certificates stay as they are.
     pub fn reload(&self, settings: &Tls) -> Result<(), LoadError> {
-        self.current.store(Arc::new(Set::load(settings)?));
+        let loaded = Sources::load(settings)?;
+        self.change(|old| Some(Sources { automatic: old.map(|old| old.automatic).unwrap_or_default(), ..loaded }))
+    }
+
+    /// Lets a server accept the clients whose certificates these roots have signed.
+    pub fn trust(&self, roots: &Roots) -> Result<(), LoadError> {
+        let automatic =
+            Automatic { roots: decode(roots.roots.iter().map(|root| &root.root_cert)), ..Automatic::default() };
+        self.change(|old| Some(Sources { automatic, ..old? }))
+    }
+
+    /// Lets a client use the certificate that a server has signed. It must have its key.
+    pub fn install(&self, response: &SignedResponse) -> Result<(), LoadError> {
+        let automatic = Automatic {
+            roots: Vec::new(),
+            identity: Some(Identity::issued(&response.issued_cert)?),
+            server_cas: decode(&response.manual_roots),
+            verify_server_hostname: response.verify_server_hostname,
+        };
+        self.change(|old| Some(Sources { automatic, ..old? }))
+    }
+
+    fn change(&self, change: impl FnOnce(Option<Sources>) -> Option<Sources>) -> Result<(), LoadError> {
+        let _changing = self.changing.lock();
+        if let Some(sources) = change(self.current.load().sources.clone()) {
+            self.current.store(Arc::new(Set::new(sources)?));
+        }
         Ok(())
+    }
+
+    /// What a client of `auto_encrypt` gets beside its certificate. None unless this server signs for them.
+    pub fn for_clients(&self) -> Option<SignedResponse> {
+        let set = self.current.load();
+        let rpc = &set.sources.as_ref().filter(|sources| sources.settings.auto_encrypt.allow_tls)?.rpc;
+        Some(SignedResponse {
+            manual_roots: rpc.cas.iter().map(|ca| pki::pem("CERTIFICATE", ca)).collect(),
+            verify_server_hostname: rpc.rules.verify_server_hostname,
+            ..SignedResponse::default()
+        })
+    }
+
+    /// The client end of a connection that shows no certificate. None without a CA.
+    pub fn anonymous(&self) -> Option<RpcClient> {
+        let Outgoing::Always(client) = &self.current.load().anonymous else { return None };
+        Some(client.clone())
     }
 
     /// The current certificates, which no reload replaces: for the several steps of one handshake.
     #[must_use]
     pub fn fixed(&self) -> Self {
-        Self { current: Arc::new(ArcSwap::new(self.current.load_full())) }
+        Self { current: Arc::new(ArcSwap::new(self.current.load_full())), ..Self::default() }
     }
 
     /// The configuration for the next connection to a port. None: there is no certificate.
@@ -127,6 +202,13 @@ impl Certificates {
     /// Whether the peer of an RPC connection may act as a server. `shown` are the certificates of the peer.
     pub fn may_be_server(&self, shown: Option<&[CertificateDer<'_>]>) -> bool {
         let set = self.current.load();
+        // Any service may get a certificate of the built-in CA, so that of a server must be one of the files' CAs.
+        if let Some(sources) =
+            set.sources.as_ref().filter(|it| it.rpc.rules.verify_incoming && !it.automatic.roots.is_empty())
+            && !sources.rpc.trusts(shown.unwrap_or_default())
+        {
+            return false;
+        }
         let Some(name) = &set.server_name else { return true };
         shown.and_then(<[_]>::first).is_some_and(|certificate| verify_name(certificate, name).is_ok())
     }
@@ -157,29 +239,53 @@ impl Certificates {
     }
 }
 
-impl Set {
+impl Sources {
     fn load(settings: &Tls) -> Result<Self, LoadError> {
-        let rpc = configs::Interface::load(&settings.rpc)?;
-        let https = configs::Interface::load(&settings.https)?;
-        if settings.needs_certificate && https.identity.is_none() {
+        let is_automatic = settings.auto_encrypt.tls;
+        let (rpc, https) =
+            (Interface::load(&settings.rpc, is_automatic)?, Interface::load(&settings.https, is_automatic)?);
+        if settings.needs_certificate && https.identity.is_none() && !is_automatic {
             return Err(LoadError::ListenerWithoutCertificate);
         }
+        Ok(Self { settings: settings.clone(), rpc, https, automatic: Automatic::default() })
+    }
+}
+
+impl Set {
+    fn new(sources: Sources) -> Result<Self, LoadError> {
+        let Sources { settings, mut rpc, mut https, automatic } = sources.clone();
         let demands_name = settings.rpc.verify_incoming && settings.rpc.verify_server_hostname;
         let mut expiries: Vec<_> = rpc.expiries().chain(https.expiries()).collect();
         let mut files = HashSet::new();
         expiries.retain(|expiry| files.insert(expiry.file.clone()));
         let server_name = ServerName::try_from(settings.server_name.clone()).ok();
+        let own_errors = [false, true].map(|is_server| rpc.check_own(server_name.as_ref()?, is_server));
         let paths = [&settings.rpc, &settings.https].map(|it| [&it.ca_file, &it.ca_path, &it.cert_file, &it.key_file]);
+        // Consul: a certificate in a file serves HTTPS, and the automatic one goes to servers.
+        https.identity = https.identity.or_else(|| automatic.identity.clone());
+        rpc.identity = automatic.identity.or(rpc.identity);
+        rpc.cas.extend(automatic.server_cas);
+        rpc.rules.verify_server_hostname |= automatic.verify_server_hostname;
+        let is_waiting = settings.auto_encrypt.tls && rpc.identity.is_none();
         Ok(Self {
             expiries,
             paths: paths.into_iter().flatten().flatten().cloned().collect(),
-            own_errors: [false, true].map(|is_server| rpc.check_own(server_name.as_ref()?, is_server)),
+            own_errors,
             server_name: server_name.filter(|_| demands_name),
-            servers: configs::Servers::new(&rpc, &https)?,
-            outgoing: Outgoing::new(&rpc, &settings.server_name)?,
+            servers: configs::Servers::new(&rpc, &https, &automatic.roots)?,
+            outgoing: Outgoing::new(&rpc, &settings.server_name, is_waiting)?,
+            anonymous: match settings.auto_encrypt.tls {
+                true => Outgoing::new(&rpc.without_identity(), &settings.server_name, false)?,
+                false => Outgoing::Never,
+            },
             demands_tls: settings.rpc.verify_incoming,
+            sources: Some(sources),
         })
     }
+}
+
+fn decode<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<CertificateDer<'static>> {
+    texts.into_iter().flat_map(|text| CertificateDer::pem_slice_iter(text.as_bytes()).flatten()).collect()
 }
 
 /// The most bytes of a file with certificates. Larger ones are refused, since they are something else.

@@ -8,7 +8,8 @@ use std::time::Duration;
 use base64::Engine;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
-    GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints, SanType, date_time_ymd,
+    GeneralSubtree, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, NameConstraints, PublicKeyData, SanType,
+    date_time_ymd,
 };
 use rustls::SignatureScheme;
 use rustls::pki_types::{CertificateDer, UnixTime, alg_id};
@@ -78,7 +79,8 @@ pub enum Error {
 /// Makes a CA. If `domains` are given, it can only sign certificates for names below them.
 pub fn create_ca(domains: Option<&[String]>, validity: Validity) -> Result<Pair, Error> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-    let mut params = params(&format!("Consul Agent CA {}", uuid::Uuid::new_v4().simple()), validity);
+    let mut params = params(&format!("Consul Agent CA {}", uuid::Uuid::new_v4().simple()), &key, validity);
+    params.use_authority_key_identifier_extension = true;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.name_constraints = domains.map(|domains| NameConstraints {
@@ -97,8 +99,8 @@ pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validit
     if issuer.validity().is_some_and(|[_, until]| until < validity.now) {
         return Err(Error::Expired);
     }
-    let mut params = params(&request.name, validity);
-    params.use_authority_key_identifier_extension = false;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let mut params = params(&request.name, &key, validity);
     params.custom_extensions.extend(issuer.key_identifier().map(authority_key_identifier));
     let names = request.dns_names.iter().map(String::as_str).chain([request.name.as_str(), "localhost"]);
     for name in names {
@@ -113,8 +115,7 @@ pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validit
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     }
     params.subject_alt_names.extend(addresses.into_iter().map(SanType::IpAddress));
-    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-    let signed = reissue(params.self_signed(&key)?.der(), &issuer, &*ca.key)?;
+    let signed = issue(&params, None, &key.subject_public_key_info(), Some(issuer.subject), &*ca.key)?;
     // Finds names outside the name constraints of the CA.
     let now = UnixTime::since_unix_epoch(Duration::from_micros(validity.now.micros().unsigned_abs()));
     match Verifier::with_roots(ca.cert.first().cloned()).verify_client_cert(&signed, &[], now) {
@@ -124,14 +125,39 @@ pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validit
     }
 }
 
-fn authority_key_identifier(identifier: &[u8]) -> CustomExtension {
+pub(super) fn authority_key_identifier(identifier: &[u8]) -> CustomExtension {
     // The implicit element 0 of the extension.
     CustomExtension::from_oid_content(&[2, 5, 29, 35], encode(SEQUENCE, &encode(0x80, identifier)))
 }
 
-/// Signs a certificate anew in the name of `issuer`. `rcgen` cannot: it drops repeated parts of a CA's name, such as
-/// the second `DC`, and reads neither Consul's keys nor P-521.
-fn reissue(draft: &[u8], issuer: &Certificate<'_>, key: &dyn SigningKey) -> Result<CertificateDer<'static>, Error> {
+/// Stands for a key while `rcgen` encodes a certificate, which `issue` then completes.
+struct Unsigned;
+
+impl PublicKeyData for Unsigned {
+    fn der_bytes(&self) -> &[u8] {
+        &[]
+    }
+
+    fn algorithm(&self) -> &'static rcgen::SignatureAlgorithm {
+        &rcgen::PKCS_ECDSA_P256_SHA256
+    }
+}
+
+impl rcgen::SigningKey for Unsigned {
+    fn sign(&self, _: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        Ok(Vec::new())
+    }
+}
+
+/// Makes a certificate for `public_key`. Names are DER; the default of both is that of `params`. `rcgen` cannot sign
+/// it: it drops repeated parts of a name, such as the second `DC`, and reads neither Consul's keys nor P-521.
+pub(super) fn issue(
+    params: &CertificateParams,
+    subject: Option<&[u8]>,
+    public_key: &[u8],
+    issuer: Option<&[u8]>,
+    key: &dyn SigningKey,
+) -> Result<CertificateDer<'static>, Error> {
     let schemes = [
         (SignatureScheme::ECDSA_NISTP256_SHA256, alg_id::ECDSA_SHA256),
         (SignatureScheme::ECDSA_NISTP384_SHA384, alg_id::ECDSA_SHA384),
@@ -142,29 +168,43 @@ fn reissue(draft: &[u8], issuer: &Certificate<'_>, key: &dyn SigningKey) -> Resu
     let signer = schemes.into_iter().find_map(|(scheme, algorithm)| Some((key.choose_scheme(&[scheme])?, algorithm)));
     let (signer, algorithm) = signer.ok_or(IdentityError::UnsupportedKey)?;
     let algorithm = encode(SEQUENCE, &algorithm);
-    let mut certificate = Certificate::parse(draft).ok_or(IdentityError::InvalidCertificate)?;
-    (certificate.issuer, certificate.algorithm) = (issuer.subject, &algorithm);
+    let draft = params.self_signed(&Unsigned)?;
+    let mut certificate = Certificate::parse(draft.der()).ok_or(IdentityError::InvalidCertificate)?;
+    (certificate.public_key, certificate.algorithm) = (public_key, &algorithm);
+    certificate.issuer = issuer.unwrap_or(certificate.issuer);
+    certificate.subject = subject.unwrap_or(certificate.subject);
     let signed = certificate.to_signed();
     // A bit string begins with the number of its unused bits.
     let signature = [vec![0], signer.sign(&signed).map_err(Error::Signing)?].concat();
     Ok(encode(SEQUENCE, &[signed, algorithm, encode(BIT_STRING, &signature)].concat()).into())
 }
 
-fn params(name: &str, validity: Validity) -> CertificateParams {
-    let micros = u64::try_from(validity.now.micros()).unwrap_or_default();
-    let now = date_time_ymd(1970, 1, 1) + Duration::from_secs(micros / 1_000_000);
+fn params(name: &str, key: &KeyPair, validity: Validity) -> CertificateParams {
+    let lifetime = Duration::from_secs(u64::from(validity.days) * 86_400);
+    draft(name, &key.subject_public_key_info(), validity.now, lifetime)
+}
+
+/// A certificate with a random serial number and no use yet.
+pub(super) fn draft(name: &str, public_key: &[u8], from: WallTime, lifetime: Duration) -> CertificateParams {
+    let micros = u64::try_from(from.micros()).unwrap_or_default();
     let mut distinguished_name = DistinguishedName::new();
     distinguished_name.push(DnType::CommonName, name);
     let mut params = CertificateParams::default();
-    params.not_before = now;
-    params.not_after = now + Duration::from_secs(u64::from(validity.days) * 86_400);
+    params.not_before = date_time_ymd(1970, 1, 1) + Duration::from_secs(micros / 1_000_000);
+    params.not_after = params.not_before + Duration::from_secs(lifetime.as_secs());
     params.distinguished_name = distinguished_name;
-    params.use_authority_key_identifier_extension = true;
+    params.serial_number = Some(uuid::Uuid::new_v4().as_bytes().to_vec().into());
+    params.key_identifier_method = KeyIdMethod::PreSpecified(key_identifier(public_key));
     params
 }
 
+/// Consul: the whole SHA-256, by which its agents tell which root has signed.
+pub(super) fn key_identifier(public_key: &[u8]) -> Vec<u8> {
+    ring::digest::digest(&ring::digest::SHA256, public_key).as_ref().to_vec()
+}
+
 /// The key as `EC PRIVATE KEY` (SEC 1), which Consul writes and reads.
-fn key_pem(key: &KeyPair) -> String {
+pub(super) fn key_pem(key: &KeyPair) -> String {
     // `ECPrivateKey` in PKCS#8: version 1, then an octet string with the number.
     const NUMBER: &[u8] = &[0x02, 0x01, 0x01, 0x04, 0x20];
     // The object identifier of P-256 as the explicit element 0.
@@ -178,7 +218,7 @@ fn key_pem(key: &KeyPair) -> String {
     pem("EC PRIVATE KEY", &encode(SEQUENCE, &[number, CURVE, POINT, key.public_key_raw()].concat()))
 }
 
-fn pem(label: &str, der: &[u8]) -> String {
+pub(super) fn pem(label: &str, der: &[u8]) -> String {
     let text = base64::engine::general_purpose::STANDARD.encode(der);
     let lines: String = text.as_bytes().chunks(64).map(|line| String::from_utf8_lossy(line) + "\n").collect();
     format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")

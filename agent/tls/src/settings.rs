@@ -1,6 +1,7 @@
 //! PURE: the settings of TLS. `config` makes them, and [`Certificates`](super::Certificates) reads the files that they
 //! name.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 /// The certificates of one interface, and which of them it demands.
@@ -34,6 +35,18 @@ pub struct Tls {
     pub needs_certificate: bool,
     /// The name that every server's certificate has: `server.dc1.consul`.
     pub server_name: String,
+    pub auto_encrypt: AutoEncrypt,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct AutoEncrypt {
+    /// This client gets its certificate from the servers.
+    pub tls: bool,
+    /// This server signs those certificates, and accepts them.
+    pub allow_tls: bool,
+    /// Further names in the certificate.
+    pub dns_san: Vec<String>,
+    pub ip_san: Vec<IpAddr>,
 }
 
 impl TlsInterface {

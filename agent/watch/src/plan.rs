@@ -61,6 +61,11 @@ impl Plan {
                 parameters.extend(text(from, "name")?.map(|name| ("name", name)));
                 ("/v1/event/list".to_owned(), &value::EVENTS)
             }
+            "connect_roots" => ("/v1/agent/connect/ca/roots".to_owned(), &Shape::Any),
+            "connect_leaf" => {
+                let service = text(from, "service")?.ok_or(ParameterError::NoSubject("service"))?;
+                (format!("/v1/agent/connect/ca/leaf/{service}"), &Shape::Any)
+            }
             other => return Err(ParameterError::UnsupportedType(other.to_owned())),
         };
         if matches!(name.as_str(), "services" | "nodes" | "service" | "checks") {

@@ -143,7 +143,7 @@ for body in (
         sub=[(r"(ACL rules|key policy): .*", r"\1: <why>")],
         title=f"refuses the policy {body}",
     )
-ask("GET /v1/acl/policy/" + ABSENT, status=403)
+ask("GET /v1/acl/policy/" + ABSENT)
 ask("GET /v1/acl/policy/name/nobody")
 ask("DELETE /v1/acl/policy/" + ABSENT, status=200)
 ask("DELETE /v1/acl/policy/" + MANAGEMENT, status=500)

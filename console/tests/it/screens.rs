@@ -287,6 +287,7 @@ pub(crate) fn working_day() -> Scenario {
     let token = json!([{"AccessorID": fixture::IDS[1], "Description": "deploy", "Policies": [{"Name": "app"}]}]);
     scenario.polled(180_000, Polled::Tokens(fixture::answer(token)));
     scenario.polled(180_000, Polled::Policies(fixture::answer(json!([{"ID": fixture::IDS[2], "Name": "app"}]))));
+    scenario.polled(180_000, Polled::AuthMethods(fixture::answer(json!([{"Name": "nomad", "Type": "jwt"}]))));
     scenario
 }
 

@@ -34,7 +34,7 @@ const POLLED: [(&str, Source); 7] = [
     ("coordinates", Source::Coordinates),
 ];
 /// Lists, by their names in the file.
-const LISTS: [(&str, Pane); 12] = [
+const LISTS: [(&str, Pane); 13] = [
     ("members", Pane::Members),
     ("servers", Pane::Servers),
     ("elections", Pane::Elections),
@@ -47,6 +47,7 @@ const LISTS: [(&str, Pane); 12] = [
     ("sessions", Pane::Sessions),
     ("tokens", Pane::Tokens),
     ("policies", Pane::Policies),
+    ("auth-methods", Pane::AuthMethods),
 ];
 /// Marks, by their names in the file.
 const MARKS: [(&str, Mark); 8] = [

@@ -81,6 +81,8 @@ pub enum Lookup {
     Locks(String),
     /// The rules of the policy with this ID.
     Rules(String),
+    /// The binding rules of the auth method with this name.
+    Bindings(String),
     /// The names of all keys, for the palette.
     Keys,
     /// The status changes of these checks in the recording of this machine.

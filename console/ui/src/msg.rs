@@ -143,6 +143,7 @@ pub enum Source {
     Sessions,
     Tokens,
     Policies,
+    AuthMethods,
 }
 
 impl Source {
@@ -171,6 +172,7 @@ impl Source {
             Polled::Sessions(_) => Self::Sessions,
             Polled::Tokens(_) => Self::Tokens,
             Polled::Policies(_) => Self::Policies,
+            Polled::AuthMethods(_) => Self::AuthMethods,
             Polled::ElectionTimeout(_) | Polled::RetryJoin(_) => Self::Identity,
             Polled::View(_) | Polled::AgentChecks { .. } | Polled::FilteredByAcls { .. } | Polled::PastEvents(_) => {
                 return None;

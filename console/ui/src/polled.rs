@@ -61,6 +61,8 @@ pub enum Polled {
     Tokens(Vec<TokenRow>),
     /// `/v1/acl/policies`
     Policies(Vec<PolicyStub>),
+    /// `/v1/acl/auth-methods`
+    AuthMethods(Vec<shared_api::login::AuthMethod>),
     /// The part of [`Self::Metrics`] that recordings of 0.1.0 have: the duration of Raft log syncs
     LogSyncTimes { mean_ms: f64, max_ms: f64 },
     /// The cluster as one agent sees it, to compare it with another one. Reported for any agent
@@ -98,7 +100,7 @@ impl Polled {
     /// Key-value pairs may be secrets, past events name keys, and a session ID can release locks: they are neither kept in the history nor recorded.
     pub fn is_confidential(&self) -> bool {
         matches!(self, Self::Keys { .. } | Self::KeyValue { .. } | Self::Session { .. } | Self::PastEvents(_))
-            || matches!(self, Self::Sessions(_) | Self::Tokens(_) | Self::Policies(_))
+            || matches!(self, Self::Sessions(_) | Self::Tokens(_) | Self::Policies(_) | Self::AuthMethods(_))
     }
 }
 

@@ -29,6 +29,20 @@ pub enum DownPolicy {
     AsyncCache,
 }
 
+impl DownPolicy {
+    pub const ALL: [Self; 4] = [Self::Allow, Self::Deny, Self::ExtendCache, Self::AsyncCache];
+
+    /// The value of the key.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Allow => "allow",
+            Self::Deny => "deny",
+            Self::ExtendCache => "extend-cache",
+            Self::AsyncCache => "async-cache",
+        }
+    }
+}
+
 /// The combined rules of a token. Immutable. An answer takes as long with a thousand policies as with one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorizer {

@@ -5,6 +5,7 @@ mod authorizer;
 mod denial;
 mod read_filter;
 mod rules;
+mod templates;
 mod tokens;
 mod translate;
 
@@ -12,6 +13,7 @@ pub use self::authorizer::{Authorizer, DefaultPolicy, DownPolicy};
 pub use self::denial::{Denial, Holder};
 pub use self::read_filter::ReadFilter;
 pub use self::rules::{Rules, RulesError, SyntaxError};
+pub use self::templates::{TEMPLATES, Template};
 pub use self::tokens::AclTokens;
 pub use self::translate::translate;
 
@@ -19,6 +21,20 @@ pub use self::translate::translate;
 pub fn is_same_secret(one: &str, other: &str) -> bool {
     let differing = one.bytes().zip(other.bytes()).fold(0, |differing, (a, b)| differing | (a ^ b));
     one.len() == other.len() && std::hint::black_box(differing) == 0
+}
+
+/// Whether a policy, a role or an auth method may have this name.
+pub fn is_name(name: &str) -> bool {
+    (1..=128).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+}
+
+/// Whether a service or node with this name can be an identity, or the variable of a template.
+pub fn is_identity_name(name: &str) -> bool {
+    let is_end = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    name.len() <= 256
+        && name.bytes().all(|byte| is_end(byte) || b"-_".contains(&byte))
+        && name.bytes().next().is_some_and(is_end)
+        && name.bytes().next_back().is_some_and(is_end)
 }
 
 /// A kind of resource whose rules name single resources.

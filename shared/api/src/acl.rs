@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::encoding::{Time, hash, is_default, null_as_default};
 
@@ -35,6 +36,76 @@ pub struct NodeIdentity {
     pub datacenter: String,
 }
 
+/// Grants the rules of a built-in template.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TemplatedPolicy {
+    /// Follows from the name.
+    #[serde(rename = "TemplateID", skip_serializing_if = "String::is_empty")]
+    pub template_id: String,
+    pub template_name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub template_variables: Option<TemplateVariables>,
+    /// Empty: valid in all.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
+    pub datacenters: Vec<String>,
+}
+
+impl TemplatedPolicy {
+    /// The only variable. Empty if there is none.
+    pub fn name(&self) -> &str {
+        self.template_variables.as_ref().map_or("", |variables| &variables.name)
+    }
+
+    /// Such as `builtin/service:web` or `builtin/dns`.
+    pub fn label(&self) -> String {
+        [&self.template_name, self.name()].join(":").trim_end_matches(':').to_owned()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+pub struct TemplateVariables {
+    #[serde(rename = "Name", alias = "name", default)]
+    pub name: String,
+}
+
+impl Serialize for TemplateVariables {
+    /// Consul: in lower case in JSON.
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let key = if out.is_human_readable() { "name" } else { "Name" };
+        let mut out = out.serialize_struct("TemplateVariables", 1)?;
+        out.serialize_field(key, &self.name)?;
+        out.end()
+    }
+}
+
+/// A template of policies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PolicyTemplate {
+    pub template_name: String,
+    /// The JSON schema of its variables. Empty if it has none.
+    pub schema: String,
+    pub template: String,
+    pub description: String,
+}
+
+/// What `?expanded` adds to a token.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Expansion {
+    /// Also those of its roles, identities and templated policies.
+    #[serde(deserialize_with = "null_as_default")]
+    pub expanded_policies: Vec<Policy>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub expanded_roles: Vec<Role>,
+    #[serde(rename = "AgentACLDefaultPolicy")]
+    pub default_policy: String,
+    #[serde(rename = "AgentACLDownPolicy")]
+    pub down_policy: String,
+    pub resolved_by_agent: String,
+}
+
 /// `Debug` shows only the accessor.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -56,6 +127,8 @@ pub struct Token {
     pub service_identities: Vec<ServiceIdentity>,
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub node_identities: Vec<NodeIdentity>,
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
+    pub templated_policies: Vec<TemplatedPolicy>,
     /// `client` or `management` for the tokens of the API before Consul 1.4.
     #[serde(rename = "Type", skip_serializing_if = "String::is_empty")]
     pub kind: String,
@@ -140,6 +213,8 @@ pub struct Role {
     pub service_identities: Vec<ServiceIdentity>,
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub node_identities: Vec<NodeIdentity>,
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
+    pub templated_policies: Vec<TemplatedPolicy>,
     #[serde(with = "hash")]
     pub hash: String,
     pub create_index: u64,

@@ -137,6 +137,25 @@ pub(crate) mod duration {
     }
 }
 
+/// A duration, kept in nanoseconds: in Go's notation in JSON, where a number is read too.
+pub(crate) mod nanoseconds {
+    use serde_json::Value;
+    use shared_go::duration::{format, from_nanos, parse, to_nanos};
+
+    use super::*;
+
+    pub(crate) fn serialize<S: Serializer>(nanos: &i64, out: S) -> Result<S::Ok, S::Error> {
+        if out.is_human_readable() { out.serialize_str(&format(from_nanos(*nanos))) } else { out.serialize_i64(*nanos) }
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<i64, D::Error> {
+        match Value::deserialize(input)? {
+            Value::String(text) => parse(&text).map(to_nanos).map_err(Error::custom),
+            other => null_as_default(other).map_err(Error::custom),
+        }
+    }
+}
+
 pub(crate) fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     input: D,
 ) -> Result<T, D::Error> {

@@ -6,14 +6,17 @@
 
 pub mod acl;
 pub mod agent;
+pub mod ca;
 pub mod catalog;
 pub mod coordinate;
 pub mod encoding;
 pub mod event;
 pub mod health;
 pub mod kv;
+pub mod login;
 pub mod normal_form;
 pub mod operator;
+pub mod options;
 pub mod prepared_query;
 pub mod query;
 pub mod registration;

@@ -1,8 +1,10 @@
 //! A certificate chain with its private key, as Go's `tls.X509KeyPair` accepts them.
 
+use std::sync::Arc;
+
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 
 use super::verifier::crypto_provider;
 use super::x509::Certificate;
@@ -29,18 +31,23 @@ pub enum IdentityError {
 pub fn load(certificates: &[u8], key: &[u8]) -> Result<CertifiedKey, IdentityError> {
     let chain: Vec<_> = CertificateDer::pem_slice_iter(certificates).flatten().collect();
     let leaf = chain.first().ok_or(IdentityError::NoCertificate)?;
-    let labelled = PrivateKeyDer::from_pem_slice(key).map_err(|_| IdentityError::NoKey)?;
     let leaf = Certificate::parse(leaf).ok_or(IdentityError::InvalidCertificate)?;
     if let Some(bits) = leaf.rsa_bits().filter(|bits| *bits < RSA_BITS_MIN) {
         return Err(IdentityError::ShortKey(bits));
     }
-    // The content decides: tools write PKCS#8 under the label `RSA PRIVATE KEY`.
-    let key = PrivateKeyDer::try_from(labelled.secret_der().to_vec()).unwrap_or(labelled);
-    let key = crypto_provider().key_provider.load_private_key(key).map_err(|_| IdentityError::UnsupportedKey)?;
+    let key = load_key(key)?;
     if key.public_key().is_some_and(|public| *public != *leaf.public_key) {
         return Err(IdentityError::OtherKey);
     }
     Ok(CertifiedKey::new(chain, key))
+}
+
+/// Loads a private key from PEM.
+pub fn load_key(pem: &[u8]) -> Result<Arc<dyn SigningKey>, IdentityError> {
+    let labelled = PrivateKeyDer::from_pem_slice(pem).map_err(|_| IdentityError::NoKey)?;
+    // The content decides: tools write PKCS#8 under the label `RSA PRIVATE KEY`.
+    let key = PrivateKeyDer::try_from(labelled.secret_der().to_vec()).unwrap_or(labelled);
+    crypto_provider().key_provider.load_private_key(key).map_err(|_| IdentityError::UnsupportedKey)
 }
 
 #[cfg(test)]

@@ -10,7 +10,8 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{WantsClientCert, verify_server_name};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName, SignatureVerificationAlgorithm, UnixTime,
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName, SignatureVerificationAlgorithm,
+    SubjectPublicKeyInfoDer, UnixTime,
 };
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -18,7 +19,7 @@ use rustls::{
     CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error, OtherError,
     RootCertStore, SignatureScheme,
 };
-use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
+use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity, VerifiedPath};
 
 use super::x509::{Certificate, Position};
 
@@ -33,6 +34,16 @@ pub fn crypto_provider() -> CryptoProvider {
 #[expect(deprecated, reason = "only because it has no post-quantum algorithms, whose library takes long to build")]
 pub fn crypto_provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
+}
+
+/// Whether the holder of a key has signed a message. `public_key` is a `SubjectPublicKeyInfo`, and `algorithm` the
+/// content of an `AlgorithmIdentifier`. A key of another type than the algorithm's verifies nothing.
+pub fn is_signed_by(public_key: &[u8], algorithm: &[u8], message: &[u8], signature: &[u8]) -> bool {
+    let info = SubjectPublicKeyInfoDer::from(public_key);
+    let Ok(key) = RawPublicKeyEntity::try_from(&info) else { return false };
+    let all = crypto_provider().signature_verification_algorithms.all.iter();
+    all.filter(|one| *one.signature_alg_id() == *algorithm)
+        .any(|one| key.verify_signature(*one, message, signature).is_ok())
 }
 
 /// Verifies the certificates of servers and clients.

@@ -10,8 +10,15 @@ const OCTET_STRING: u8 = 0x04;
 const VERSION: u8 = 0xa0;
 const EXTENSIONS: u8 = 0xa3;
 const VERSION_3: &[u8] = &[VERSION, 0x03, 0x02, 0x01, 0x02];
+/// The tags of alternative names.
+pub const DNS_NAME: u8 = 0x82;
+pub const URI: u8 = 0x86;
+pub const IP_ADDRESS: u8 = 0x87;
+/// The attributes of a signing request.
+const ATTRIBUTES: u8 = 0xa0;
+const SET: u8 = 0x31;
 /// The tags of e-mail addresses and URIs among alternative names.
-const UNUSED_NAMES: [u8; 2] = [0x81, 0x86];
+const UNUSED_NAMES: [u8; 2] = [0x81, URI];
 const TRUE: &[u8] = &[0x01, 0x01, 0xff];
 
 /// Object identifiers, with tag and length.
@@ -22,6 +29,7 @@ const CERTIFICATE_POLICIES: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x20];
 const ALTERNATIVE_NAMES: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x11];
 const EXTENDED_KEY_USAGE: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x25];
 const ANY_USAGE: &[u8] = &[0x06, 0x04, 0x55, 0x1d, 0x25, 0x00];
+const EXTENSION_REQUEST: &[u8] = &[0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x09, 0x0e];
 const RSA: &[u8] = &[0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01];
 /// `keyCertSign` in the first byte of the key usage.
 const SIGNS_CERTIFICATES: u8 = 0x04;
@@ -33,7 +41,7 @@ pub struct Certificate<'a> {
     pub signed: &'a [u8],
     /// Empty in version 1.
     version: &'a [u8],
-    serial: &'a [u8],
+    pub serial: &'a [u8],
     pub algorithm: &'a [u8],
     pub issuer: &'a [u8],
     validity: &'a [u8],
@@ -50,6 +58,41 @@ struct Extension<'a> {
     is_critical: bool,
     /// The content of its octet string.
     value: &'a [u8],
+}
+
+/// The parts of a certificate signing request (PKCS #10).
+#[derive(Clone, Debug)]
+pub struct SigningRequest<'a> {
+    /// The part that the holder of the key signed.
+    pub signed: &'a [u8],
+    /// A complete DER element.
+    pub public_key: &'a [u8],
+    /// The tag and the content of each alternative name.
+    pub names: Vec<(u8, &'a [u8])>,
+    /// The content of the algorithm's identifier.
+    pub algorithm: &'a [u8],
+    pub signature: &'a [u8],
+}
+
+impl<'a> SigningRequest<'a> {
+    /// None if it is no request.
+    pub fn parse(der: &'a [u8]) -> Option<Self> {
+        let [signed, algorithm, signature] = elements(content(der, SEQUENCE)?)?[..] else { return None };
+        let [_version, _subject, public_key, attributes] = elements(content(signed, SEQUENCE)?)?[..] else {
+            return None;
+        };
+        let mut names = Vec::new();
+        for attribute in elements(content(attributes, ATTRIBUTES)?)? {
+            let Some(list) = content(attribute, SEQUENCE)?.strip_prefix(EXTENSION_REQUEST) else { continue };
+            for extension in elements(content(content(list, SET)?, SEQUENCE)?)? {
+                let Extension { id: ALTERNATIVE_NAMES, value, .. } = Extension::parse(extension)? else { continue };
+                let all = elements(content(value, SEQUENCE)?)?.into_iter().filter_map(element);
+                names.extend(all.map(|(tag, name, _)| (tag, name)));
+            }
+        }
+        let (algorithm, signature) = (content(algorithm, SEQUENCE)?, content(signature, BIT_STRING)?.get(1..)?);
+        Some(Self { signed, public_key, names, algorithm, signature })
+    }
 }
 
 /// The position of a certificate in a chain.
@@ -188,6 +231,13 @@ pub fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
         [short @ 0..=0x7f] => [&[tag, short], content].concat(),
         _ => [&[tag, 0x80 | u8::try_from(digits.len()).expect("at most 8 bytes")], digits, content].concat(),
     }
+}
+
+/// Encodes an integer from its big-endian digits, which have no sign.
+pub fn encode_unsigned(digits: &[u8]) -> Vec<u8> {
+    let digits = &digits[digits.iter().take_while(|digit| **digit == 0).count()..];
+    let sign: &[u8] = if digits.first().is_none_or(|first| *first >= 0x80) { &[0] } else { &[] };
+    encode(0x02, &[sign, digits].concat())
 }
 
 /// A `UTCTime` has a year of two digits, from 1950 to 2049. A `GeneralizedTime` has four.

@@ -76,7 +76,7 @@ impl ConsulMethod for TokenRead {
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { token_id, token_id_type, .. } = incoming.take_arguments()?;
+        let AclArgs { token_id, token_id_type, expanded, .. } = incoming.take_arguments()?;
         let call = match &*token_id_type {
             "secret" => Self::Secret(token_id),
             _ => Self::Accessor(id::parse(token_id.as_str(), "acl token")?),
@@ -84,7 +84,12 @@ impl ConsulMethod for TokenRead {
         let (meta, token) = incoming.read(call).await?;
         // Consul: a token that does not exist is no error.
         let out = meta.write().field("Token", &token.as_ref().map(Token::from)).field("Redacted", &false);
-        Ok(out.field("SourceDatacenter", &incoming.args.datacenter).finish())
+        let out = out.field("SourceDatacenter", &incoming.args.datacenter);
+        let Some(token) = token.filter(|_| expanded) else { return Ok(out.finish()) };
+        let it = incoming.backend.expand(&token, incoming.args.without_blocking()).await?;
+        let out = out.field("ExpandedPolicies", &it.expanded_policies).field("ExpandedRoles", &it.expanded_roles);
+        let out = out.field("AgentACLDefaultPolicy", &it.default_policy).field("AgentACLDownPolicy", &it.down_policy);
+        Ok(out.field("ResolvedByAgent", &it.resolved_by_agent).finish())
     }
 }
 
@@ -93,18 +98,18 @@ impl ConsulMethod for TokenRead {
 pub struct TokenList {
     pub policy: Option<Uuid>,
     pub role: Option<Uuid>,
+    /// Those of its logins instead.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub auth_method: String,
 }
 
 impl TokenList {
     /// Takes the filters of a request, of which one at most is not empty.
     pub fn with_filters(policy: &str, role: &str, auth_method: &str) -> Result<Self, MethodError> {
-        // Authentication methods do not exist, so no token belongs to one.
-        let auth_method = (!auth_method.is_empty()).then(Uuid::nil);
-        let (policy, role) = (id::filter(policy), id::filter(role));
-        if [policy, role, auth_method].iter().flatten().count() > 1 {
+        if [policy, role, auth_method].iter().filter(|filter| !filter.is_empty()).count() > 1 {
             return Err(MethodError::SeveralTokenFilters);
         }
-        Ok(Self { policy: policy.or(auth_method), role })
+        Ok(Self { policy: id::filter(policy), role: id::filter(role), auth_method: auth_method.to_owned() })
     }
 }
 
@@ -121,7 +126,10 @@ impl Read for TokenList {
     }
 
     fn run(&self, store: &Store) -> Self::Reply {
-        store.acl_tokens(self.policy, self.role)
+        match &*self.auth_method {
+            "" => store.acl_tokens(self.policy, self.role),
+            method => store.login_tokens(method),
+        }
     }
 
     fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
@@ -136,7 +144,7 @@ impl Read for TokenList {
 impl ConsulMethod for TokenList {
     fn arguments(&self, out: StructWriter) -> StructWriter {
         let out = out.field("IncludeLocal", &true).field("IncludeGlobal", &true);
-        out.field("Policy", &text(self.policy)).field("Role", &text(self.role))
+        out.field("Policy", &text(self.policy)).field("Role", &text(self.role)).field("AuthMethod", &self.auth_method)
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
@@ -417,7 +425,7 @@ impl ConsulMethod for RoleList {
     }
 }
 
-/// The arguments of Consul's methods that name tokens, policies or roles. Each uses some of them.
+/// The arguments of Consul's methods that name entries of access control. Each uses some of them.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AclArgs {
@@ -436,10 +444,15 @@ pub struct AclArgs {
     role_name: String,
     #[serde(rename = "RoleIDs")]
     pub role_ids: Option<Vec<String>>,
+    pub auth_method_name: String,
+    #[serde(rename = "BindingRuleID")]
+    pub binding_rule_id: String,
+    /// Adds the policies and roles to a token.
+    expanded: bool,
     /// The filters of lists.
     policy: String,
     role: String,
-    auth_method: String,
+    pub(super) auth_method: String,
 }
 
 fn text(id: Option<Uuid>) -> String {

@@ -8,10 +8,12 @@
 //! 3. Name it in `calls!`. Without any of these, [`Backend::call`] does not accept it.
 
 pub mod acl;
+pub mod ca;
 pub mod catalog;
 pub mod health;
 pub mod kv;
 pub(crate) mod list;
+pub mod login;
 pub mod operator;
 pub mod prepared_query;
 pub mod session;
@@ -40,12 +42,14 @@ use crate::route::{AttemptError, Origin};
 use crate::wire::Response;
 use crate::{Backend, Error, LazyAnswer, ReadOptions, Reply};
 
-static FAMILIES: [&[Row]; 9] = [
+static FAMILIES: [&[Row]; 11] = [
     acl::ROWS,
+    ca::ROWS,
     catalog::ROWS,
     health::ROWS,
     kv::ROWS,
     list::ROWS,
+    login::ROWS,
     operator::ROWS,
     prepared_query::ROWS,
     session::ROWS,

@@ -4,20 +4,24 @@ use std::collections::BTreeSet;
 
 use agent_rpc::payload;
 use agent_store::command::{
-    AclCommand, AclPolicyFields, AclRoleDraft, AclTokenDraft, AutopilotCommand, AutopilotFields, CheckFields,
-    CheckStatus, Command, Deregistration, KvCommand, LockFields, NodeFields, Outcome, PreparedQueryCommand,
-    PreparedQueryFields, Registration, ServiceFields, SessionCommand, SessionFields, TxnRead,
+    AclCommand, AclPolicyFields, AclRoleDraft, AclTokenDraft, AutopilotCommand, AutopilotFields, CaCommand,
+    CheckFields, CheckStatus, Command, Deregistration, KvCommand, LockFields, LoginCommand, NodeFields, Outcome,
+    PreparedQueryCommand, PreparedQueryFields, Registration, ServiceFields, SessionCommand, SessionFields, TxnRead,
 };
 use agent_store::list::{ListOf, ListQuery};
 use agent_store::query::NodeMeta;
+use shared_api::ca::{Authority, Root};
+use shared_api::login::{AuthMethod, BindingRule};
 use uuid::Uuid;
 
 use super::acl::{ExpiringTokens, PolicyList, PolicyRead, ResolveToken, RoleList, RoleRead, TokenList, TokenRead};
+use super::ca::{ConfigurationRead, RootList};
 use super::catalog::{
     AtAddress, CatalogNode, ListNodes, ListServices, MatchingServices, NodeDump, NodeInfo, ServiceNodes,
 };
 use super::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
 use super::kv::{KvGet, KvKeys, KvList};
+use super::login::{MethodList, MethodRead, RuleList, RuleRead};
 use super::operator::{AutopilotGet, Usage};
 use super::prepared_query::{QueryGet, QueryList, QueryResolve};
 use super::session::{NodeSessions, SessionGet, SessionList};
@@ -53,7 +57,23 @@ fn log() -> Vec<Command> {
     let session = SessionFields { id: ID, node: text("n"), ..SessionFields::default() };
     let query = PreparedQueryFields { id: ID, name: text("q"), ..PreparedQueryFields::default() };
     let token = AclTokenDraft { accessor: ID, secret: SECRET.into(), ttl: 3_600_000_000_000, ..Default::default() };
+    let mut method = AuthMethod { name: text("m"), kind: text("jwt"), ..AuthMethod::default() };
+    method.config = serde_json::from_value(
+        serde_json::json!({"JWTValidationPubKeys": [agent_login::testing::Issuer::new("k").pem()]}),
+    )
+    .expect("options");
+    let rule = BindingRule {
+        id: ID.to_string(),
+        auth_method: text("m"),
+        bind_type: text("role"),
+        bind_name: text("r"),
+        ..BindingRule::default()
+    };
+    let authority = Box::new(Authority { roots: vec![Root::default()], ..Authority::default() });
     vec![
+        Command::Ca(CaCommand::Set { authority, index: 1 }),
+        LoginCommand::SetMethod(method).into(),
+        LoginCommand::CreateRule(rule).into(),
         registration.clone().into(),
         Registration { service: Some(service), ..registration.clone() }.into(),
         Registration { checks: checks(CheckStatus::Critical), ..registration.clone() }.into(),
@@ -95,6 +115,7 @@ macro_rules! for_each_call {
             ExpiringTokens { until: i64::MAX }, ResolveToken { secret: SECRET.into(), datacenter: text("dc1") },
             PolicyRead::Id(ID), PolicyRead::Name(text("p")), PolicyList,
             RoleRead::Id(ID), RoleRead::Name(text("r")), RoleList::default(),
+            MethodRead(text("M")), MethodList, RuleRead(ID), RuleList(text("M")), RootList, ConfigurationRead,
             page(ListOf::Services), page(ListOf::Instances { service: text("Web") }), page(ListOf::Problems),
             page(ListOf::Node { node: text("N") }), page(ListOf::Keys { prefix: text("a/") }), page(ListOf::Sessions),
             ReadOnlyTxn { reads: vec![TxnRead::Get { key: text("a/b") }] }
@@ -140,7 +161,8 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
             let reading = Reading { call, options: ReadOptions::default(), shared: None };
             let request = reading.request(format);
             // No release has these calls.
-            let is_new = [MatchingServices::METHOD, Usage::METHOD, ConnectHealth::METHOD].contains(&C::METHOD);
+            let is_new = [MatchingServices::METHOD, Usage::METHOD, ConnectHealth::METHOD].contains(&C::METHOD)
+                || ["ACL.AuthMethod", "ACL.BindingRule", "ConnectCA."].iter().any(|it| C::METHOD.starts_with(it));
             assert!(request.format() <= format || is_new, "{call:?}");
             let request: Request = payload::decode(&payload::encode(&*request)).expect("a request");
             let response = backend.clone().respond(Origin::Client, request).await.expect("a response");

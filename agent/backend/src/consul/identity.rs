@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use agent_store::query::{AclIdentity, AclTokenRow};
-use shared_api::acl::{NodeIdentity, Policy, Role, ServiceIdentity, Token};
+use agent_store::query::{AclIdentity, AclTokenRow, templated_rules};
+use shared_api::acl::{NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy, Token};
 use uuid::Uuid;
 
 use super::{Caller, MethodCall, ReplyError, reply};
@@ -16,6 +16,7 @@ pub(super) struct Identity {
     policies: BTreeSet<String>,
     services: Vec<ServiceIdentity>,
     nodes: Vec<NodeIdentity>,
+    templated: Vec<TemplatedPolicy>,
     rules: Vec<Policy>,
 }
 
@@ -36,6 +37,7 @@ impl Identity {
             policies: fields.grants.policies.iter().map(Uuid::to_string).collect(),
             services: fields.grants.service_identities.clone(),
             nodes: fields.grants.node_identities.clone(),
+            templated: fields.grants.templated_policies.clone(),
             rules: Vec::new(),
         }))
     }
@@ -50,6 +52,7 @@ impl Identity {
             self.policies.extend(role.policies.into_iter().map(|link| link.id));
             self.services.extend(role.service_identities);
             self.nodes.extend(role.node_identities);
+            self.templated.extend(role.templated_policies);
         }
         Ok(())
     }
@@ -71,8 +74,9 @@ impl Identity {
         let rules = self.rules.into_iter().filter(|policy| counts(&policy.datacenters));
         let services = self.services.into_iter().filter(|identity| counts(&identity.datacenters));
         let nodes = self.nodes.into_iter().filter(|identity| identity.datacenter == datacenter);
+        let templated = self.templated.iter().filter_map(|policy| templated_rules(policy, datacenter));
         AclIdentity {
-            rules: rules.map(|policy| policy.rules).collect(),
+            rules: rules.map(|policy| policy.rules).chain(templated).collect(),
             service_identities: services.map(|identity| identity.service).collect(),
             node_identities: nodes.map(|identity| identity.node).collect(),
             ..self.identity

@@ -1,11 +1,15 @@
-//! PURE: the Raft configuration, the health of the servers, and what no other file has.
+//! PURE: the Raft configuration, the health of the servers, logins, the CA, and what no other file has.
 
 use agent_rpc::msgpack::decode;
+use agent_store::command::{AclOutcome, Outcome};
+use shared_api::acl::Token;
 use shared_api::operator::{RaftConfiguration, RaftServer};
 use shared_api::server_health::RpcHealth;
 
 use super::{Caller, MethodCall, ReplyError, unsupported};
+use crate::authority::CaRequest;
 use crate::wire::{Request, Response};
+use crate::writes::login::LOGIN;
 use crate::{Error, Operation, Peer, PeerSelector, RaftPeers};
 
 pub(super) fn call(caller: Caller<'_>, request: &Request) -> Result<MethodCall, Error> {
@@ -17,6 +21,9 @@ pub(super) fn call(caller: Caller<'_>, request: &Request) -> Result<MethodCall, 
         Request::RemovePeer(PeerSelector::Address(address)) => {
             ("Operator.RaftRemovePeerByAddress", out.field("Address", address))
         }
+        Request::Login(login) => (LOGIN, out.field("Auth", login)),
+        Request::Ca(CaRequest::Configure(config)) => ("ConnectCA.ConfigurationSet", out.field("Config", config)),
+        Request::Ca(CaRequest::Sign(request)) => ("ConnectCA.Sign", out.field("CSR", request)),
         Request::Operate(Operation::Transfer(_)) => return Err(unsupported("a transfer of the leadership")),
         Request::Operate(_) => return Err(unsupported("this change of the Raft configuration")),
         Request::OpenSnapshot { .. } | Request::ReadSnapshot { .. } => {
@@ -25,6 +32,7 @@ pub(super) fn call(caller: Caller<'_>, request: &Request) -> Result<MethodCall, 
         Request::Read { .. }
         | Request::Call { .. }
         | Request::Write(_)
+        | Request::Ca(CaRequest::Create)
         | Request::RenewSession(_)
         | Request::ExecuteQuery { .. }
         | Request::WithToken { .. } => return Err(unsupported("this request")),
@@ -51,6 +59,12 @@ pub(super) fn response(request: &Request, message: &[u8]) -> Result<Response, Re
             }))
         }
         Request::Health => Ok(Response::Health(decode::<RpcHealth>(message)?.into())),
+        Request::Login(_) => {
+            let token = AclOutcome::Token(decode::<Token>(message)?.try_into()?);
+            Ok(Response::Written { index: 0, outcome: Outcome::Acl(Box::new(token)) })
+        }
+        Request::Ca(CaRequest::Sign(_)) => Ok(Response::Issued(decode(message)?)),
+        Request::Ca(_) => Ok(Response::Written { index: 0, outcome: Outcome::Done }),
         _ => Ok(Response::Operated(String::new())),
     }
 }

@@ -117,7 +117,7 @@ fn queries_have_the_arguments_of_a_genuine_client() {
         QueryList => "PreparedQuery.List",
         QueryGet { id } => "PreparedQuery.Get",
         QueryResolve { id_or_name: text("q") } => "PreparedQuery.Explain",
-        TokenList { policy: Some(id), role: None } => "ACL.TokenList",
+        TokenList { policy: Some(id), ..TokenList::default() } => "ACL.TokenList",
         TokenRead::Accessor(id) => "ACL.TokenRead",
         TokenRead::Secret("s".into()) => "ACL.TokenRead",
         PolicyList => "ACL.PolicyList",

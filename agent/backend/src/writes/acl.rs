@@ -105,8 +105,9 @@ impl Write for Bootstrap {
 }
 
 impl Change for AclCommand {
-    fn authorize(&self, _: &Store, token: &Authorizer) -> Decision {
+    fn authorize(&self, store: &Store, token: &Authorizer) -> Decision {
         match self {
+            Self::Login(command) => command.authorize(store, token),
             // Works only while there is no token that could permit it.
             Self::Bootstrap { .. } => Decision::Allowed,
             Self::ExpireTokens { .. } | Self::AddBuiltin(_) | Self::Adopt(_) => Decision::internal(),
@@ -125,6 +126,7 @@ impl Change for AclCommand {
     fn consul_call(&self, caller: Caller<'_>) -> Result<MethodCall, Error> {
         let out = caller.arguments();
         let (method, out) = match self {
+            Self::Login(command) => return command.consul_call(caller),
             Self::CreateToken(draft) => (SET_TOKEN, out.field("ACLToken", &token(draft)).field("Create", &true)),
             // Consul: a change without a time keeps the token's. Ours lacks the nanoseconds and would be refused.
             Self::UpdateToken(draft) => {
@@ -150,6 +152,7 @@ impl Change for AclCommand {
 
     fn decode(&self, body: &[u8]) -> Result<Outcome, ReplyError> {
         let outcome = match self {
+            Self::Login(command) => return command.decode(body),
             Self::CreateToken(_) | Self::UpdateToken(_) | Self::Bootstrap { .. } => {
                 AclOutcome::Token(decode::<Token>(body)?.try_into()?)
             }
@@ -187,6 +190,7 @@ fn token(draft: &AclTokenDraft) -> Token {
         roles: links(&draft.roles),
         service_identities: draft.grants.service_identities.clone(),
         node_identities: draft.grants.node_identities.clone(),
+        templated_policies: draft.grants.templated_policies.clone(),
         local: draft.is_local,
         expiration_time: draft.expires_at.map(Time::from_micros),
         expiration_ttl: draft.ttl,
@@ -206,6 +210,7 @@ fn role(draft: &AclRoleDraft) -> Role {
         policies: links(&draft.grants.policies),
         service_identities: draft.grants.service_identities.clone(),
         node_identities: draft.grants.node_identities.clone(),
+        templated_policies: draft.grants.templated_policies.clone(),
         ..Role::default()
     }
 }

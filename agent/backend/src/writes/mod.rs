@@ -7,6 +7,7 @@
 pub mod acl;
 pub mod catalog;
 pub mod kv;
+pub mod login;
 pub mod operator;
 pub mod prepared_query;
 pub mod session;
@@ -68,6 +69,7 @@ pub(crate) fn change(command: &Command) -> &dyn Change {
         Command::PreparedQuery(command) => command,
         Command::Restore(command) => command,
         Command::Acl(command) => &**command,
+        Command::Ca(command) => command,
     }
 }
 

@@ -1,8 +1,8 @@
-//! Writes of operators: autopilot's configuration, and the steps of a restore.
+//! Writes of operators: autopilot's configuration, the steps of a restore, and the CA.
 
 use agent_rpc::msgpack::decode;
 use agent_store::Store;
-use agent_store::command::{AutopilotCommand, Command, Outcome, RestoreCommand};
+use agent_store::command::{AutopilotCommand, CaCommand, Command, Outcome, RestoreCommand};
 use agent_store::query::AutopilotEntry;
 use shared_acl::{Access, Authorizer, Scope};
 use shared_api::operator::AutopilotConfiguration;
@@ -55,6 +55,21 @@ impl Change for RestoreCommand {
     /// They take the archive as a whole.
     fn consul_call(&self, _: Caller<'_>) -> Result<MethodCall, Error> {
         Err(unsupported("restoring a snapshot through a client"))
+    }
+
+    fn decode(&self, _: &[u8]) -> Result<Outcome, ReplyError> {
+        Ok(Outcome::Done)
+    }
+}
+
+/// Only the leader proposes these, for the requests in `authority`.
+impl Change for CaCommand {
+    fn authorize(&self, _: &Store, _: &Authorizer) -> Decision {
+        Decision::internal()
+    }
+
+    fn consul_call(&self, _: Caller<'_>) -> Result<MethodCall, Error> {
+        Err(unsupported("this change of the CA"))
     }
 
     fn decode(&self, _: &[u8]) -> Result<Outcome, ReplyError> {

@@ -1,10 +1,13 @@
-//! The group `acl`: the first token, the tokens of an agent, and old rules. `token`, `policy` and `role` have the rest.
+//! The group `acl`: the first token, the tokens of an agent, and old rules. Each subgroup has a file.
 
+mod auth_method;
+mod binding_rule;
 mod output;
 mod policy;
 mod requests;
 mod role;
 mod selection;
+mod template;
 mod token;
 mod token_update;
 
@@ -25,35 +28,16 @@ pub(super) const GROUP: Group = Group {
             $ {program} acl policy create -name readers -rules @rules.hcl\n\n      \
             $ {program} acl token create -policy-name readers",
     commands: &[
-        Entry::Command(&AUTH_METHOD),
-        Entry::Command(&BINDING_RULE),
+        Entry::Group(&auth_method::GROUP),
+        Entry::Group(&binding_rule::GROUP),
         Entry::Command(&BOOTSTRAP),
         Entry::Group(&policy::GROUP),
         Entry::Group(&role::GROUP),
         Entry::Command(&SET_AGENT_TOKEN),
+        Entry::Group(&template::GROUP),
         Entry::Group(&token::GROUP),
         Entry::Command(&TRANSLATE_RULES),
     ],
-};
-
-const AUTH_METHOD: Command = Command {
-    path: "acl auth-method",
-    synopsis: "Is not supported",
-    arguments: "",
-    description: "  Authentication methods are not supported. Create tokens instead.",
-    flags: &[],
-    target: Target::Offline,
-    run: |_| Box::pin(async { Output::failure("Authentication methods are not supported: create tokens instead") }),
-};
-
-const BINDING_RULE: Command = Command {
-    path: "acl binding-rule",
-    synopsis: "Is not supported",
-    arguments: "",
-    description: "  Binding rules belong to authentication methods, which are not supported.",
-    flags: &[],
-    target: Target::Offline,
-    run: |_| Box::pin(async { Output::failure("Binding rules are not supported: create tokens instead") }),
 };
 
 const BOOTSTRAP: Command = Command {
@@ -171,3 +155,19 @@ const NODE_IDENTITY: Flag = Flag::new(
     Kind::List,
     "Grants what the agent of a node needs: NODE:DATACENTER. Can be given several times.",
 );
+const TEMPLATED_POLICY: Flag =
+    Flag::new("templated-policy", Kind::String, "Name of a templated policy, such as builtin/dns.");
+const TEMPLATED_POLICY_FILE: Flag = Flag::new(
+    "templated-policy-file",
+    Kind::String,
+    "File with templated policies and their variables, in HCL or JSON.",
+);
+const APPEND_TEMPLATED_POLICY: Flag = Flag::new("append-templated-policy", Kind::String, "Adds a templated policy.");
+const APPEND_TEMPLATED_POLICY_FILE: Flag =
+    Flag::new("append-templated-policy-file", Kind::String, "Adds those of a file.");
+const REPLACE_TEMPLATED_POLICY: Flag =
+    Flag::new("replace-templated-policy", Kind::String, "Replaces the templated policies by one.");
+const REPLACE_TEMPLATED_POLICY_FILE: Flag =
+    Flag::new("replace-templated-policy-file", Kind::String, "Replaces them by those of a file.");
+const REPLACING: [&str; 2] = ["replace-templated-policy", "replace-templated-policy-file"];
+const VAR: Flag = Flag::new("var", Kind::List, "Variable of the templated policy: name:VALUE.");

@@ -1,10 +1,12 @@
-//! PURE: tokens, policies and roles as Consul's commands print them: as text, or as JSON in the order of its client.
+//! PURE: entries of access control as Consul's commands print them: as text, or as JSON in the order of its client.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use shared_api::acl::{Link, NodeIdentity, Policy, PolicyStub, Role, ServiceIdentity, Token};
+use shared_api::acl::{
+    Expansion, Link, NodeIdentity, Policy, PolicyStub, Role, ServiceIdentity, TemplatedPolicy, Token,
+};
 use shared_api::encoding::Time;
 use shared_go::flags::{Flag, Kind};
 use shared_go::json;
@@ -29,7 +31,7 @@ const fn key(name: &'static str) -> (&'static str, IfMissing) {
     (name, IfMissing::Nothing)
 }
 
-pub(super) const TOKEN: [(&str, IfMissing); 14] = [
+pub(super) const TOKEN: [(&str, IfMissing); 21] = [
     key("CreateIndex"),
     key("ModifyIndex"),
     key("AccessorID"),
@@ -39,17 +41,24 @@ pub(super) const TOKEN: [(&str, IfMissing); 14] = [
     key("Roles"),
     key("ServiceIdentities"),
     key("NodeIdentities"),
+    key("TemplatedPolicies"),
     key("Local"),
+    key("AuthMethod"),
     key("ExpirationTime"),
     key("CreateTime"),
     key("Hash"),
     key("Legacy"),
+    key("ExpandedPolicies"),
+    key("ExpandedRoles"),
+    key("AgentACLDefaultPolicy"),
+    key("AgentACLDownPolicy"),
+    key("ResolvedByAgent"),
 ];
 
 /// A token in a list. None is of before Consul 1.4.
-pub(super) const LISTED_TOKEN: [(&str, IfMissing); 14] = {
+pub(super) const LISTED_TOKEN: [(&str, IfMissing); 21] = {
     let mut fields = TOKEN;
-    fields[13] = ("Legacy", IfMissing::False);
+    fields[15] = ("Legacy", IfMissing::False);
     fields
 };
 
@@ -64,14 +73,39 @@ pub(super) const POLICY: [(&str, IfMissing); 8] = [
     key("ModifyIndex"),
 ];
 
-pub(super) const ROLE: [(&str, IfMissing); 9] = [
+pub(super) const ROLE: [(&str, IfMissing); 10] = [
     key("ID"),
     key("Name"),
     key("Description"),
     key("Policies"),
     key("ServiceIdentities"),
     key("NodeIdentities"),
+    key("TemplatedPolicies"),
     key("Hash"),
+    key("CreateIndex"),
+    key("ModifyIndex"),
+];
+
+pub(super) const AUTH_METHOD: [(&str, IfMissing); 9] = [
+    key("Name"),
+    key("Type"),
+    key("DisplayName"),
+    key("Description"),
+    key("MaxTokenTTL"),
+    key("TokenLocality"),
+    key("Config"),
+    key("CreateIndex"),
+    key("ModifyIndex"),
+];
+
+pub(super) const BINDING_RULE: [(&str, IfMissing); 9] = [
+    key("ID"),
+    key("Description"),
+    key("AuthMethod"),
+    key("Selector"),
+    key("BindType"),
+    key("BindName"),
+    key("BindVars"),
     key("CreateIndex"),
     key("ModifyIndex"),
 ];
@@ -128,18 +162,18 @@ fn ordered(value: Value, order: &Order) -> Value {
 }
 
 /// Lines with labels of one width, each behind an indentation.
-struct Lines {
-    text: String,
+pub(super) struct Lines {
+    pub(super) text: String,
     indent: &'static str,
     width: usize,
 }
 
 impl Lines {
-    fn new(indent: &'static str, width: usize) -> Self {
+    pub(super) fn new(indent: &'static str, width: usize) -> Self {
         Self { text: String::new(), indent, width }
     }
 
-    fn add(&mut self, label: &str, value: impl std::fmt::Display) {
+    pub(super) fn add(&mut self, label: &str, value: impl std::fmt::Display) {
         let (indent, width) = (self.indent, self.width);
         self.text += &format!("{indent}{label:width$}{value}\n");
     }
@@ -147,11 +181,21 @@ impl Lines {
     fn meta(&mut self, hash: &str, create_index: u64, modify_index: u64) {
         let bytes = STANDARD.decode(hash).unwrap_or_default();
         self.add("Hash:", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+        self.indexes(create_index, modify_index);
+    }
+
+    pub(super) fn add_if_filled(&mut self, label: &str, value: &str) {
+        if !value.is_empty() {
+            self.add(label, value);
+        }
+    }
+
+    pub(super) fn indexes(&mut self, create_index: u64, modify_index: u64) {
         self.add("Create Index:", create_index);
         self.add("Modify Index:", modify_index);
     }
 
-    fn list<T>(&mut self, title: &str, list: &[T], line: impl Fn(&T) -> String) {
+    pub(super) fn list<T>(&mut self, title: &str, list: &[T], line: impl Fn(&T) -> String) {
         if !list.is_empty() {
             let indent = self.indent;
             self.text += &format!("{indent}{title}:\n");
@@ -159,7 +203,7 @@ impl Lines {
         }
     }
 
-    fn identities(&mut self, services: &[ServiceIdentity], nodes: &[NodeIdentity]) {
+    fn identities(&mut self, services: &[ServiceIdentity], nodes: &[NodeIdentity], templated: &[TemplatedPolicy]) {
         self.list("Service Identities", services, |identity| {
             let datacenters = match &*identity.datacenters {
                 [] => "all".to_owned(),
@@ -169,6 +213,14 @@ impl Lines {
         });
         self.list("Node Identities", nodes, |identity| {
             format!("{} (Datacenter: {})", identity.node, identity.datacenter)
+        });
+        let indent = self.indent;
+        self.list("Templated Policies", templated, |policy| {
+            let name = Some(policy.name()).filter(|name| !name.is_empty());
+            let name = name.map(|name| format!("\n{indent}      Name: {name}")).unwrap_or_default();
+            let datacenters =
+                if policy.datacenters.is_empty() { "all".to_owned() } else { policy.datacenters.join(", ") };
+            format!("{}{name}\n{indent}      Datacenters: {datacenters}", policy.template_name)
         });
     }
 }
@@ -190,6 +242,7 @@ pub(super) fn token_text(token: &Token, has_meta: bool) -> String {
     }
     lines.add("Description:", &token.description);
     lines.add("Local:", token.local);
+    lines.add_if_filled("Auth Method:", &token.auth_method);
     lines.add("Create Time:", time(&token.create_time.0));
     if let Some(Time(at)) = &token.expiration_time {
         lines.add("Expiration Time:", time(at));
@@ -203,13 +256,38 @@ pub(super) fn token_text(token: &Token, has_meta: bool) -> String {
     }
     lines.list("Policies", &token.policies, link);
     lines.list("Roles", &token.roles, link);
-    lines.identities(&token.service_identities, &token.node_identities);
+    lines.identities(&token.service_identities, &token.node_identities, &token.templated_policies);
     lines.text
 }
 
 #[expect(clippy::ptr_arg, reason = "the decoded answer is a Vec")]
 pub(super) fn token_list(tokens: &Vec<Token>, has_meta: bool) -> String {
     tokens.iter().map(|token| token_text(token, has_meta)).collect::<Vec<_>>().join("\n")
+}
+
+#[derive(serde::Deserialize)]
+pub(super) struct Expanded {
+    #[serde(flatten)]
+    token: Token,
+    #[serde(flatten)]
+    expansion: Expansion,
+}
+
+pub(super) fn expanded_text(Expanded { token, expansion }: &Expanded, has_meta: bool) -> String {
+    let mut agent = Lines::new("", 22);
+    agent.add("Resolved By Agent:", &expansion.resolved_by_agent);
+    agent.add("Default Policy:", &expansion.default_policy);
+    agent.add("Down Policy:", &expansion.down_policy);
+    let roles = expansion.expanded_roles.iter().map(|role| role_text(role, has_meta));
+    let policies =
+        expansion.expanded_policies.iter().map(|policy| policy_text(policy, has_meta).trim_end().to_owned() + "\n");
+    [token_text(token, has_meta)]
+        .into_iter()
+        .chain(roles)
+        .chain(policies)
+        .chain([agent.text])
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 pub(super) fn policy_text(policy: &Policy, has_meta: bool) -> String {
@@ -264,5 +342,5 @@ fn role_lines(role: &Role, has_meta: bool, lines: &mut Lines) {
         lines.meta(&role.hash, role.create_index, role.modify_index);
     }
     lines.list("Policies", &role.policies, link);
-    lines.identities(&role.service_identities, &role.node_identities);
+    lines.identities(&role.service_identities, &role.node_identities, &role.templated_policies);
 }

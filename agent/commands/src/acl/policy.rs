@@ -61,7 +61,13 @@ const LIST: Command = Command {
     description: "  Lists all policies without their rules.",
     flags: &[FORMAT, META],
     target: Target::Servers,
-    run: |call| Box::pin(async move { Output::from_result(requests::list(call, Of::Policy).await) }),
+    run: |call| {
+        Box::pin(async move {
+            Output::from_result(
+                requests::list(call, Of::Policy, &super::output::POLICY, super::output::policy_list).await,
+            )
+        })
+    },
 };
 
 const READ: Command = Command {

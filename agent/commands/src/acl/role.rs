@@ -6,7 +6,11 @@ use shared_go::flags::{Flag, Kind};
 
 use super::output::{FORMAT, Format, META, ROLE, role_text};
 use super::selection::{Grants, Kind as Of, given_or, has_any, new_name, require_id_or_name, selected_id};
-use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, SERVICE_IDENTITY, requests};
+use super::{
+    APPEND_TEMPLATED_POLICY, APPEND_TEMPLATED_POLICY_FILE, NODE_IDENTITY, POLICY_ID, POLICY_NAME,
+    REPLACE_TEMPLATED_POLICY, REPLACE_TEMPLATED_POLICY_FILE, REPLACING, SERVICE_IDENTITY, TEMPLATED_POLICY,
+    TEMPLATED_POLICY_FILE, VAR, requests,
+};
 use crate::{Call, Command, Entry, Group, Output, Target, failure};
 
 pub(super) const GROUP: Group = Group {
@@ -33,7 +37,19 @@ const CREATE: Command = Command {
     arguments: "-name NAME [options]",
     description: "  Creates a role. It needs at least one policy or identity:\n\n      \
             $ {program} acl role create -name web -policy-name readers",
-    flags: &[DESCRIPTION, FORMAT, META, NAME, NODE_IDENTITY, POLICY_ID, POLICY_NAME, SERVICE_IDENTITY],
+    flags: &[
+        DESCRIPTION,
+        FORMAT,
+        META,
+        NAME,
+        NODE_IDENTITY,
+        POLICY_ID,
+        POLICY_NAME,
+        SERVICE_IDENTITY,
+        TEMPLATED_POLICY,
+        TEMPLATED_POLICY_FILE,
+        VAR,
+    ],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(create(call).await) }),
 };
@@ -55,7 +71,11 @@ const LIST: Command = Command {
     description: "  Lists all roles.",
     flags: &[FORMAT, META],
     target: Target::Servers,
-    run: |call| Box::pin(async move { Output::from_result(requests::list(call, Of::Role).await) }),
+    run: |call| {
+        Box::pin(async move {
+            Output::from_result(requests::list(call, Of::Role, &super::output::ROLE, super::output::role_list).await)
+        })
+    },
 };
 
 const READ: Command = Command {
@@ -84,6 +104,11 @@ const UPDATE: Command = Command {
         POLICY_ID,
         POLICY_NAME,
         SERVICE_IDENTITY,
+        APPEND_TEMPLATED_POLICY,
+        APPEND_TEMPLATED_POLICY_FILE,
+        REPLACE_TEMPLATED_POLICY,
+        REPLACE_TEMPLATED_POLICY_FILE,
+        VAR,
     ],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(update(call).await) }),
@@ -91,7 +116,10 @@ const UPDATE: Command = Command {
 
 async fn create(call: &Call) -> Result<Output, Output> {
     let name = new_name(call)?;
-    if !has_any(call, &["policy-name", "policy-id", "service-identity", "node-identity"]) {
+    if !has_any(
+        call,
+        &["policy-name", "policy-id", "service-identity", "node-identity", "templated-policy", "templated-policy-file"],
+    ) {
         return Err(Output::failure(
             "Cannot create a role without specifying -policy-name, -policy-id, -service-identity, or -node-identity at \
              least once",
@@ -148,8 +176,9 @@ async fn update(call: &Call) -> Result<Output, Output> {
             role.ok_or_else(|| Output::failure(format!("Role not found with ID {id:?}")))?
         }
     };
-    let Role { name, description, policies, service_identities, node_identities, .. } = role;
-    let mut grants = Grants { policies, service_identities, node_identities };
+    let Role { name, description, policies, service_identities, node_identities, templated_policies, .. } = role;
+    let templated_policies = if has_any(call, &REPLACING) { Vec::new() } else { templated_policies };
+    let mut grants = Grants { policies, service_identities, node_identities, templated_policies };
     grants.merge(Grants::of(call, &client).await?);
     let mut body = grants.fields();
     body["Name"] = given_or(call, "name", name).into();

@@ -1,7 +1,7 @@
 //! Finds tokens, policies and roles by the beginning of their ID or by name, and reads the flags that name them.
 
 use serde_json::{Value, json};
-use shared_api::acl::{Link, NodeIdentity, ServiceIdentity};
+use shared_api::acl::{Link, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use shared_client::Client;
 use shared_go::flags::{self, Flag};
 
@@ -25,6 +25,7 @@ pub(super) enum Kind {
     Token,
     Policy,
     Role,
+    BindingRule,
 }
 
 impl Kind {
@@ -33,6 +34,7 @@ impl Kind {
             Self::Token => "token",
             Self::Policy => "policy",
             Self::Role => "role",
+            Self::BindingRule => "binding rule",
         }
     }
 
@@ -41,6 +43,7 @@ impl Kind {
             Self::Token => "Token",
             Self::Policy => "Policy",
             Self::Role => "Role",
+            Self::BindingRule => "Binding rule",
         }
     }
 
@@ -50,11 +53,11 @@ impl Kind {
             Self::Token => ("/v1/acl/tokens", "AccessorID"),
             Self::Policy => ("/v1/acl/policies", "ID"),
             Self::Role => ("/v1/acl/roles", "ID"),
+            Self::BindingRule => ("/v1/acl/binding-rules", "ID"),
         }
     }
 }
 
-/// `kind` is `token`, `policy` or `role`.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SelectionError {
     #[error(transparent)]
@@ -134,7 +137,7 @@ fn values<'a>(call: &'a Call, flag: &str) -> impl Iterator<Item = &'a String> + 
 pub(super) async fn links(call: &Call, client: &Client, kind: Kind) -> Result<Vec<Link>, Output> {
     let (ids, names) = match kind {
         Kind::Role => ("role-id", "role-name"),
-        Kind::Policy | Kind::Token => ("policy-id", "policy-name"),
+        _ => ("policy-id", "policy-name"),
     };
     let by_name = |name: &String| Link { name: name.clone(), ..Link::default() };
     let mut links: Vec<Link> = values(call, names).map(by_name).collect();
@@ -170,7 +173,7 @@ pub(super) fn node_identities(call: &Call) -> Result<Vec<NodeIdentity>, Output> 
 
 /// Whether one of the flags has a value.
 pub(super) fn has_any(call: &Call, flags: &[&str]) -> bool {
-    flags.iter().any(|flag| !call.flags.list(flag).is_empty())
+    flags.iter().any(|flag| !call.flags.list(flag).is_empty() || call.flags.given_text(flag).is_some())
 }
 
 /// The permissions that a command grants to a token or role.
@@ -179,11 +182,18 @@ pub(super) struct Grants {
     pub(super) policies: Vec<Link>,
     pub(super) service_identities: Vec<ServiceIdentity>,
     pub(super) node_identities: Vec<NodeIdentity>,
+    pub(super) templated_policies: Vec<TemplatedPolicy>,
 }
 
 impl Grants {
     pub(super) async fn of(call: &Call, client: &Client) -> Result<Self, Output> {
+        let templated = ["", "append-", "replace-"].map(|prefix| super::template::given(call, prefix));
+        let templated_policies = templated.into_iter().collect::<Result<Vec<_>, _>>()?.concat();
+        if !call.flags.list("var").is_empty() && templated_policies.is_empty() {
+            return Err(Output::failure("-var needs the name of a templated policy"));
+        }
         Ok(Self {
+            templated_policies,
             service_identities: service_identities(call)?,
             node_identities: node_identities(call)?,
             policies: links(call, client, Kind::Policy).await?,
@@ -193,6 +203,8 @@ impl Grants {
     /// Adds what is not there yet. An identity of a service that is there already is replaced.
     pub(super) fn merge(&mut self, added: Self) {
         merge_links(&mut self.policies, added.policies);
+        // Servers drop repeated ones.
+        self.templated_policies.extend(added.templated_policies);
         for identity in added.service_identities {
             self.service_identities.retain(|other| other.service != identity.service);
             self.service_identities.push(identity);
@@ -206,11 +218,16 @@ impl Grants {
 
     /// The fields of a request.
     pub(super) fn fields(&self) -> Value {
-        json!({
+        let mut fields = json!({
             "Policies": self.policies,
             "ServiceIdentities": self.service_identities,
             "NodeIdentities": self.node_identities,
-        })
+        });
+        // Earlier agents refuse the field.
+        if !self.templated_policies.is_empty() {
+            fields["TemplatedPolicies"] = json!(self.templated_policies);
+        }
+        fields
     }
 }
 

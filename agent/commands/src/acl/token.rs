@@ -3,10 +3,13 @@
 use serde_json::{Value, json};
 use shared_go::flags::{Flag, Kind};
 
-use super::output::{FORMAT, Format, META, TOKEN, token_text};
+use super::output::{FORMAT, Format, META, TOKEN, expanded_text, token_text};
 use super::selection::{ACCESSOR_ID, Grants, Kind as Of, TOKEN_ID, given_id, has_any, links, selected_id};
 use super::token_update::UPDATE;
-use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, requests};
+use super::{
+    NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, TEMPLATED_POLICY,
+    TEMPLATED_POLICY_FILE, VAR, requests,
+};
 use crate::{Call, Command, Entry, Group, Output, Target, failure};
 
 pub(super) const GROUP: Group = Group {
@@ -59,6 +62,9 @@ const CREATE: Command = Command {
         ROLE_NAME,
         Flag::new("secret", Kind::String, "Secret ID, a UUID. The default is a random one."),
         SERVICE_IDENTITY,
+        TEMPLATED_POLICY,
+        TEMPLATED_POLICY_FILE,
+        VAR,
     ],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(create(call).await) }),
@@ -81,7 +87,13 @@ const LIST: Command = Command {
     description: "  Lists all tokens without their secrets.",
     flags: &[FORMAT, META],
     target: Target::Servers,
-    run: |call| Box::pin(async move { Output::from_result(requests::list(call, Of::Token).await) }),
+    run: |call| {
+        Box::pin(async move {
+            Output::from_result(
+                requests::list(call, Of::Token, &super::output::LISTED_TOKEN, super::output::token_list).await,
+            )
+        })
+    },
 };
 
 const READ: Command = Command {
@@ -90,6 +102,7 @@ const READ: Command = Command {
     arguments: "[options] -id TOKEN",
     description: "  Shows a token with its secret.",
     flags: &[
+        Flag::new("expanded", Kind::Bool, "Also show its roles, and the rules of all its policies."),
         FORMAT,
         ACCESSOR_ID,
         TOKEN_ID,
@@ -102,7 +115,7 @@ const READ: Command = Command {
 
 async fn create(call: &Call) -> Result<Output, Output> {
     let contents = ["policy-name", "policy-id", "role-name", "role-id", "service-identity", "node-identity"];
-    if !has_any(call, &contents) {
+    if !has_any(call, &contents) && !has_any(call, &["templated-policy", "templated-policy-file"]) {
         let names = contents[..5].iter().map(|name| format!("-{name}")).collect::<Vec<_>>().join(", ");
         let text = format!("Cannot create a token without specifying {names}, or -node-identity at least once");
         return Err(Output::failure(text));
@@ -157,5 +170,10 @@ async fn read(call: &Call) -> Result<Output, Output> {
         }
     };
     let token = call.scoped(client.get(&path)).json::<Value>().await.map_err(failure(&context))?;
+    if call.flags.is_on("expanded") {
+        let request = client.get(&format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap_or_default()));
+        let token = call.scoped(request).query("expanded", true).json().await.map_err(failure(&context))?;
+        return format.print(call, token, &TOKEN, expanded_text);
+    }
     format.print(call, token, &TOKEN, token_text)
 }

@@ -8,7 +8,11 @@ use super::output::{FORMAT, Format, META, TOKEN, token_text};
 use super::selection::{
     ACCESSOR_ID, Grants, Kind as Of, TOKEN_ID, given_id, given_or, has_any, links, merge_links, selected_id,
 };
-use super::{NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, requests};
+use super::{
+    APPEND_TEMPLATED_POLICY, APPEND_TEMPLATED_POLICY_FILE, NODE_IDENTITY, POLICY_ID, POLICY_NAME,
+    REPLACE_TEMPLATED_POLICY, REPLACE_TEMPLATED_POLICY_FILE, REPLACING, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, VAR,
+    requests,
+};
 use crate::{Call, Command, Output, Target, failure};
 
 pub(super) const UPDATE: Command = Command {
@@ -39,6 +43,11 @@ pub(super) const UPDATE: Command = Command {
         ROLE_ID,
         ROLE_NAME,
         SERVICE_IDENTITY,
+        APPEND_TEMPLATED_POLICY,
+        APPEND_TEMPLATED_POLICY_FILE,
+        REPLACE_TEMPLATED_POLICY,
+        REPLACE_TEMPLATED_POLICY_FILE,
+        VAR,
     ],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(update(call).await) }),
@@ -72,13 +81,14 @@ async fn update(call: &Call) -> Result<Output, Output> {
     let id = selected_id(call, &client, Of::Token).await?;
     let path = format!("/v1/acl/token/{id}");
     let token = call.scoped(client.get(&path)).json::<Token>().await;
-    let Token { description, policies, roles, service_identities, node_identities, local, .. } =
+    let Token { description, policies, roles, service_identities, node_identities, templated_policies, local, .. } =
         token.map_err(failure("Error when retrieving current token"))?;
     let [keeps_policies, keeps_roles, keeps_services, keeps_nodes] = kept(call)?;
     let mut grants = Grants {
         policies: if keeps_policies { policies } else { Vec::new() },
         service_identities: if keeps_services { service_identities } else { Vec::new() },
         node_identities: if keeps_nodes { node_identities } else { Vec::new() },
+        templated_policies: if has_any(call, &REPLACING) { Vec::new() } else { templated_policies },
     };
     grants.merge(Grants::of(call, &client).await?);
     let mut roles = if keeps_roles { roles } else { Vec::new() };

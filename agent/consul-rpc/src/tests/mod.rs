@@ -33,13 +33,14 @@ struct Fixture {
 }
 
 fn copy(context: &Context) -> Context {
-    let Context { backend, lan, wan, datacenter, no_mesh } = context;
+    let Context { backend, lan, wan, datacenter, no_mesh, certificates } = context;
     Context {
         backend: backend.clone(),
         lan: lan.clone(),
         wan: wan.clone(),
         datacenter: datacenter.clone(),
         no_mesh: *no_mesh,
+        certificates: certificates.clone(),
     }
 }
 
@@ -69,6 +70,7 @@ impl Fixture {
             wan: None,
             datacenter: "dc1".to_owned(),
             no_mesh: Default::default(),
+            certificates: Default::default(),
         };
         Self { server, context }
     }
@@ -157,7 +159,7 @@ async fn a_server_that_demands_tls_refuses_plain_clients() {
     let address = fixture.listen(PATIENCE, certificates.clone()).await;
     let (request, expected) = first_bytes();
     assert_eq!(exchange(address, &request, 1_000).await, b"");
-    let Outgoing::Always(RpcClient { config, name }) = certificates.outgoing() else { panic!("no certificate") };
+    let Outgoing::Always(RpcClient { config, name, .. }) = certificates.outgoing() else { panic!("no certificate") };
     let mut stream = TcpStream::connect(address).await.expect("connected");
     // This byte announces the handshake.
     stream.write_all(b"\x03").await.expect("sent");

@@ -1,11 +1,13 @@
-//! `/v1/acl/…`: tokens, policies and roles, and the first token of a cluster.
+//! `/v1/acl/…`: tokens, policies, roles and logins, and the first token of a cluster.
 //!
 //! Consul checks the form of a request first, then the token, then the contents. The state checks the contents.
 
 mod bootstrap;
+mod login;
 mod policy;
 mod role;
 mod rules;
+mod template;
 mod token;
 mod unused;
 
@@ -24,11 +26,13 @@ use shared_go::unmarshal::{Decoding, GoType, Struct, TEXT, TEXT_LIST, field, par
 use uuid::Uuid;
 
 pub(super) use self::bootstrap::bootstrap;
+pub(super) use self::login::{auth_method, auth_methods, binding_rule, binding_rules, login, logout};
 pub(super) use self::policy::{policies, policy, policy_named, put_policy};
 pub(super) use self::role::{put_role, role, role_named, roles};
 pub(super) use self::rules::{authorize, translate};
+pub(super) use self::template::{preview_template, template, templates};
 pub(super) use self::token::{put_token, self_token, token, tokens};
-pub(super) use self::unused::{auth_method, binding_rule, empty_list, legacy, replication};
+pub(super) use self::unused::{legacy, replication};
 use super::error::{Error, ErrorResponse};
 use super::request::{ApiRequest, ReadParams};
 use super::response::{self, QueryMeta};
@@ -60,6 +64,26 @@ static NODE_IDENTITY: Struct = Struct {
     fields: &[field("NodeName", TEXT), field("Datacenter", TEXT)],
 };
 
+static TEMPLATE_VARIABLES: Struct = Struct {
+    name: "ACLTemplatedPolicyVariables",
+    go_type: "structs.ACLTemplatedPolicyVariables",
+    decoding: Decoding::Inline,
+    fields: &[field("Name", TEXT)],
+};
+
+static TEMPLATED_POLICY: Struct = Struct {
+    name: "ACLTemplatedPolicy",
+    go_type: "structs.ACLTemplatedPolicy",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("TemplateID", TEXT),
+        field("TemplateName", TEXT),
+        field("TemplateVariables", GoType::Struct(&TEMPLATE_VARIABLES)),
+        field("Datacenters", TEXT_LIST),
+    ],
+};
+
+const TEMPLATED_POLICIES: GoType = GoType::List("structs.ACLTemplatedPolicies", &GoType::Struct(&TEMPLATED_POLICY));
 const SERVICE_IDENTITIES: GoType = GoType::List("[]*structs.ACLServiceIdentity", &GoType::Struct(&SERVICE_IDENTITY));
 const NODE_IDENTITIES: GoType = GoType::List("[]*structs.ACLNodeIdentity", &GoType::Struct(&NODE_IDENTITY));
 

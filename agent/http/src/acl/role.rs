@@ -11,8 +11,8 @@ use shared_api::acl::Role;
 use shared_go::unmarshal::{Decoding, INDEX, Struct, TEXT, field};
 
 use super::{
-    LINKS, NODE_IDENTITIES, SERVICE_IDENTITIES, check_tail, delete, id, read, read_body, read_by_id, require_write,
-    save,
+    LINKS, NODE_IDENTITIES, SERVICE_IDENTITIES, TEMPLATED_POLICIES, check_tail, delete, id, read, read_body,
+    read_by_id, require_write, save,
 };
 use crate::error::{Error, ErrorResponse};
 use crate::request::ApiRequest;
@@ -29,6 +29,7 @@ static ROLE: Struct = Struct {
         field("Policies", LINKS),
         field("ServiceIdentities", SERVICE_IDENTITIES),
         field("NodeIdentities", NODE_IDENTITIES),
+        field("TemplatedPolicies", TEMPLATED_POLICIES),
         field("Hash", TEXT),
         field("CreateIndex", INDEX),
         field("ModifyIndex", INDEX),

@@ -8,14 +8,16 @@ use agent_store::command::AclCommand;
 use agent_store::query::AclTokenRow;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
-use shared_api::acl::Token;
+use serde::Serialize;
+use shared_api::acl::{Expansion, Token};
 use shared_api::encoding::Time;
+use shared_go::strconv::parse_bool;
 use shared_go::unmarshal::{Decoding, GoType, INDEX, Struct, TEXT, field};
 use uuid::Uuid;
 
 use super::{
-    LINKS, NODE_IDENTITIES, SERVICE_IDENTITIES, check_tail, delete, one, read, read_body, read_by_id, rejected,
-    require_write, save,
+    LINKS, NODE_IDENTITIES, SERVICE_IDENTITIES, TEMPLATED_POLICIES, check_tail, delete, one, read, read_body,
+    read_by_id, rejected, require_write, save,
 };
 use crate::error::{Error, ErrorResponse};
 use crate::request::ApiRequest;
@@ -35,6 +37,7 @@ static TOKEN: Struct = Struct {
         field("Roles", LINKS),
         field("ServiceIdentities", SERVICE_IDENTITIES),
         field("NodeIdentities", NODE_IDENTITIES),
+        field("TemplatedPolicies", TEMPLATED_POLICIES),
         field("Rules", TEXT),
         field("Local", GoType::Bool),
         field("AuthMethod", TEXT),
@@ -46,6 +49,14 @@ static TOKEN: Struct = Struct {
         field("ModifyIndex", INDEX),
     ],
 };
+
+#[derive(Serialize)]
+struct Expanded {
+    #[serde(flatten)]
+    expansion: Option<Expansion>,
+    #[serde(flatten)]
+    token: Token,
+}
 
 /// `PUT /v1/acl/token`, and with an accessor.
 pub(crate) async fn put_token(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -72,10 +83,15 @@ pub(crate) async fn token(mut request: ApiRequest) -> Result<Response, ErrorResp
     match request.method {
         Method::GET => {
             let reply = read_by_id(&request, "token", TokenRead::Accessor).await?;
-            if request.params.has("expanded") {
-                return Err(Error::NotImplemented("expanded tokens").into());
-            }
-            one(&request, &reply, MISSING, |row| Token::from(row))
+            let is_expanded = request.params.get("expanded").is_some_and(|value| parse_bool(value) != Ok(false));
+            let expansion = match reply.answer.as_ref().filter(|_| is_expanded) {
+                Some(row) => {
+                    let options = ReadOptions { min_index: 0, ..request.read_params()?.to_options() };
+                    Some(request.backend.expand(row, options).await?)
+                }
+                None => None,
+            };
+            one(&request, &reply, MISSING, |row| Expanded { expansion, token: row.into() })
         }
         Method::DELETE => {
             check_tail(&request, "token")?;
@@ -118,7 +134,13 @@ pub(crate) async fn tokens(request: ApiRequest) -> Result<Response, ErrorRespons
     let reply = read(&request, call, params).await?;
     let mut body: Vec<_> = reply.answer.iter().map(|row| Token { secret_id: None, ..row.into() }).collect();
     if let Some(service) = request.params.non_empty("servicename") {
-        body.retain(|token| token.service_identities.iter().any(|identity| identity.service == service));
+        body.retain(|token| {
+            token.service_identities.iter().any(|identity| identity.service == service)
+                || token
+                    .templated_policies
+                    .iter()
+                    .any(|it| it.template_name == "builtin/service" && it.name() == service)
+        });
     }
     response::json_with_meta(&request, QueryMeta::new(&reply), &body)
 }

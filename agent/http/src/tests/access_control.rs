@@ -70,7 +70,6 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("GET /v1/acl/info/x", "", "", Public),
     ("GET /v1/acl/list", "", "", Public),
     ("POST /v1/acl/login", "", "", Public),
-    ("POST /v1/acl/logout", "", "", Public),
     ("GET /v1/acl/policies", "", r#"acl = "read""#, Refused),
     ("PUT /v1/acl/policy", r#"{"Name":"new"}"#, r#"acl = "write""#, Refused),
     ("GET /v1/acl/policy/name/new", "", r#"acl = "read""#, Refused),
@@ -86,6 +85,9 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("GET /v1/acl/roles", "", r#"acl = "read""#, Refused),
     ("POST /v1/acl/rules/translate", "", r#"acl = "read""#, Refused),
     ("GET /v1/acl/rules/translate/x", "", "", Public),
+    ("GET /v1/acl/templated-policies", "", r#"acl = "read""#, Refused),
+    ("GET /v1/acl/templated-policy/name/builtin/dns", "", r#"acl = "read""#, Refused),
+    ("POST /v1/acl/templated-policy/preview/builtin/node", r#"{"Name":"n"}"#, r#"acl = "read""#, Refused),
     ("PUT /v1/acl/token", "{}", r#"acl = "write""#, Refused),
     ("GET /v1/acl/token/00000000-0000-0000-0000-000000000002", "", r#"acl = "read""#, Refused),
     ("PUT /v1/acl/token/00000000-0000-0000-0000-000000000002", "{}", r#"acl = "write""#, Refused),
@@ -100,7 +102,7 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("PUT /v1/agent/check/deregister/disk", "", WRITE_NODE, Refused),
     ("GET /v1/agent/checks", "", READ_WEB, Filtered("service:w1")),
     ("POST /v1/agent/connect/authorize", "", "", Public),
-    ("GET /v1/agent/connect/ca/leaf/web", "", "", Public),
+    ("GET /v1/agent/connect/ca/leaf/db", "", WRITE_DB, Refused),
     ("GET /v1/agent/connect/ca/roots", "", "", Public),
     ("GET /v1/agent/events", "", READ_AGENT, Refused),
     ("PUT /v1/agent/force-leave/nobody", "", r#"operator = "write""#, Refused),
@@ -136,8 +138,8 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("PUT /v1/config", "{}", "", Public),
     ("GET /v1/config/", "", "", Answered),
     ("DELETE /v1/config/proxy-defaults/global", "", "", Public),
-    ("GET /v1/connect/ca/configuration", "", "", Public),
-    ("PUT /v1/connect/ca/configuration", "{}", "", Public),
+    ("GET /v1/connect/ca/configuration", "", r#"operator = "write""#, Refused),
+    ("PUT /v1/connect/ca/configuration", "{}", r#"operator = "write""#, Refused),
     ("GET /v1/connect/ca/roots", "", "", Public),
     ("GET /v1/connect/intentions", "", "", Answered),
     ("POST /v1/connect/intentions", "{}", "", Public),
@@ -204,8 +206,9 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("PUT /v1/txn", r#"[{"KV":{"Verb":"set","Key":"a","Value":""}}]"#, r#"key "a" { policy = "write" }"#, Refused),
 ];
 
-/// Endpoints with tests of their own: any token may read itself, and the first token needs none.
-const WITHOUT_CASE: [&str; 2] = ["/v1/acl/bootstrap", "/v1/acl/token/self"];
+/// Endpoints with tests of their own: any token may read itself, that of a login may end itself, and the first token
+/// needs none.
+const WITHOUT_CASE: [&str; 3] = ["/v1/acl/bootstrap", "/v1/acl/logout", "/v1/acl/token/self"];
 
 /// Texts of refusals, whatever their status.
 const REFUSALS: &[&str] = &["ermission denied", "ACL not found", "denied by ACLs", "denied due to ACLs"];

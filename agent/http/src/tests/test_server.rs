@@ -204,7 +204,8 @@ impl TestServer {
             ServerPool::empty(&tasks),
             agent_backend::Options::default(),
             access(&tasks),
-        );
+        )
+        .with_authority(agent_tls::authority::initial_configuration("consul", Default::default()));
         backend.write(own_registration().into()).await.expect("registered");
         let (serf_events, from_pool) = mpsc::channel(64);
         let lan = pool("one", Pool::Lan, serf_events, &tasks).await;

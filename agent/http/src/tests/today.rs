@@ -151,7 +151,6 @@ async fn connect_lists_the_proxies_and_native_instances_of_a_service() {
         [2, 2, 1, 1]
     );
     assert_eq!(get(&server, "peerings").await, json!([]));
-    refused(&server, "GET /v1/connect/ca/roots", Value::Null, "connect.enabled has no effect").await;
     server.shut_down().await;
 }
 

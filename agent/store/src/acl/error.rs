@@ -1,10 +1,11 @@
-//! Why a change of a token, policy or role is refused. Nothing changed. The texts are Consul's where it has the case.
+//! Why a change of access control is refused. Nothing changed. The texts are Consul's where it has the case.
 
 use std::time::Duration;
 
 use shared_go::duration;
 use uuid::Uuid;
 
+use super::login::LOGIN_TOKENS_MAX;
 use super::tokens::{LIFETIME_MAX, LIFETIME_MIN, RESERVED};
 
 const NAME_RULE: &str = "Only alphanumeric characters, '-' and '_' are allowed";
@@ -15,6 +16,8 @@ pub(super) enum Kind {
     Policy,
     Role,
     Token,
+    AuthMethod,
+    BindingRule,
 }
 
 impl Kind {
@@ -23,6 +26,8 @@ impl Kind {
             Self::Policy => "policy",
             Self::Role => "role",
             Self::Token => "token",
+            Self::AuthMethod => "auth method",
+            Self::BindingRule => "binding rule",
         }
     }
 
@@ -31,6 +36,8 @@ impl Kind {
             Self::Policy => "Policy",
             Self::Role => "Role",
             Self::Token => "Token",
+            Self::AuthMethod => "Auth Method",
+            Self::BindingRule => "Binding Rule",
         }
     }
 }
@@ -71,12 +78,34 @@ pub(super) enum AclError {
     #[error("Node identity has an invalid name. {NAME_RULE}")]
     InvalidNodeIdentity,
 
-    #[error("Changing the Datacenters of the builtin global-management policy is not permitted")]
-    ChangeManagementDatacenters,
-    #[error("Changing the Rules for the builtin global-management policy is not permitted")]
-    ChangeManagementRules,
-    #[error("Delete operation not permitted on the builtin global-management policy")]
-    DeleteManagementPolicy,
+    #[error("invalid templated policy: there is no template named {0:?}")]
+    UnknownTemplate(String),
+    #[error("invalid templated policy {0:?}: it needs a name of lower-case letters, digits, '-' and '_'")]
+    InvalidTemplateName(String),
+    #[error("invalid templated policy {0:?}: a local token cannot specify a list of datacenters")]
+    LocalTemplateWithDatacenters(String),
+
+    #[error("the Type field of an Auth Method is immutable")]
+    ChangeMethodType,
+    #[error("MaxTokenTTL {} cannot be less than {}", duration::format(*.0), duration::format(LIFETIME_MIN))]
+    MethodTtlTooShort(Duration),
+    #[error("MaxTokenTTL {} cannot be more than {}", duration::format(*.0), duration::format(LIFETIME_MAX))]
+    MethodTtlTooLong(Duration),
+    #[error("Invalid Auth Method: TokenLocality should be one of 'local' or 'global'")]
+    TokenLocality,
+    #[error("the AuthMethod field of an Binding Rule is immutable")]
+    ChangeMethodOfRule,
+    #[error("the auth method {0:?} was changed meanwhile: repeat the request")]
+    MethodChanged(String),
+    #[error("the auth method {0:?} has {LOGIN_TOKENS_MAX} tokens: delete unused ones, and set its MaxTokenTTL")]
+    TooManyLogins(String),
+
+    #[error("Changing the Datacenters of the builtin {0} policy is not permitted")]
+    ChangeBuiltinDatacenters(&'static str),
+    #[error("Changing the Rules for the builtin {0} policy is not permitted")]
+    ChangeBuiltinRules(&'static str),
+    #[error("Delete operation not permitted on the builtin {0} policy")]
+    DeleteBuiltinPolicy(&'static str),
     #[error("Delete operation not permitted on the anonymous token")]
     DeleteAnonymousToken,
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 use super::{Acl, hash};
-use crate::record::{AclGrants, AclIdentity, AclToken, Secret};
+use crate::record::{AclGrants, AclIdentity, AclToken, Secret, templated_rules};
 
 impl Acl {
     /// The token with this secret, and what it may do in the datacenter. It may have expired.
@@ -22,12 +22,14 @@ impl Acl {
             services.filter(|it| is_here(&it.datacenters)).map(|it| &it.service).collect();
         let nodes = grants.iter().flat_map(|grants| &grants.node_identities);
         let nodes: BTreeSet<&String> = nodes.filter(|it| it.datacenter == datacenter).map(|it| &it.node).collect();
+        let templated = grants.iter().flat_map(|grants| &grants.templated_policies);
         Some(AclIdentity {
             accessor: token.fields.accessor,
             expires_at: token.fields.expires_at,
             rules: policies
                 .filter(|policy| is_here(&policy.fields.datacenters))
                 .map(|policy| policy.fields.rules.clone())
+                .chain(templated.filter_map(|policy| templated_rules(policy, datacenter)))
                 .collect(),
             service_identities: services.into_iter().cloned().collect(),
             node_identities: nodes.into_iter().cloned().collect(),

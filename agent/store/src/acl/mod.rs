@@ -1,10 +1,11 @@
-//! The tables of access control: tokens, policies and roles.
+//! The tables of access control: tokens, policies, roles, auth methods and binding rules.
 //!
 //! Tokens and roles refer to policies and roles by ID. A deleted one stays among the references and is left out when
 //! they are read, as in Consul, so that its deletion is one change however many tokens have it.
 
 mod error;
 mod identity;
+mod login;
 mod policies;
 mod query;
 mod roles;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use sha2::{Digest, Sha256};
+use shared_api::login::{AuthMethod, BindingRule};
 use uuid::Uuid;
 
 use self::error::{AclError, Kind};
@@ -44,6 +46,10 @@ pub(super) struct Acl {
     policy_tokens: OrdSet<(Uuid, Uuid)>,
     /// By role.
     role_tokens: OrdSet<(Uuid, Uuid)>,
+    methods: OrdMap<Name, Arc<AuthMethod>>,
+    rules: OrdMap<Uuid, Arc<BindingRule>>,
+    /// By auth method.
+    method_tokens: OrdMap<Name, OrdSet<Uuid>>,
     /// By expiration time.
     expiring: OrdSet<(i64, Uuid)>,
     /// The last command that changed a table.
@@ -55,7 +61,7 @@ pub(super) struct Acl {
 impl Acl {
     pub(super) fn apply(&mut self, at: LogPosition, command: AclCommand, changes: &mut Changes) -> Outcome {
         let result = match command {
-            AclCommand::CreateToken(draft) => self.create_token(at, draft),
+            AclCommand::CreateToken(draft) => self.create_token(at, draft, String::new()),
             AclCommand::UpdateToken(draft) => self.update_token(at, draft),
             AclCommand::DeleteToken { accessor } => self.delete_token(accessor),
             AclCommand::ExpireTokens { accessors } => Ok(self.expire_tokens(at, &accessors)),
@@ -70,6 +76,7 @@ impl Acl {
             }
             AclCommand::AddBuiltin(builtin) => self.add_builtin(at, builtin),
             AclCommand::Adopt(adopted) => Ok(self.adopt(adopted)),
+            AclCommand::Login(command) => self.apply_login(at, command),
         };
         let outcome = match result {
             Ok(Change::None) => return Outcome::Done,
@@ -93,7 +100,9 @@ impl Acl {
         let policies = self.policies.values().map(|policy| Record::AclPolicy(Borrowed(policy)));
         let roles = self.roles.values().map(|role| Record::AclRole(Borrowed(role)));
         let tokens = self.tokens.values().map(|token| Record::AclToken(Borrowed(token)));
-        std::iter::once(indexes).chain(policies).chain(roles).chain(tokens)
+        let methods = self.methods.values().map(|method| Record::AuthMethod(Borrowed(method)));
+        let rules = self.rules.values().map(|rule| Record::BindingRule(Borrowed(rule)));
+        std::iter::once(indexes).chain(policies).chain(roles).chain(tokens).chain(methods).chain(rules)
     }
 
     pub(super) fn load_indexes(&mut self, index: u64, bootstrap_index: u64) {

@@ -6,10 +6,22 @@ use uuid::Uuid;
 
 use super::error::{AclError, Kind};
 use super::{Acl, Change, validate};
-use crate::command::{AclOutcome, MANAGEMENT_POLICY};
+use crate::command::{AclOutcome, MANAGEMENT_POLICY, READ_ONLY_POLICY};
 use crate::log_position::LogPosition;
 use crate::name::fold;
 use crate::record::{AclPolicy, AclPolicyFields};
+
+pub(super) const MANAGEMENT_NAME: &str = "global-management";
+pub(super) const READ_ONLY_NAME: &str = "builtin/global-read-only";
+
+/// The first name of a built-in policy.
+fn builtin_name(id: Uuid) -> Option<&'static str> {
+    match id {
+        MANAGEMENT_POLICY => Some(MANAGEMENT_NAME),
+        READ_ONLY_POLICY => Some(READ_ONLY_NAME),
+        _ => None,
+    }
+}
 
 impl Acl {
     pub(super) fn create_policy(&mut self, at: LogPosition, fields: AclPolicyFields) -> Result<Change, AclError> {
@@ -24,27 +36,29 @@ impl Acl {
     }
 
     pub(super) fn update_policy(&mut self, at: LogPosition, fields: AclPolicyFields) -> Result<Change, AclError> {
-        validate::name(Kind::Policy, &fields.name)?;
+        if builtin_name(fields.id) != Some(&fields.name) {
+            validate::name(Kind::Policy, &fields.name)?;
+        }
         let Some(old) = self.policies.get(&fields.id).cloned() else {
             return Err(AclError::NotFound { kind: Kind::Policy, id: fields.id });
         };
         if self.policy_names.get(&*fold(&fields.name)).is_some_and(|holder| *holder != fields.id) {
             return Err(AclError::RenameToUsedName { kind: Kind::Policy, name: fields.name });
         }
-        if fields.id == MANAGEMENT_POLICY {
+        if let Some(name) = builtin_name(fields.id) {
             if !fields.datacenters.is_empty() {
-                return Err(AclError::ChangeManagementDatacenters);
+                return Err(AclError::ChangeBuiltinDatacenters(name));
             }
             if fields.rules != old.fields.rules {
-                return Err(AclError::ChangeManagementRules);
+                return Err(AclError::ChangeBuiltinRules(name));
             }
         }
         Ok(self.store_policy(at, fields, old.create_index))
     }
 
     pub(super) fn delete_policy(&mut self, id: Uuid) -> Result<Change, AclError> {
-        if id == MANAGEMENT_POLICY {
-            return Err(AclError::DeleteManagementPolicy);
+        if let Some(name) = builtin_name(id) {
+            return Err(AclError::DeleteBuiltinPolicy(name));
         }
         Ok(self.remove_policy(&id).map_or(Change::None, |_| Change::Removed))
     }

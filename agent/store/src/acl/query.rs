@@ -1,12 +1,13 @@
-//! Reads of tokens, policies and roles. Lists are ordered by ID.
+//! Reads of access control. Lists are ordered by ID, and auth methods by name.
 
 use std::sync::Arc;
 
+use shared_api::login::{AuthMethod, BindingRule};
 use uuid::Uuid;
 
 use super::related;
 use crate::Store;
-use crate::name::fold;
+use crate::name::{fold, is_same};
 use crate::record::{AclIdentity, AclPolicy, AclRoleRow, AclTokenRow, Secret};
 
 impl Store {
@@ -34,6 +35,34 @@ impl Store {
                 related(&acl.role_tokens, role).filter(has_policy).filter_map(|id| self.acl_token(id)).collect()
             }
         }
+    }
+
+    /// The tokens of the logins by an auth method.
+    pub fn login_tokens(&self, method: &str) -> Vec<AclTokenRow> {
+        let accessors = self.acl.method_tokens.get(&*fold(method)).into_iter().flatten();
+        accessors.filter_map(|id| self.acl_token(*id)).collect()
+    }
+
+    pub fn auth_method(&self, name: &str) -> Option<Arc<AuthMethod>> {
+        self.acl.methods.get(&*fold(name)).cloned()
+    }
+
+    pub fn auth_methods(&self) -> Vec<Arc<AuthMethod>> {
+        self.acl.methods.values().cloned().collect()
+    }
+
+    pub fn binding_rule(&self, id: Uuid) -> Option<Arc<BindingRule>> {
+        self.acl.rules.get(&id).cloned()
+    }
+
+    /// The rules of an auth method. Empty: of all.
+    pub fn binding_rules(&self, method: &str) -> Vec<Arc<BindingRule>> {
+        self.acl
+            .rules
+            .values()
+            .filter(|rule| method.is_empty() || is_same(&rule.auth_method, method))
+            .cloned()
+            .collect()
     }
 
     /// The tokens that expire until this time, in microseconds, first the earliest.

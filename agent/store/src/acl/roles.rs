@@ -81,10 +81,11 @@ impl Acl {
 
 /// The grants of a token or role, with its policies found and its identities validated.
 pub(super) fn grant(draft: AclDraft, policies: Vec<Uuid>, of: Kind, is_local: bool) -> Result<AclGrants, AclError> {
-    let AclDraft { service_identities, node_identities, .. } = draft;
+    let AclDraft { service_identities, node_identities, templated_policies, .. } = draft;
     Ok(AclGrants {
         policies,
         service_identities: validate::service_identities(service_identities, of, is_local)?,
         node_identities: validate::node_identities(node_identities, of)?,
+        templated_policies: validate::templated_policies(templated_policies, is_local)?,
     })
 }

@@ -6,9 +6,12 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::error::{AclError, Kind};
+use super::policies::{MANAGEMENT_NAME, READ_ONLY_NAME};
 use super::roles::grant;
 use super::{Acl, Change, hash};
-use crate::command::{ANONYMOUS_TOKEN, AclBuiltin, AclOutcome, AclTokenDraft, AdoptedAcl, MANAGEMENT_POLICY};
+use crate::command::{
+    ANONYMOUS_TOKEN, AclBuiltin, AclOutcome, AclTokenDraft, AdoptedAcl, MANAGEMENT_POLICY, READ_ONLY_POLICY,
+};
 use crate::log_position::LogPosition;
 use crate::name::fold;
 use crate::record::{AclGrants, AclPolicyFields, AclToken, AclTokenFields, AclTokenRow, Secret};
@@ -49,7 +52,13 @@ session_prefix "" {
 }"#;
 
 impl Acl {
-    pub(super) fn create_token(&mut self, at: LogPosition, draft: AclTokenDraft) -> Result<Change, AclError> {
+    /// `auth_method` is empty unless a login creates it.
+    pub(super) fn create_token(
+        &mut self,
+        at: LogPosition,
+        draft: AclTokenDraft,
+        auth_method: String,
+    ) -> Result<Change, AclError> {
         let accessor = draft.accessor.to_string();
         for (field, id) in [("AccessorID", &*accessor), ("SecretID", draft.secret.as_str())] {
             match Uuid::try_parse(id) {
@@ -61,7 +70,7 @@ impl Acl {
         }
         let now = draft.now.unwrap_or(at.time);
         let expires_at = expiration(now, &draft)?;
-        let fields = self.token_fields(draft, now, expires_at)?;
+        let fields = self.token_fields(draft, now, expires_at, auth_method)?;
         Ok(self.store_token(at, fields, at.index))
     }
 
@@ -80,7 +89,8 @@ impl Acl {
         if draft.ttl != 0 || draft.expires_at.is_some() && draft.expires_at != old.fields.expires_at {
             return Err(AclError::ChangeExpiration(accessor));
         }
-        let fields = self.token_fields(draft, old.fields.create_time, old.fields.expires_at)?;
+        let fields =
+            self.token_fields(draft, old.fields.create_time, old.fields.expires_at, old.fields.auth_method.clone())?;
         Ok(self.store_token(at, fields, old.create_index))
     }
 
@@ -128,12 +138,23 @@ impl Acl {
             AclBuiltin::ManagementPolicy => {
                 let fields = AclPolicyFields {
                     id: MANAGEMENT_POLICY,
-                    name: "global-management".to_owned(),
+                    name: MANAGEMENT_NAME.to_owned(),
                     description: "Builtin Policy that grants unlimited access".to_owned(),
                     rules: MANAGEMENT_RULES.to_owned(),
                     datacenters: Vec::new(),
                 };
                 self.create_policy(at, fields)
+            }
+            AclBuiltin::ReadOnlyPolicy if self.policies.contains_key(&READ_ONLY_POLICY) => Ok(Change::None),
+            AclBuiltin::ReadOnlyPolicy => {
+                let fields = AclPolicyFields {
+                    id: READ_ONLY_POLICY,
+                    name: READ_ONLY_NAME.to_owned(),
+                    description: "Builtin Policy that grants unlimited read-only access to all components".to_owned(),
+                    rules: MANAGEMENT_RULES.replace("write", "read"),
+                    datacenters: Vec::new(),
+                };
+                Ok(self.store_policy(at, fields, at.index))
             }
             AclBuiltin::AnonymousToken if self.tokens.contains_key(&ANONYMOUS_TOKEN) => Ok(Change::None),
             AclBuiltin::AnonymousToken => {
@@ -179,6 +200,7 @@ impl Acl {
                 self.insert_token(Arc::new(token));
             }
         }
+        self.adopt_logins(adopted.auth_methods, adopted.binding_rules);
         self.bootstrap_index = self.bootstrap_index.max(adopted.bootstrap_index);
         Change::Removed
     }
@@ -188,13 +210,25 @@ impl Acl {
         draft: AclTokenDraft,
         create_time: i64,
         expires_at: Option<i64>,
+        auth_method: String,
     ) -> Result<AclTokenFields, AclError> {
         let AclTokenDraft { accessor, spelling, secret, grants, roles, is_local, .. } = draft;
         let description = grants.description.clone();
         let policies = self.resolve_policies(&grants.policies)?;
         let roles = self.resolve_roles(&roles)?;
         let grants = grant(grants, policies, Kind::Token, is_local)?;
-        Ok(AclTokenFields { accessor, spelling, secret, description, grants, roles, is_local, create_time, expires_at })
+        Ok(AclTokenFields {
+            accessor,
+            spelling,
+            secret,
+            description,
+            grants,
+            roles,
+            is_local,
+            create_time,
+            expires_at,
+            auth_method,
+        })
     }
 
     fn store_token(&mut self, at: LogPosition, fields: AclTokenFields, create_index: u64) -> Change {
@@ -227,10 +261,13 @@ impl Acl {
         if let Some(at) = token.fields.expires_at {
             self.expiring.insert((at, id));
         }
+        if !token.fields.auth_method.is_empty() {
+            self.method_tokens.entry(fold(&token.fields.auth_method).into()).or_default().insert(id);
+        }
         self.tokens.insert(id, token);
     }
 
-    fn remove_token(&mut self, id: &Uuid) -> Option<Arc<AclToken>> {
+    pub(super) fn remove_token(&mut self, id: &Uuid) -> Option<Arc<AclToken>> {
         let token = self.tokens.remove(id)?;
         self.by_secret.remove(&hash(&token.fields.secret));
         for policy in &token.fields.grants.policies {
@@ -241,6 +278,13 @@ impl Acl {
         }
         if let Some(at) = token.fields.expires_at {
             self.expiring.remove(&(at, *id));
+        }
+        let method = fold(&token.fields.auth_method);
+        if let Some(others) = self.method_tokens.get_mut(&*method) {
+            others.remove(id);
+            if others.is_empty() {
+                self.method_tokens.remove(&*method);
+            }
         }
         Some(token)
     }

@@ -2,20 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shared_api::acl::{NodeIdentity, ServiceIdentity};
+use shared_acl::{Template, is_identity_name, is_name};
+use shared_api::acl::{NodeIdentity, ServiceIdentity, TemplatedPolicy};
 
 use super::error::{AclError, Kind};
 
-const NAME_LEN_MAX: usize = 128;
-const IDENTITY_LEN_MAX: usize = 256;
-
-/// Validates the name of a policy or role.
+/// Validates the name of a policy, role or auth method.
 pub(super) fn name(kind: Kind, name: &str) -> Result<(), AclError> {
     if name.is_empty() {
         return Err(AclError::NoName(kind));
     }
-    let is_valid = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    match is_valid && name.len() <= NAME_LEN_MAX {
+    match is_name(name) {
         true => Ok(()),
         false => Err(AclError::InvalidName(kind)),
     }
@@ -70,11 +67,24 @@ pub(super) fn node_identities(identities: Vec<NodeIdentity>, of: Kind) -> Result
     Ok(distinct.into_iter().map(|(node, datacenter)| NodeIdentity { node, datacenter }).collect())
 }
 
-fn is_identity_name(name: &str) -> bool {
-    let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
-    let is_end = |byte: Option<u8>| byte.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
-    name.len() <= IDENTITY_LEN_MAX
-        && name.bytes().all(is_inner)
-        && is_end(name.bytes().next())
-        && is_end(name.bytes().next_back())
+/// Validates templated policies, adds the IDs of their templates and drops repeated ones.
+pub(super) fn templated_policies(
+    mut policies: Vec<TemplatedPolicy>,
+    is_local: bool,
+) -> Result<Vec<TemplatedPolicy>, AclError> {
+    for policy in &mut policies {
+        let name = || policy.template_name.clone();
+        let template = Template::named(&policy.template_name).ok_or_else(|| AclError::UnknownTemplate(name()))?;
+        if template.render(policy.name()).is_none() {
+            return Err(AclError::InvalidTemplateName(name()));
+        }
+        if is_local && !policy.datacenters.is_empty() {
+            return Err(AclError::LocalTemplateWithDatacenters(name()));
+        }
+        policy.template_id = template.id();
+        policy.template_variables.take_if(|_| !template.needs_name());
+    }
+    let mut seen = BTreeSet::new();
+    policies.retain(|it| seen.insert((it.template_name.clone(), it.name().to_owned(), it.datacenters.clone())));
+    Ok(policies)
 }

@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
-use shared_api::acl::{NodeIdentity, ServiceIdentity};
+use shared_api::acl::{NodeIdentity, ServiceIdentity, TemplatedPolicy};
+use shared_api::login::{AuthMethod, BindingRule};
 use uuid::Uuid;
 
 use crate::record::{AclPolicy, AclPolicyFields, AclRole, AclRoleRow, AclToken, AclTokenRow, Secret, spell};
 
 /// The policy that grants everything.
 pub const MANAGEMENT_POLICY: Uuid = Uuid::from_u128(1);
+/// The policy that lets a token read everything.
+pub const READ_ONLY_POLICY: Uuid = Uuid::from_u128(2);
 /// The accessor of the token that counts for requests without one.
 pub const ANONYMOUS_TOKEN: Uuid = Uuid::from_u128(2);
 
@@ -48,6 +51,40 @@ pub enum AclCommand {
     AddBuiltin(AclBuiltin),
     /// Proposed by a new leader, once.
     Adopt(AdoptedAcl),
+    Login(LoginCommand),
+}
+
+/// Changes auth methods, binding rules and the tokens of logins. The leader has validated what depends on the type of
+/// the method.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LoginCommand {
+    /// Creates or replaces the method with this name.
+    SetMethod(AuthMethod),
+    /// Deletes its rules and tokens too.
+    DeleteMethod {
+        name: String,
+    },
+    CreateRule(BindingRule),
+    UpdateRule(BindingRule),
+    DeleteRule {
+        id: Uuid,
+    },
+    /// Proposed by the leader. Refused if the method was changed after this index, at which it verified the login.
+    CreateToken {
+        method: String,
+        index: u64,
+        draft: AclTokenDraft,
+    },
+    /// Deletes the token, if a login created it.
+    Logout {
+        secret: Secret,
+    },
+}
+
+impl From<LoginCommand> for super::Command {
+    fn from(command: LoginCommand) -> Self {
+        AclCommand::Login(command).into()
+    }
 }
 
 /// The access control of an archive, which an earlier version restored without using it.
@@ -62,6 +99,10 @@ pub struct AdoptedAcl {
     pub roles: Vec<AclRole>,
     pub tokens: Vec<AclToken>,
     pub bootstrap_index: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub auth_methods: Vec<AuthMethod>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub binding_rules: Vec<BindingRule>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +114,7 @@ pub enum AclBuiltin {
         accessor: Uuid,
         secret: Secret,
     },
+    ReadOnlyPolicy,
 }
 
 /// A policy or role, as a request names it.
@@ -89,6 +131,8 @@ pub struct AclDraft {
     pub policies: Vec<AclReference>,
     pub service_identities: Vec<ServiceIdentity>,
     pub node_identities: Vec<NodeIdentity>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub templated_policies: Vec<TemplatedPolicy>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,4 +178,6 @@ pub enum AclOutcome {
     Bootstrapped {
         reset_index: u64,
     },
+    AuthMethod(Arc<AuthMethod>),
+    BindingRule(Arc<BindingRule>),
 }

@@ -9,12 +9,13 @@ mod txn;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use shared_api::ca::Authority;
 use shared_api::service_options::ServiceOptions;
 use uuid::Uuid;
 
 pub use self::acl::{
     ANONYMOUS_TOKEN, AclBuiltin, AclCommand, AclDraft, AclOutcome, AclReference, AclRoleDraft, AclTokenDraft,
-    AdoptedAcl, MANAGEMENT_POLICY,
+    AdoptedAcl, LoginCommand, MANAGEMENT_POLICY, READ_ONLY_POLICY,
 };
 pub use self::txn::{TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult};
 pub use super::record::{
@@ -40,6 +41,7 @@ pub enum Command {
     Restore(RestoreCommand),
     /// Boxed: it is larger than the others, and rare.
     Acl(Box<AclCommand>),
+    Ca(CaCommand),
 }
 
 /// The newest format that this version reads.
@@ -48,7 +50,8 @@ pub enum Command {
 /// 2. Sessions, locks, transactions and prepared queries.
 /// 3. Tokens, policies and roles.
 /// 4. Tagged pieces of a restore, accessors in upper case, tokens dated by the wall clock, `get-or-empty`, the
-///    timing of a check, and the named ports, socket, locality and unknown fields of a service.
+///    timing of a check; the named ports, socket, locality and unknown fields of a service; logins, templated
+///    policies, the read-only policy and the CA.
 pub const FORMAT: u32 = 4;
 
 impl Command {
@@ -70,6 +73,7 @@ impl Command {
             Self::Restore(RestoreCommand::Piece { records, .. }) if !agent_legacy::state::is_positional(records) => 4,
             Self::Session(_) | Self::PreparedQuery(_) | Self::Restore(_) => 2,
             Self::Acl(command) => of_acl(command),
+            Self::Ca(_) => 4,
         }
     }
 
@@ -88,15 +92,22 @@ fn of_service(service: &ServiceFields) -> u32 {
 }
 
 fn of_acl(command: &AclCommand) -> u32 {
-    match command {
-        AclCommand::CreateToken(draft) | AclCommand::UpdateToken(draft)
-            if !draft.spelling.is_empty() || draft.now.is_some() =>
-        {
-            4
+    let is_later = match command {
+        AclCommand::CreateToken(draft) | AclCommand::UpdateToken(draft) => {
+            !draft.spelling.is_empty() || draft.now.is_some() || !draft.grants.templated_policies.is_empty()
         }
-        AclCommand::Adopt(adopted) if adopted.tokens.iter().any(|token| !token.fields.spelling.is_empty()) => 4,
-        _ => 3,
-    }
+        AclCommand::CreateRole(draft) | AclCommand::UpdateRole(draft) => !draft.grants.templated_policies.is_empty(),
+        AclCommand::Adopt(adopted) => {
+            let mut tokens = adopted.tokens.iter().map(|token| &token.fields);
+            tokens.any(|it| {
+                !(it.spelling.is_empty() && it.auth_method.is_empty() && it.grants.templated_policies.is_empty())
+            }) || adopted.roles.iter().any(|role| !role.fields.grants.templated_policies.is_empty())
+                || !(adopted.auth_methods.is_empty() && adopted.binding_rules.is_empty())
+        }
+        AclCommand::AddBuiltin(AclBuiltin::ReadOnlyPolicy) | AclCommand::Login(_) => true,
+        _ => false,
+    };
+    if is_later { 4 } else { 3 }
 }
 
 impl From<AclCommand> for Command {
@@ -242,6 +253,15 @@ impl From<AutopilotCommand> for Command {
     fn from(command: AutopilotCommand) -> Self {
         Self::Autopilot(Box::new(command))
     }
+}
+
+/// Proposed by the leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CaCommand {
+    /// Replaces the CA. Refused if `Store::authority` has another index by now.
+    Set { authority: Box<Authority>, index: u64 },
+    /// Changes nothing. Gives a certificate its index, by which agents tell a newer one.
+    Issue,
 }
 
 /// The result of a command, equal on every server.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
-use shared_api::acl::{NodeIdentity, ServiceIdentity};
+use shared_acl::Template;
+use shared_api::acl::{NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use uuid::Uuid;
 
 /// The secret of a token: a UUID, or any text if it comes from the configuration. `Debug` does not show it.
@@ -67,6 +68,14 @@ pub struct AclGrants {
     pub policies: Vec<Uuid>,
     pub service_identities: Vec<ServiceIdentity>,
     pub node_identities: Vec<NodeIdentity>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub templated_policies: Vec<TemplatedPolicy>,
+}
+
+/// The rules of a templated policy in a datacenter. None if it is for others, or of a template that is not known.
+pub fn templated_rules(policy: &TemplatedPolicy, datacenter: &str) -> Option<String> {
+    let is_here = policy.datacenters.is_empty() || policy.datacenters.iter().any(|one| one == datacenter);
+    Template::named(&policy.template_name).filter(|_| is_here)?.render(policy.name())
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +108,9 @@ pub struct AclTokenFields {
     pub create_time: i64,
     /// In microseconds.
     pub expires_at: Option<i64>,
+    /// Of the login that created it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub auth_method: String,
 }
 
 impl AclTokenFields {
@@ -155,7 +167,7 @@ pub struct AclIdentity {
     pub accessor: Uuid,
     /// In microseconds. The reader that remembers the identity compares it with its clock.
     pub expires_at: Option<i64>,
-    /// The rules of its policies and those of its roles, without the ones for other datacenters.
+    /// The rules of its policies, templated ones too, and those of its roles, without the ones for other datacenters.
     pub rules: Vec<String>,
     pub service_identities: Vec<String>,
     pub node_identities: Vec<String>,

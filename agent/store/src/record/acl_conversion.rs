@@ -50,6 +50,7 @@ impl From<&AclRoleRow> for Role {
             policies: to_consul(&row.policies),
             service_identities: fields.grants.service_identities.clone(),
             node_identities: fields.grants.node_identities.clone(),
+            templated_policies: fields.grants.templated_policies.clone(),
             hash: fields.hash(),
             create_index: row.role.create_index,
             modify_index: row.role.modify_index,
@@ -63,7 +64,8 @@ impl TryFrom<Role> for AclRoleRow {
     fn try_from(role: Role) -> Result<Self, InvalidRecord> {
         let Role { id, name, description, service_identities, node_identities, create_index, modify_index, .. } = role;
         let policies = from_consul(role.policies, "policy")?;
-        let grants = AclGrants { policies: ids(&policies), service_identities, node_identities };
+        let templated_policies = role.templated_policies;
+        let grants = AclGrants { policies: ids(&policies), service_identities, node_identities, templated_policies };
         let fields = AclRoleFields { id: uuid(&id, "role")?, name, description, grants };
         Ok(Self { role: Arc::new(AclRole { fields, create_index, modify_index }), policies })
     }
@@ -80,7 +82,9 @@ impl From<&AclTokenRow> for Token {
             roles: to_consul(&row.roles),
             service_identities: fields.grants.service_identities.clone(),
             node_identities: fields.grants.node_identities.clone(),
+            templated_policies: fields.grants.templated_policies.clone(),
             local: fields.is_local,
+            auth_method: fields.auth_method.clone(),
             expiration_time: fields.expires_at.map(Time::from_micros),
             create_time: Time::from_micros(fields.create_time),
             hash: fields.hash(),
@@ -95,9 +99,10 @@ impl TryFrom<Token> for AclTokenRow {
     type Error = InvalidRecord;
 
     fn try_from(token: Token) -> Result<Self, InvalidRecord> {
-        let Token { service_identities, node_identities, create_index, modify_index, .. } = token;
+        let Token { service_identities, node_identities, templated_policies, create_index, modify_index, .. } = token;
         let (policies, roles) = (from_consul(token.policies, "policy")?, from_consul(token.roles, "role")?);
-        let mut grants = AclGrants { policies: ids(&policies), service_identities, node_identities };
+        let mut grants =
+            AclGrants { policies: ids(&policies), service_identities, node_identities, templated_policies };
         // Consul: tokens of this type may do everything, whatever their policies.
         if token.kind == "management" && !grants.policies.contains(&MANAGEMENT_POLICY) {
             grants.policies.push(MANAGEMENT_POLICY);
@@ -113,6 +118,7 @@ impl TryFrom<Token> for AclTokenRow {
             is_local: token.local,
             create_time: micros(token.create_time)?,
             expires_at: token.expiration_time.map(micros).transpose()?,
+            auth_method: token.auth_method,
         };
         Ok(Self { token: Arc::new(AclToken { fields, create_index, modify_index }), policies, roles })
     }

@@ -55,6 +55,12 @@ impl AclGrants {
             hasher.update(&identity.node);
             hasher.update(&identity.datacenter);
         }
+        for policy in &self.templated_policies {
+            [&policy.template_id, &policy.template_name, policy.name()]
+                .into_iter()
+                .for_each(|text| hasher.update(text));
+            policy.datacenters.iter().for_each(|datacenter| hasher.update(datacenter));
+        }
     }
 }
 
@@ -87,6 +93,7 @@ mod tests {
             policies: vec![reader, id("ead26b72-d561-cdcf-128e-4f37a021aa92")],
             service_identities: vec![service("aa", &[]), service("db", &["a", "b", "c"])],
             node_identities: vec![node("m"), node("n")],
+            templated_policies: Vec::new(),
         };
         let token = AclTokenFields { description: text("t"), grants, ..AclTokenFields::default() };
         assert_eq!(token.hash(), "GqG6QbqLJZzPg8tTPFNFBpWnDB/l6HnsBJHyCEAY6EY=");
@@ -94,6 +101,7 @@ mod tests {
             policies: vec![reader],
             service_identities: vec![service("db", &[])],
             node_identities: vec![node("n")],
+            templated_policies: Vec::new(),
         };
         let role = AclRoleFields { name: text("ops"), grants, ..AclRoleFields::default() };
         assert_eq!(role.hash(), "zsqB5S16a1ual+M66W/0075B7TbOczHl+L9Wa63TG7c=");

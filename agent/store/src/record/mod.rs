@@ -23,7 +23,7 @@ mod session;
 pub(super) use self::acl::spell;
 pub use self::acl::{
     AclGrants, AclIdentity, AclLink, AclPolicy, AclPolicyFields, AclRole, AclRoleFields, AclRoleRow, AclToken,
-    AclTokenFields, AclTokenRow, Secret, upper_case_spelling,
+    AclTokenFields, AclTokenRow, Secret, templated_rules, upper_case_spelling,
 };
 pub use self::autopilot::{AutopilotEntry, AutopilotFields};
 pub use self::check::{Check, CheckFields, CheckStatus, CheckTiming};

@@ -40,6 +40,7 @@ fn token() -> AclTokenDraft {
             policies: vec![AclReference::Id(id()), AclReference::Name(text("p"))],
             service_identities: vec![ServiceIdentity { service: text("w"), datacenters: vec![text("dc")] }],
             node_identities: vec![NodeIdentity { node: text("n"), datacenter: text("dc") }],
+            templated_policies: Vec::new(),
         },
         roles: vec![AclReference::Name(text("r"))],
         is_local: false,

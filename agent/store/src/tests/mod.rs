@@ -6,6 +6,7 @@ mod expansion;
 mod formats;
 mod lists;
 mod lock_properties;
+mod login;
 mod node_meta;
 mod prepared_queries;
 mod properties;

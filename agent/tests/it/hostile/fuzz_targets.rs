@@ -17,6 +17,8 @@ use agent_backend::{AccessControl, Backend, Options, ServerPool};
 use agent_dns::Context;
 use agent_gossip::Gossip;
 use agent_gossip::keyring::{Key, Keyring};
+use agent_login::Validator;
+use agent_login::testing::Issuer;
 use agent_prepared_query::PreparedQueries;
 use agent_rpc::msgpack;
 use agent_runtime::tasks::Tasks;
@@ -26,6 +28,7 @@ use agent_swim::packet::{PACKET_BYTES_MAX, unpack};
 use agent_swim::stream::{Scan, StreamMessage, decompress_message, push_pull};
 use agent_swim::timing::Timing;
 use agent_swim::{Config, Input, Operation, Output, Swim};
+use agent_tls::authority::{self, Signer};
 use agent_tls::settings::{Tls, TlsInterface};
 use agent_tls::{Certificates, pki};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -37,6 +40,7 @@ use hickory_server::proto::op::Message as DnsMessage;
 use hickory_server::server::{Request, RequestHandler, ResponseHandle};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use serde_json::{Value, json};
 use shared_acl::{Access, Authorizer, DefaultPolicy, Resource, Rules};
 use shared_client::verifier::Verifier;
 use shared_events::Pool;
@@ -97,6 +101,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
             wan: None,
             datacenter: "dc1".to_owned(),
             no_mesh: Default::default(),
+            certificates: Default::default(),
         },
     )
 });
@@ -173,6 +178,40 @@ pub(crate) fn certificate(bytes: &[u8]) {
             Ok(certificates) => drop(certificates.expiries()),
             Err(error) => assert!(error.to_string().contains(&*file.path().to_string_lossy()), "{error}"),
         }
+    }
+}
+
+/// A bearer token, or its claims under a valid signature. Only a token that the issuer has signed is accepted.
+pub(crate) fn bearer(bytes: &[u8]) {
+    static METHOD: LazyLock<(Issuer, Validator)> = LazyLock::new(|| {
+        let issuer = Issuer::new("key");
+        let config = json!({"JWTValidationPubKeys": [issuer.pem()], "ClaimMappings": {"a": "a", "/b/0": "b"}, "ListClaimMappings": {"c": "c"}});
+        let method = serde_json::from_value(json!({"Type": "jwt", "Config": config})).expect("a method");
+        (issuer, Validator::new(&method).expect("valid"))
+    });
+    let (issuer, validator) = &*METHOD;
+    let verify = |token: &str| validator.verify(token).now_or_never().expect("its keys are there");
+    assert!(verify(&String::from_utf8_lossy(bytes)).is_err());
+    if let Ok(claims @ Value::Object(_)) = serde_json::from_slice(bytes)
+        && let Ok(claims) = verify(&issuer.sign(claims))
+    {
+        let rule = json!({"Selector": "value.a != b or x in list.c", "BindType": "service", "BindName": "${value.b}"});
+        let _ = validator.bind(&serde_json::from_value(rule).expect("a rule"), &claims);
+    }
+}
+
+/// A request for a certificate, in DER.
+pub(crate) fn signing_request(bytes: &[u8]) {
+    static SIGNER: LazyLock<Signer> = LazyLock::new(|| {
+        let config = authority::initial_configuration("consul", Default::default());
+        Signer::new(&authority::configure(None, config, WallTime::from_micros(0)).expect("a CA")).expect("its key")
+    });
+    let pem = format!(
+        "-----BEGIN CERTIFICATE REQUEST-----\n{}\n-----END CERTIFICATE REQUEST-----\n",
+        BASE64_STANDARD.encode(bytes)
+    );
+    if let Ok(request) = authority::Request::parse(&pem) {
+        let _ = SIGNER.sign(&request, "dc1", WallTime::from_micros(0));
     }
 }
 

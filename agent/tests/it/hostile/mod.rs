@@ -100,6 +100,16 @@ proptest! {
     }
 
     #[test]
+    fn damaged_bearer_tokens_are_refused(bytes in damaged(seeds("bearer"))) {
+        fuzz_targets::bearer(&bytes);
+    }
+
+    #[test]
+    fn damaged_signing_requests_are_read_without_a_panic(bytes in damaged(seeds("signing_request"))) {
+        fuzz_targets::signing_request(&bytes);
+    }
+
+    #[test]
     fn damaged_dns_queries_are_answered_without_a_panic(bytes in damaged(queries())) {
         fuzz_targets::query(&bytes);
     }

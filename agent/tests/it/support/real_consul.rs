@@ -24,7 +24,9 @@ impl RealConsul {
 
     pub(crate) fn start_with(program: &Path, more: &[&str]) -> Self {
         let real = Self::launch(program, &[&["-dev", "-node=one"], more].concat());
-        let ask = || real.http("/v1/health/node/one");
+        // With access control, the first token is the one that the arguments have.
+        let token = more.iter().find_map(|it| it.split_once("master = \"")?.1.split('"').next()).unwrap_or_default();
+        let ask = || real.http(&format!("/v1/health/node/one?token={token}"));
         eventually("the real consul leads and knows itself", ask, |health| health.contains("\"passing\""));
         real
     }
@@ -33,7 +35,7 @@ impl RealConsul {
     pub(crate) fn client(program: &Path, dir: &Path, more: &[&str]) -> Self {
         let data = format!("-data-dir={}", dir.display());
         let real = Self::launch(program, &[&[&*data], more].concat());
-        eventually("the real consul answers", || real.http("/v1/agent/self"), |itself| itself.contains("\"Config\""));
+        eventually("the real consul answers", || real.http("/v1/agent/members"), |members| members.starts_with('['));
         real
     }
 

@@ -1,4 +1,4 @@
-//! Watches sessions, tokens and policies while their screen is open.
+//! Watches sessions, tokens, policies and auth methods while their screen is open.
 
 use super::agent_session::AgentSession;
 use super::blocking_query::BlockingQuery;
@@ -19,6 +19,10 @@ pub(super) async fn follow(session: &AgentSession) -> ConnectionError {
     let policies = selection::follow(session, query(Source::Policies), tokens, get("/v1/acl/policies"), |(), rows| {
         Polled::Policies(rows)
     });
+    let methods =
+        selection::follow(session, query(Source::AuthMethods), tokens, get("/v1/acl/auth-methods"), |(), rows| {
+            Polled::AuthMethods(rows)
+        });
     let tokens = selection::follow(session, query(Source::Tokens), tokens, get("/v1/acl/tokens"), |(), rows| {
         Polled::Tokens(rows)
     });
@@ -26,5 +30,6 @@ pub(super) async fn follow(session: &AgentSession) -> ConnectionError {
         reason = sessions => reason,
         reason = tokens => reason,
         reason = policies => reason,
+        reason = methods => reason,
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 use shared_api::acl::Policy;
+use shared_api::login::BindingRule;
 use shared_client::{Client, Error, Settings};
 use shared_text::t;
 
@@ -59,6 +60,10 @@ async fn ask(settings: &Settings, lookup: &Lookup) -> Result<Details, Error> {
         Lookup::Rules(id) => {
             let policy: Policy = get(&format!("/v1/acl/policy/{id}")).json().await?;
             policy.rules.lines().take(LINES_MAX).map(|line| (String::new(), line.replace('\t', "  "))).collect()
+        }
+        Lookup::Bindings(method) => {
+            let rules: Vec<BindingRule> = get("/v1/acl/binding-rules").query("authmethod", method).json().await?;
+            labelled(t!("grants"), rules.iter().map(|rule| format!("{}  {}", rule.target(), rule.selector)).collect())
         }
         Lookup::Keys => {
             let keys: Vec<String> = get("/v1/kv/").query("keys", "").json_if_found().await?.unwrap_or_default();

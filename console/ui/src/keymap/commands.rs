@@ -290,6 +290,7 @@ fn pane_words(pane: Pane) -> &'static str {
         Pane::Sessions => t!("sessions and locks"),
         Pane::Tokens => t!("tokens"),
         Pane::Policies => t!("policies"),
+        Pane::AuthMethods => t!("auth methods"),
     }
 }
 

@@ -1,7 +1,8 @@
-//! Sessions, tokens and policies. Never part of the history or of a recording.
+//! Sessions, tokens, policies and auth methods. Never part of the history or of a recording.
 
 use serde::{Deserialize, Serialize};
-use shared_api::acl::{Link, NodeIdentity, PolicyStub, ServiceIdentity};
+use shared_api::acl::{Link, NodeIdentity, PolicyStub, ServiceIdentity, TemplatedPolicy};
+use shared_api::login::AuthMethod;
 use shared_api::session::Session;
 
 use super::panes::Pane;
@@ -18,6 +19,9 @@ pub struct TokenRow {
     pub roles: Option<Vec<Link>>,
     pub service_identities: Option<Vec<ServiceIdentity>>,
     pub node_identities: Option<Vec<NodeIdentity>>,
+    pub templated_policies: Option<Vec<TemplatedPolicy>>,
+    /// Empty unless a login has created it.
+    pub auth_method: String,
     pub expiration_time: Option<String>,
 }
 
@@ -28,7 +32,8 @@ impl TokenRow {
         let roles = self.roles.iter().flatten().map(|it| format!("role:{}", it.name));
         let services = self.service_identities.iter().flatten().map(|it| format!("service:{}", it.service));
         let nodes = self.node_identities.iter().flatten().map(|it| format!("node:{}", it.node));
-        policies.chain(roles).chain(services).chain(nodes).collect()
+        let templates = self.templated_policies.iter().flatten().map(TemplatedPolicy::label);
+        policies.chain(roles).chain(services).chain(nodes).chain(templates).collect()
     }
 }
 
@@ -56,6 +61,7 @@ pub struct Access {
     pub sessions: Listed<Session>,
     pub tokens: Listed<TokenRow>,
     pub policies: Listed<PolicyStub>,
+    pub methods: Listed<AuthMethod>,
 }
 
 impl Access {
@@ -71,5 +77,9 @@ impl Access {
 
     pub fn selected_policy(&self) -> Option<&PolicyStub> {
         self.policies.selected()
+    }
+
+    pub fn selected_method(&self) -> Option<&AuthMethod> {
+        self.methods.selected()
     }
 }

@@ -26,6 +26,7 @@ pub enum Pane {
     Sessions,
     Tokens,
     Policies,
+    AuthMethods,
 }
 
 impl Pane {
@@ -172,7 +173,7 @@ pub fn access(model: &Model, pane: Pane) -> u16 {
     let (tokens, policies) = if model.has_access_control() { (body * 3 / 8, body * 3 / 10) } else { (3, 3) };
     match pane {
         Pane::Tokens => tokens,
-        Pane::Policies => policies,
+        Pane::Policies | Pane::AuthMethods => policies,
         _ => body.saturating_sub(tokens + policies),
     }
 }

@@ -133,7 +133,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '0',
         title: "Access",
         short_title: "Acc",
-        panes: &[Pane::Sessions, Pane::Tokens, Pane::Policies],
+        panes: &[Pane::Sessions, Pane::Tokens, Pane::Policies, Pane::AuthMethods],
         keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Access],
         history: None,
     },

@@ -26,6 +26,7 @@ fn wanted(model: &Model) -> Option<Lookup> {
             Some(Lookup::Locks(model.access.selected_session(pane)?.id.clone()))
         }
         (Overlay::Detail, Pane::Policies) => Some(Lookup::Rules(model.access.selected_policy()?.id.clone())),
+        (Overlay::Detail, Pane::AuthMethods) => Some(Lookup::Bindings(model.access.selected_method()?.name.clone())),
         (Overlay::Detail, Pane::Instances | Pane::Checks) => None,
         (Overlay::Detail, _) => dialog::selected_member(model).map(Lookup::Node),
         _ => None,

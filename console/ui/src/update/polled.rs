@@ -90,6 +90,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         Polled::Sessions(rows) => model.access.sessions.set(rows),
         Polled::Tokens(rows) => model.access.tokens.set(rows),
         Polled::Policies(rows) => model.access.policies.set(rows),
+        Polled::AuthMethods(rows) => model.access.methods.set(rows),
         Polled::View(view) => return compare::reported(model, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(model, &node, &checks),
         Polled::Keys { folder, names } => model.keys.set_names(&folder, names),

@@ -1,4 +1,4 @@
-//! The Access screen: sessions with their locks, tokens and policies.
+//! The Access screen: sessions with their locks, tokens, policies and auth methods.
 
 use std::time::Duration;
 
@@ -19,7 +19,12 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let mut y = area.y;
     for pane in [Pane::Sessions, Pane::Tokens, Pane::Policies] {
         let height = panes::access(scene.model, pane).min(area.bottom() - y);
-        single_pane(scene, pane, Rect { y, height, ..area }, buf);
+        let mut row = Rect { y, height, ..area };
+        if pane == Pane::Policies {
+            row.width = area.width * 3 / 5;
+            single_pane(scene, Pane::AuthMethods, Rect { x: row.right(), width: area.width - row.width, ..row }, buf);
+        }
+        single_pane(scene, pane, row, buf);
         y += height;
     }
 }
@@ -29,6 +34,9 @@ pub(super) fn single_pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Bu
     let (name, source, is_known, hint) = match pane {
         Pane::Sessions => (t!("Sessions"), Source::Sessions, access.sessions.known, t!("enter shows its locks")),
         Pane::Tokens => (t!("Tokens"), Source::Tokens, access.tokens.known, t!("W why is it refused")),
+        Pane::AuthMethods => {
+            (t!("Auth methods"), Source::AuthMethods, access.methods.known, t!("enter shows its rules"))
+        }
         _ => (t!("Policies"), Source::Policies, access.policies.known, t!("enter shows its rules")),
     };
     let (count, focused) = (lists::of(pane).map_or(0, |list| list.total(model)), scene.focused(pane));
@@ -67,10 +75,23 @@ pub(super) fn details(scene: Scene<'_>) -> Option<(String, Details)> {
         (&session.name, rows.map(|(label, value)| (label, value.clone())).to_vec())
     } else if let Some(token) = access.selected_token(pane) {
         let expiry = token.expiration_time.iter().map(|time| (t!("expires"), time.clone()));
+        let origin = std::iter::once((t!("login by"), token.auth_method.clone()));
         let grants = token.grants().into_iter().map(|grant| (t!("grants"), grant));
         (
             &token.description,
-            std::iter::once(("accessor", token.accessor.clone())).chain(expiry).chain(grants).collect(),
+            std::iter::once(("accessor", token.accessor.clone())).chain(origin).chain(expiry).chain(grants).collect(),
+        )
+    } else if let Some(method) = access.selected_method().filter(|_| pane == Pane::AuthMethods) {
+        let ttl = Some(method.max_token_ttl)
+            .filter(|ttl| *ttl > 0)
+            .map(|ttl| shared_go::duration::format(shared_go::duration::from_nanos(ttl)));
+        (
+            &method.name,
+            vec![
+                ("type", method.kind.clone()),
+                (t!("description"), method.description.clone()),
+                ("TTL", ttl.unwrap_or_default()),
+            ],
         )
     } else {
         let policy = access.selected_policy().filter(|_| pane == Pane::Policies)?;

@@ -118,6 +118,7 @@ fn keeps_selection(pane: Pane) -> bool {
             | Pane::Sessions
             | Pane::Tokens
             | Pane::Policies
+            | Pane::AuthMethods
     )
 }
 

@@ -172,7 +172,9 @@ fn pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
         Pane::RoundTrips => network::round_trips(scene, area, buf),
         Pane::Services | Pane::Instances => services::single_pane(scene, pane, area, buf),
         Pane::Metrics => metrics::draw(scene, area, buf),
-        Pane::Sessions | Pane::Tokens | Pane::Policies => access::single_pane(scene, pane, area, buf),
+        Pane::Sessions | Pane::Tokens | Pane::Policies | Pane::AuthMethods => {
+            access::single_pane(scene, pane, area, buf)
+        }
         Pane::Compare => compare::draw(scene, area, buf),
         Pane::Keys | Pane::Value => key_values::single_pane(scene, pane, area, buf),
     }

@@ -103,6 +103,7 @@ pub struct Survey {
     pub catalog: Option<Vec<CatalogNode>>,
     pub keyring: Option<Keyring>,
     pub tokens: Vec<ExpiringToken>,
+    pub logins: Logins,
     pub values: Vec<ValueSize>,
     pub conflicts: Vec<NameConflict>,
 }
@@ -184,6 +185,23 @@ pub struct Keyring {
     pub installed: Vec<usize>,
     /// For each primary key, the number of members that encrypt with it. Empty if the agent does not report it.
     pub primary: Vec<usize>,
+}
+
+/// The binding rules, and the names of what they may bind.
+#[derive(Clone, Debug, Default)]
+pub struct Logins {
+    pub rules: Vec<Binding>,
+    pub roles: Vec<String>,
+    pub policies: Vec<String>,
+}
+
+/// A binding rule.
+#[derive(Clone, Debug, Default)]
+pub struct Binding {
+    pub id: String,
+    pub auth_method: String,
+    pub bind_type: String,
+    pub bind_name: String,
 }
 
 #[derive(Clone, Debug)]

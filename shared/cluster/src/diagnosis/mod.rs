@@ -14,8 +14,8 @@ mod servers;
 mod tests;
 
 pub use facts::{
-    AgentFacts, CatalogNode, CheckReport, Culprit, Disk, ExpiringToken, Facts, Keyring, MemberReport, NameConflict,
-    Registrations, Survey, ValueSize,
+    AgentFacts, Binding, CatalogNode, CheckReport, Culprit, Disk, ExpiringToken, Facts, Keyring, Logins, MemberReport,
+    NameConflict, Registrations, Survey, ValueSize,
 };
 use serde::Serialize;
 use shared_text::t;
@@ -149,6 +149,7 @@ pub const RULES: &[Rule] = &[
     lasting("keyring-rotation-unfinished", security::keyring),
     lasting("certificate-expiring", security::certificates),
     lasting("token-expiring", security::tokens),
+    lasting("binding-rule-binds-nothing", security::binding_rules),
     lasting("script-checks-open", security::script_checks),
     lasting("unprotected", security::unprotected),
     lasting("large-value", catalog::large_values),

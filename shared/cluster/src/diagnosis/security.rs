@@ -6,7 +6,7 @@ use shared_events::{CertificateExpiry, Protection};
 use shared_text::{format, t};
 
 use super::Severity::{Advice, Critical, Warning};
-use super::{AgentFacts, ExpiringToken, Facts, Finding, joined, names};
+use super::{AgentFacts, Binding, ExpiringToken, Facts, Finding, joined, names};
 use crate::change_request::quoted;
 
 const DAY_US: u64 = 24 * 3_600 * 1_000_000;
@@ -65,6 +65,42 @@ pub(super) fn tokens(facts: &Facts<'_>) -> Vec<Finding> {
         Some(Finding::new(Advice, subject, evidence, fix))
     };
     facts.survey.tokens.iter().filter_map(finding).collect()
+}
+
+/// A login is refused, or gets too little, if its role or policy does not exist. Identities need not exist.
+pub(super) fn binding_rules(facts: &Facts<'_>) -> Vec<Finding> {
+    let (logins, program) = (&facts.survey.logins, facts.program());
+    let finding = |rule: &Binding| {
+        let existing = match &*rule.bind_type {
+            "role" => &logins.roles,
+            "policy" => &logins.policies,
+            _ => return None,
+        };
+        if existing.iter().any(|name| can_name(&rule.bind_name, name)) {
+            return None;
+        }
+        let evidence = t!(
+            "a binding rule grants {target}, which does not exist",
+            target = format!("{}:{}", rule.bind_type, rule.bind_name)
+        );
+        let fix = t!(
+            "create it with `{program} acl {kind} create`, or `{program} acl binding-rule delete -id {id}`",
+            program,
+            kind = rule.bind_type,
+            id = quoted(&rule.id)
+        );
+        Some(Finding::new(Warning, &rule.auth_method, evidence, fix))
+    };
+    logins.rules.iter().filter_map(finding).collect()
+}
+
+/// Whether some claims make this name of the pattern. Only the text around all of its variables is compared.
+fn can_name(pattern: &str, name: &str) -> bool {
+    let (pattern, name) = (pattern.to_lowercase(), name.to_lowercase());
+    match (pattern.split_once("${"), pattern.rsplit_once('}')) {
+        (Some((start, _)), Some((_, end))) => name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
+        _ => pattern == name,
+    }
 }
 
 fn address(agent: &AgentFacts) -> Option<IpAddr> {

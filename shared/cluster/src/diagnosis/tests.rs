@@ -532,6 +532,26 @@ fn certificates_and_tokens_are_reported_before_their_end() {
 }
 
 #[test]
+fn a_binding_rule_needs_a_role_or_policy_that_it_can_name() {
+    let rule = |kind: &str, name: &str| Binding {
+        auth_method: "nomad".into(),
+        bind_type: kind.into(),
+        bind_name: name.into(),
+        ..Default::default()
+    };
+    let plant = |it: &mut Cluster| {
+        let rules = vec![
+            rule("role", "nomad-${value.ns}-tasks"),
+            rule("role", "ci-${value.ns}"),
+            rule("policy", "Read"),
+            rule("service", "web"),
+        ];
+        it.survey.logins = Logins { rules, roles: vec!["nomad-default-tasks".into()], policies: vec!["read".into()] };
+    };
+    check("binding-rule-binds-nothing", plant, &[(Warning, "nomad: a binding rule grants role:ci-${value.ns}, which")]);
+}
+
+#[test]
 fn what_is_open_is_said_once_and_weighed_by_the_network() {
     let open = |address: &'static str| {
         move |it: &mut Cluster| {

@@ -24,6 +24,7 @@ struct Draft {
     roles: String,
     services: String,
     nodes: String,
+    templates: String,
     ttl: String,
     is_local: bool,
 }
@@ -39,6 +40,11 @@ pub(super) fn nodes(grants: &AclGrants) -> Vec<String> {
     grants.node_identities.iter().map(|identity| format!("{} {}", identity.node, identity.datacenter)).collect()
 }
 
+/// One line each: the template with its variable, and the datacenters in which it is valid.
+pub(super) fn templates(grants: &AclGrants) -> Vec<String> {
+    grants.templated_policies.iter().map(|it| [&[it.label()], &it.datacenters[..]].concat().join(" ")).collect()
+}
+
 impl From<&Item> for Draft {
     fn from(item: &Item) -> Self {
         let names = |links: &[AclLink]| links.iter().map(|link| link.name.as_str()).collect::<Vec<_>>().join(" ");
@@ -51,6 +57,7 @@ impl From<&Item> for Draft {
             roles: names(&item.roles),
             services: services(&item.grants).join("\n"),
             nodes: nodes(&item.grants).join("\n"),
+            templates: templates(&item.grants).join("\n"),
             ttl: String::new(),
             is_local: item.is_local,
         }
@@ -69,6 +76,7 @@ impl From<&Fields> for Draft {
             roles: text("roles"),
             services: text("services"),
             nodes: text("nodes"),
+            templates: text("templates"),
             ttl: text("ttl"),
             is_local: fields.get("local").is_some(),
         }
@@ -100,6 +108,12 @@ impl Draft {
             body["Policies"] = links(&self.policies).into();
             body["ServiceIdentities"] = services.collect();
             body["NodeIdentities"] = nodes.collect();
+            let template = |line: &Vec<String>| {
+                let (name, variable) =
+                    line[0].split_once(':').map_or((&*line[0], None), |(name, it)| (name, Some(json!({ "Name": it }))));
+                json!({ "TemplateName": name, "TemplateVariables": variable, "Datacenters": &line[1..] })
+            };
+            body["TemplatedPolicies"] = lines(&self.templates).iter().map(template).collect();
         }
         if kind == Kind::Token {
             body["Roles"] = links(&self.roles).into();
@@ -177,6 +191,7 @@ fn fields(kind: Kind, draft: &Draft, is_new: bool) -> Markup {
         @if has_grants {
             (area("services", t!("Service identities"), &draft.services, t!("one service a line; behind it datacenters, if not all"), 3))
             (area("nodes", t!("Node identities"), &draft.nodes, t!("one node a line"), 3))
+            (area("templates", t!("Templated policies"), &draft.templates, "builtin/service:web", 2))
         }
         @if kind == Kind::Token && is_new {
             (line("ttl", t!("Expires after"), &draft.ttl, t!("such as 24h; empty: never")))
@@ -217,6 +232,7 @@ mod tests {
             policies: "one, two".to_owned(),
             services: "web\n\ndb dc1 dc2\n".to_owned(),
             nodes: "n1\nn2 dc2".to_owned(),
+            templates: "builtin/dns dc1\nbuiltin/service:web".to_owned(),
             ..Draft::default()
         };
         let expected = json!({
@@ -228,6 +244,10 @@ mod tests {
                 { "ServiceName": "db", "Datacenters": ["dc1", "dc2"] },
             ],
             "NodeIdentities": [{ "NodeName": "n1", "Datacenter": "dc9" }, { "NodeName": "n2", "Datacenter": "dc2" }],
+            "TemplatedPolicies": [
+                { "TemplateName": "builtin/dns", "TemplateVariables": null, "Datacenters": ["dc1"] },
+                { "TemplateName": "builtin/service", "TemplateVariables": { "Name": "web" }, "Datacenters": [] },
+            ],
         });
         assert_eq!(draft.body(Kind::Role, None, "dc9"), expected);
         let policy = Draft { name: "p".to_owned(), rules: "acl = \"read\"".to_owned(), ..Draft::default() };

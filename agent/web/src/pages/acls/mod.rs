@@ -4,6 +4,7 @@
 //! checks them.
 
 mod form;
+mod methods;
 
 use std::sync::Arc;
 
@@ -99,6 +100,7 @@ struct Item {
     grants: AclGrants,
     /// Only of a token.
     secret: String,
+    auth_method: String,
     is_local: bool,
     created_at: Option<WallTime>,
     expires_at: Option<WallTime>,
@@ -116,6 +118,7 @@ impl From<AclTokenRow> for Item {
             roles,
             grants: fields.grants,
             secret: fields.secret.as_str().to_owned(),
+            auth_method: fields.auth_method,
             is_local: fields.is_local,
             created_at: Some(WallTime::from_micros(fields.create_time)),
             expires_at: fields.expires_at.map(WallTime::from_micros),
@@ -176,6 +179,9 @@ async fn settle(request: &PageRequest) {
 
 pub(super) async fn page(request: PageRequest) -> PageResult {
     let tail: Vec<&str> = request.tail.iter().map(String::as_str).filter(|part| !part.is_empty()).collect();
+    if tail.first() == Some(&methods::PATH) {
+        return methods::page(request).await;
+    }
     let Some(kind) = Kind::ALL.into_iter().find(|kind| tail.first().is_none_or(|path| *path == kind.path())) else {
         return Err(super::unknown_page(request.language));
     };
@@ -246,6 +252,7 @@ impl Item {
             Some("role" | "roles") => role(),
             Some("service") => service(),
             Some("node") => self.grants.node_identities.iter().any(|identity| test(&identity.node)),
+            Some("login" | "method") => test(&self.auth_method),
             Some("rules") => test(&self.rules),
             Some(_) => false,
         }
@@ -266,12 +273,13 @@ impl Item {
     }
 }
 
-fn lists(scene: &Scene<'_>, here: Kind) -> Markup {
+fn lists(scene: &Scene<'_>, here: Option<Kind>) -> Markup {
     html! {
         nav .actions aria-label=(t!("Lists")) {
             @for kind in Kind::ALL {
-                a href=(scene.links.page(&["acls", kind.path()])) aria-current=[(kind == here).then_some("true")] { (kind.title()) }
+                a href=(scene.links.page(&["acls", kind.path()])) aria-current=[(Some(kind) == here).then_some("true")] { (kind.title()) }
             }
+            a href=(scene.links.page(&["acls", methods::PATH])) aria-current=[here.is_none().then_some("true")] { (t!("Auth methods")) }
         }
     }
 }
@@ -280,10 +288,10 @@ fn draw_list(scene: &Scene<'_>, kind: Kind, address: &ListAddress, page: &ListPa
     html! {
         div .title {
             h1 { (kind.title()) }
-            (lists(scene, kind))
+            (lists(scene, Some(kind)))
             div .actions { a href=(scene.links.page(&["acls", kind.path(), "create"])) aria-keyshortcuts="n" { (t!("Create")) } }
         }
-        (elements::filter(scene, &[], address, page, &elements::FilterHelp { example: if kind == Kind::Token { "policy=web" } else { "" }, fields: "name description id accessor policy policies role roles service node rules" }))
+        (elements::filter(scene, &[], address, page, &elements::FilterHelp { example: if kind == Kind::Token { "policy=web" } else { "" }, fields: "name description id accessor policy policies role roles service node login method rules" }))
         (elements::table(kind.columns(), address, "name", rows.iter().map(|row| draw_row(scene, kind, row))))
         @if rows.is_empty() { p .empty { (t!("none")) } }
         (elements::pager(address, page.matched))
@@ -330,6 +338,8 @@ fn draw_item(scene: &Scene<'_>, kind: Kind, item: &Item) -> Markup {
             @if !item.roles.is_empty() { dt { (t!("Roles")) } dd { (tags(scene, Kind::Role, &item.roles)) } }
             @if !item.grants.service_identities.is_empty() { dt { (t!("Service identities")) } dd { (text(&form::services(&item.grants).join(", "))) } }
             @if !item.grants.node_identities.is_empty() { dt { (t!("Node identities")) } dd { (text(&form::nodes(&item.grants).join(", "))) } }
+            @if !item.grants.templated_policies.is_empty() { dt { (t!("Templated policies")) } dd { (text(&form::templates(&item.grants).join(", "))) } }
+            @if !item.auth_method.is_empty() { dt { (t!("Auth method")) } dd { a href=(scene.links.page(&["acls", methods::PATH])) { (text(&item.auth_method)) } } }
             @if !item.datacenters.is_empty() { dt { (t!("Datacenters")) } dd { (text(&item.datacenters.join(", "))) } }
             @if let Some(at) = item.created_at { dt { (t!("Created")) } dd { (Clock(at)) } }
             @if let Some(at) = item.expires_at { dt { (t!("Expires")) } dd { (Clock(at)) } }

@@ -1,7 +1,7 @@
 //! Tells why a token has or lacks a permission, by the rules that the agent applies.
 
 use serde_json::Value;
-use shared_acl::{Access, Authorizer, DefaultPolicy, Resource, Rules, Scope};
+use shared_acl::{Access, Authorizer, DefaultPolicy, Resource, Rules, Scope, Template};
 use shared_api::acl::{Policy, Role, Token};
 use shared_client::Client;
 use shared_cluster::mark::Mark;
@@ -84,6 +84,7 @@ async fn sources(client: &Client, mut token: Token, datacenter: &str) -> Result<
         token.policies.extend(role.policies);
         token.service_identities.extend(role.service_identities);
         token.node_identities.extend(role.node_identities);
+        token.templated_policies.extend(role.templated_policies);
     }
     let is_valid = |datacenters: &[String]| datacenters.is_empty() || datacenters.iter().any(|it| it == datacenter);
     let mut sources = Vec::new();
@@ -104,6 +105,13 @@ async fn sources(client: &Client, mut token: Token, datacenter: &str) -> Result<
         rules: Rules::of_node(&it.node),
         is_valid: it.datacenter == datacenter,
     }));
+    for it in &token.templated_policies {
+        let name = t!("the policy {name}", name = it.label());
+        let text = Template::named(&it.template_name).and_then(|template| template.render(it.name()));
+        let rules = text.and_then(|text| Rules::parse_stored(&text).ok());
+        let rules = rules.ok_or_else(|| JobError::Refused(t!("{name} is of a later version of Consul", name)))?;
+        sources.push(Source { name, rules, is_valid: is_valid(&it.datacenters) });
+    }
     Ok(sources)
 }
 

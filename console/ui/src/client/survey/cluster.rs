@@ -1,8 +1,9 @@
 //! The requests about the whole cluster, through the agent in use: gossip keys, tokens and values.
 
-use shared_api::acl::Token;
+use shared_api::acl::{Link, Token};
+use shared_api::login::BindingRule;
 use shared_api::operator::KeyringResponse;
-use shared_cluster::diagnosis::{ExpiringToken, Keyring, Survey};
+use shared_cluster::diagnosis::{Binding, ExpiringToken, Keyring, Logins, Survey};
 use shared_time::WallTime;
 
 use super::agent::Contact;
@@ -13,8 +14,8 @@ const READ_ALL: [&str; 2] = ["global-management", "builtin/global-read-only"];
 
 pub(super) async fn examine(here: &Contact<'_>, survey: &mut Survey) {
     if here.asked.run.depth == Depth::Whole {
-        (survey.keyring, survey.tokens, survey.values, ()) =
-            tokio::join!(keyring(here), tokens(here), values::sizes(&here.asked), hidden_rows(here));
+        (survey.keyring, survey.tokens, survey.logins, survey.values, ()) =
+            tokio::join!(keyring(here), tokens(here), logins(here), values::sizes(&here.asked), hidden_rows(here));
     }
 }
 
@@ -61,4 +62,33 @@ async fn tokens(Contact { asked, itself, .. }: &Contact<'_>) -> Vec<ExpiringToke
         Some(ExpiringToken { accessor: token.accessor_id, description: token.description, until })
     });
     expiring.collect()
+}
+
+async fn logins(Contact { asked, itself, .. }: &Contact<'_>) -> Logins {
+    if itself["DebugConfig"]["ACLsEnabled"] == false {
+        return Logins::default();
+    }
+    let names = async |path| {
+        let links: Vec<Link> = asked.get(path).query("stale", "").json().await?;
+        Ok::<_, shared_client::Error>(links.into_iter().map(|link| link.name).collect())
+    };
+    let all = async {
+        let rules: Vec<BindingRule> = asked.get("/v1/acl/binding-rules").query("stale", "").json().await?;
+        if rules.is_empty() {
+            return Ok(Logins::default());
+        }
+        let binding = |BindingRule { id, auth_method, bind_type, bind_name, .. }| Binding {
+            id,
+            auth_method,
+            bind_type,
+            bind_name,
+        };
+        let rules = rules.into_iter().map(binding).collect();
+        Ok::<_, shared_client::Error>(Logins {
+            rules,
+            roles: names("/v1/acl/roles").await?,
+            policies: names("/v1/acl/policies").await?,
+        })
+    };
+    asked.or_gap("binding rules", "acl:read", all.await).unwrap_or_default()
 }

@@ -460,7 +460,7 @@ pub fn selected_member(model: &Model) -> Option<String> {
         Pane::Checks => model.checks.selected().map(|check| check.node.clone()),
         Pane::Instances => model.instances.selected().map(|row| row.node.clone()),
         Pane::Sessions => model.access.selected_session(Pane::Sessions).map(|session| session.node.clone()),
-        Pane::Metrics | Pane::Tokens | Pane::Policies => None,
+        Pane::Metrics | Pane::Tokens | Pane::Policies | Pane::AuthMethods => None,
         Pane::Elections | Pane::Events | Pane::RecentEvents | Pane::Services | Pane::Keys | Pane::Value => None,
     }
 }

@@ -1,6 +1,7 @@
-//! Columns of the sessions, the tokens and the policies.
+//! Columns of the sessions, the tokens, the policies and the auth methods.
 
 use shared_api::acl::PolicyStub;
+use shared_api::login::AuthMethod;
 use shared_api::session::Session;
 use shared_cluster::mark::Mark;
 
@@ -81,6 +82,9 @@ impl Rows for TokenRows {
         })
         .cut()
         .rank(2),
+        Column::<TokenRow>::new("LOGIN", &["login", "method"], (5, 20), |_, row| row.auth_method.as_str().into())
+            .searched()
+            .rank(1),
     ];
     const SORT: Option<usize> = Some(0);
 
@@ -149,6 +153,47 @@ impl Rows for PolicyRows {
     }
 
     fn mark(_: &Model, _: &PolicyStub) -> Option<Mark> {
+        None
+    }
+}
+
+pub struct MethodRows;
+
+impl Rows for MethodRows {
+    type Row = AuthMethod;
+    type Key = String;
+
+    const COLUMNS: &'static [Column<AuthMethod>] = &[
+        Column::<AuthMethod>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong().searched(),
+        Column::<AuthMethod>::new("TYPE", &["type"], (4, 10), |_, row| row.kind.as_str().into()).searched(),
+        Column::<AuthMethod>::new("DESCRIPTION", &["description"], (11, 11), |_, row| row.description.as_str().into())
+            .searched()
+            .grows()
+            .rank(1),
+    ];
+    const SORT: Option<usize> = Some(0);
+
+    fn table(model: &Model) -> &TableState<String> {
+        &model.access.methods.table
+    }
+
+    fn table_mut(model: &mut Model) -> &mut TableState<String> {
+        &mut model.access.methods.table
+    }
+
+    fn count(model: &Model) -> usize {
+        model.access.methods.rows.len()
+    }
+
+    fn row(model: &Model, at: usize) -> Option<&AuthMethod> {
+        model.access.methods.rows.get(at)
+    }
+
+    fn key(row: &AuthMethod) -> String {
+        row.name.clone()
+    }
+
+    fn mark(_: &Model, _: &AuthMethod) -> Option<Mark> {
         None
     }
 }

@@ -43,6 +43,7 @@ pub fn of(pane: Pane) -> Option<&'static dyn List> {
         Pane::Sessions => Some(&access::SessionRows),
         Pane::Tokens => Some(&access::TokenRows),
         Pane::Policies => Some(&access::PolicyRows),
+        Pane::AuthMethods => Some(&access::MethodRows),
         Pane::Metrics | Pane::RecentEvents | Pane::Value | Pane::Suspicions | Pane::RoundTrips | Pane::Compare => None,
     }
 }

@@ -35,3 +35,12 @@ pub(super) static POLICIES: PaneHandler = PaneHandler {
     command: |_| Some(("acl policy list", String::new())),
     ..PaneHandler::EMPTY
 };
+
+pub(super) static AUTH_METHODS: PaneHandler = PaneHandler {
+    open: |model| model.access.selected_method().is_some(),
+    height: |model| panes::access(model, Pane::AuthMethods),
+    overhead: |_, _| 3,
+    row: |model| model.access.selected_method().map(|row| vec![row.name.clone(), row.kind.clone()]),
+    command: |_| Some(("acl auth-method list", String::new())),
+    ..PaneHandler::EMPTY
+};

@@ -66,6 +66,7 @@ pub(super) fn handler(pane: Pane) -> &'static PaneHandler {
         Pane::Sessions => &access::SESSIONS,
         Pane::Tokens => &access::TOKENS,
         Pane::Policies => &access::POLICIES,
+        Pane::AuthMethods => &access::AUTH_METHODS,
     }
 }
 

@@ -1,0 +1,42 @@
+//! The CA in an archive. A restore keeps its records as they are, and the leader reads them when the CA is next needed.
+
+use agent_store::Store;
+use sha2::{Digest, Sha256};
+use shared_api::ca::{Authority, BUILT_IN, PRIVATE_KEY, ProviderState};
+
+use super::state_file::{Record, decode_record, kind};
+
+/// The CA of the last restored archive. Its key is empty if that is with another provider, or in another datacenter.
+pub fn restored_authority(view: &Store) -> Option<Authority> {
+    let (mut config, mut roots, mut keys) = (None, Vec::new(), Vec::new());
+    for (kind, value) in view.unused_records().filter(|(kind, _)| kind::CA.contains(kind)) {
+        match decode_record(*kind, value) {
+            Ok(Record::CaConfig(found)) => config = Some(found),
+            Ok(Record::CaRoot(root)) => roots.push(*root),
+            Ok(Record::CaKey(key)) => keys.push(key),
+            _ => {}
+        }
+    }
+    let mut authority = Authority { config: config?, roots, ..Authority::default() };
+    let active = authority.active_root()?.root_cert.trim();
+    let key = keys.into_iter().find(|key| key.root_cert.trim() == active && key.intermediate_cert.is_empty());
+    authority.key =
+        key.filter(|_| authority.config.provider == BUILT_IN).map(|key| key.private_key).unwrap_or_default();
+    Some(authority)
+}
+
+pub(super) fn records(authority: &Authority) -> impl Iterator<Item = Record> {
+    let option = |key| authority.config.config.text(key).ok().flatten().unwrap_or_default();
+    // Consul finds the key by this hash. Later releases hash more, and fall back to it.
+    let hash = Sha256::digest(format!("{},{},true", option(PRIVATE_KEY), option("RootCert")));
+    let key = authority.active_root().map(|root| ProviderState {
+        id: hash.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":"),
+        private_key: authority.key.clone(),
+        root_cert: root.root_cert.clone(),
+        intermediate_cert: String::new(),
+        create_index: root.create_index,
+        modify_index: root.modify_index,
+    });
+    let roots = authority.roots.iter().map(|root| Record::CaRoot(Box::new(root.clone())));
+    roots.chain(key.map(Record::CaKey)).chain([Record::CaConfig(authority.config.clone())])
+}

@@ -1,0 +1,187 @@
+//! Reads of auth methods and binding rules.
+
+use std::sync::Arc;
+
+use agent_rpc::msgpack::StructWriter;
+use agent_store::{Store, Topic};
+use serde::{Deserialize, Serialize};
+use shared_acl::ReadFilter;
+use shared_api::login::{AuthMethod, BindingRule};
+use uuid::Uuid;
+
+use super::acl::AclArgs;
+use super::{ConsulMethod, Read, calls};
+use crate::consul::{ReplyError, reply};
+use crate::incoming::{Answered, Incoming};
+use crate::permission::Permission;
+use crate::{Error, Reply, id};
+
+calls!(methods: [MethodRead, MethodList, RuleRead, RuleList], composed: []);
+
+/// One auth method, by its name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MethodRead(pub String);
+
+impl Read for MethodRead {
+    type Reply = Option<Arc<AuthMethod>>;
+    const METHOD: &'static str = "ACL.AuthMethodRead";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.auth_method(&self.0)
+    }
+
+    /// The token for Kubernetes is a secret, like those of tokens.
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        let mut method = self.run(store);
+        if let Some(config) = method.as_mut().and_then(|method| Arc::make_mut(method).config.as_mut()) {
+            config.replace("ServiceAccountJWT", &agent_store::command::Secret::HIDDEN.into());
+        }
+        Ok(method)
+    }
+}
+
+impl ConsulMethod for MethodRead {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("AuthMethodName", &self.0)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::field(body, "AuthMethod")
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let AclArgs { auth_method_name, .. } = incoming.take_arguments()?;
+        let (meta, method) = incoming.read(Self(auth_method_name)).await?;
+        Ok(meta.with("AuthMethod", &method))
+    }
+}
+
+/// All auth methods without their configuration, ordered by name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MethodList;
+
+impl Read for MethodList {
+    type Reply = Vec<AuthMethod>;
+    const METHOD: &'static str = "ACL.AuthMethodList";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.auth_methods().iter().map(|method| AuthMethod { config: None, ..(**method).clone() }).collect()
+    }
+
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(self.run(store))
+    }
+}
+
+impl ConsulMethod for MethodList {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::field(body, "AuthMethods")
+    }
+
+    async fn serve(incoming: Incoming) -> Answered {
+        let (meta, methods) = incoming.read(Self).await?;
+        Ok(meta.with("AuthMethods", &methods))
+    }
+}
+
+/// One binding rule.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RuleRead(pub Uuid);
+
+impl Read for RuleRead {
+    type Reply = Option<Arc<BindingRule>>;
+    const METHOD: &'static str = "ACL.BindingRuleRead";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.binding_rule(self.0)
+    }
+
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(self.run(store))
+    }
+}
+
+impl ConsulMethod for RuleRead {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("BindingRuleID", &self.0.to_string())
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::field(body, "BindingRule")
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let AclArgs { binding_rule_id, .. } = incoming.take_arguments()?;
+        let (meta, rule) = incoming.read(Self(id::parse(&binding_rule_id, "acl binding rule")?)).await?;
+        Ok(meta.with("BindingRule", &rule))
+    }
+}
+
+/// The binding rules of the auth method with this name, ordered by ID. Empty: of all.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RuleList(pub String);
+
+impl Read for RuleList {
+    type Reply = Vec<Arc<BindingRule>>;
+    const METHOD: &'static str = "ACL.BindingRuleList";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.binding_rules(&self.0)
+    }
+
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(self.run(store))
+    }
+}
+
+impl ConsulMethod for RuleList {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("AuthMethod", &self.0)
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::field(body, "BindingRules")
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let AclArgs { auth_method, .. } = incoming.take_arguments()?;
+        let (meta, rules) = incoming.read(Self(auth_method)).await?;
+        Ok(meta.with("BindingRules", &rules))
+    }
+}

@@ -1,0 +1,70 @@
+//! The commands `login` and `logout`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use agent_runtime::atomic_file;
+use shared_api::acl::Token;
+use shared_api::login::Login;
+use shared_go::flags::{Flag, Kind};
+use shared_go::os::OpenError;
+
+use super::{Call, Command, Output, Target, argument, failure};
+
+pub(super) const LOGIN: Command = Command {
+    path: "login",
+    synopsis: "Exchanges a bearer token for an ACL token",
+    arguments: "[options]",
+    description: "  Shows a JWT to an auth method, and writes the secret of the new token into a\n  file. The command logout deletes the token.",
+    flags: &[
+        Flag::new("bearer-token-file", Kind::String, "File with the JWT."),
+        Flag::new("meta", Kind::List, "KEY=VALUE for the description of the token. Can be given several times."),
+        Flag::new("method", Kind::String, "Name of the auth method."),
+        Flag::new("token-sink-file", Kind::String, "File for the secret of the token, readable by its owner alone."),
+        Flag::new("type", Kind::String, "Type of the auth method: jwt or kubernetes. Need not be given."),
+    ],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(login(call).await) }),
+};
+
+pub(super) const LOGOUT: Command = Command {
+    path: "logout",
+    synopsis: "Deletes a token that a login has created",
+    arguments: "[options]",
+    description: "  Deletes the token that the command sends:\n\n      $ {program} logout -token-file consul.token",
+    flags: &[],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(logout(call).await) }),
+};
+
+async fn login(call: &Call) -> Result<Output, Output> {
+    call.no_arguments()?;
+    let (method, sink, file) =
+        (call.required("method")?, call.required("token-sink-file")?, call.required("bearer-token-file")?);
+    if !["", "jwt", "kubernetes"].contains(&call.flags.text("type")) {
+        return Err(Output::failure("-type must be jwt or kubernetes"));
+    }
+    let bearer_token = argument::load_text(&format!("@{file}"), "Error reading the bearer token")?.trim().to_owned();
+    if bearer_token.is_empty() {
+        return Err(Output::failure(format!("No bearer token found in {file}")));
+    }
+    let pair = |text: &String| text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let meta: Option<BTreeMap<_, _>> = call.flags.list("meta").iter().map(pair).collect();
+    let meta = meta.ok_or_else(|| Output::failure("Missing \"=\" value in argument of -meta"))?;
+    let client = call.client()?;
+    let request = call.scoped_to_datacenter(client.post("/v1/acl/login"));
+    let request = request.json_body(&Login { auth_method: method.to_owned(), bearer_token, meta });
+    let token: Token = request.json().await.map_err(failure("Error logging in"))?;
+    let written = atomic_file::replace(Path::new(sink), token.secret_id.unwrap_or_default().as_bytes());
+    written.map_err(|cause| {
+        Output::failure(format!("Error writing token to file sink: {}", OpenError::new(sink, cause)))
+    })?;
+    Ok(Output::default())
+}
+
+async fn logout(call: &Call) -> Result<Output, Output> {
+    call.no_arguments()?;
+    let client = call.client()?;
+    call.scoped_to_datacenter(client.post("/v1/acl/logout")).send().await.map_err(failure("Error destroying token"))?;
+    Ok(Output::default())
+}

@@ -1,0 +1,40 @@
+//! The methods of the CA that are no plain reads, and `auto_encrypt`, which our own clients use too.
+
+use agent_backend::ReadOptions;
+use agent_backend::calls::ca::encode_roots;
+use agent_backend::incoming::{Answered, Incoming, MethodError};
+use agent_rpc::msgpack::{StructWriter, encode};
+use serde::Deserialize;
+use shared_api::ca::Configuration;
+
+use super::Context;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Arguments {
+    #[serde(rename = "CSR")]
+    request: String,
+    config: Option<Configuration>,
+}
+
+pub(super) async fn configure(_: &Context, mut incoming: Incoming) -> Answered {
+    let config = incoming.take_arguments::<Arguments>()?.config.unwrap_or_default();
+    incoming.backend.configure_ca(config).await?;
+    Ok(encode(&None::<()>))
+}
+
+pub(super) async fn sign(_: &Context, mut incoming: Incoming) -> Answered {
+    let Arguments { request, .. } = incoming.take_arguments()?;
+    Ok(encode(&incoming.backend.sign(request).await?))
+}
+
+pub(super) async fn auto_encrypt(context: &Context, mut incoming: Incoming) -> Answered {
+    let refusal = || MethodError::rejected("AutoEncrypt.AllowTLS must be enabled in order to use this endpoint");
+    let settings = context.certificates.for_clients().ok_or_else(refusal)?;
+    let Arguments { request, .. } = incoming.take_arguments()?;
+    let issued = incoming.backend.sign(request).await?;
+    let roots = encode_roots(&incoming.backend.ca_roots(ReadOptions::default()).await?);
+    let out = StructWriter::default().field("IssuedCert", &issued).encoded_field("ConnectCARoots", &roots);
+    let out = out.field("ManualCARoots", &settings.manual_roots);
+    Ok(out.field("VerifyServerHostname", &settings.verify_server_hostname).finish())
+}

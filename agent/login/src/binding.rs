@@ -1,0 +1,138 @@
+//! PURE: binding rules. A claim is only ever a value: it is never read as a selector, a variable or a rule.
+
+use agent_filter::{Filter, Schema};
+use shared_acl::{Template, is_identity_name, is_name};
+use shared_api::login::BindingRule;
+
+use super::{Claims, Kind, LoginError, Validator, jwt, kubernetes};
+
+/// What a rule grants, by its name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Binding {
+    Service(String),
+    Node(String),
+    Role(String),
+    Policy(String),
+    /// The template, and its variable.
+    TemplatedPolicy(String, String),
+}
+
+/// The texts are Consul's.
+#[derive(Debug, thiserror::Error)]
+pub enum RuleError {
+    #[error("invalid Binding Rule: Selector is invalid: {0}")]
+    Selector(#[from] agent_filter::Error),
+    #[error("Invalid Binding Rule: no {0} is set")]
+    Missing(&'static str),
+    #[error("Invalid Binding Rule: unknown BindType {0:?}")]
+    BindType(String),
+    #[error("Invalid Binding Rule: invalid BindName: 1:{column}: unknown variable accessed: {name}")]
+    Variable { column: usize, name: String },
+    #[error("Invalid Binding Rule: invalid BindName")]
+    BindName,
+    #[error("Invalid Binding Rule: BindVars can only be set for the BindType \"templated-policy\"")]
+    BindVars,
+}
+
+impl Validator {
+    /// Refuses a rule that could never bind.
+    pub fn check_rule(&self, rule: &BindingRule) -> Result<(), RuleError> {
+        self.selector(rule)?;
+        for (field, value) in [("BindType", &rule.bind_type), ("BindName", &rule.bind_name)] {
+            if value.is_empty() {
+                return Err(RuleError::Missing(field));
+            }
+        }
+        let binding = binding(rule, |name| self.has_variable(name).then(|| "a".to_owned()))?;
+        if rule.bind_vars.as_ref().is_some_and(|it| !it.name.is_empty())
+            && !matches!(binding, Binding::TemplatedPolicy(..))
+        {
+            return Err(RuleError::BindVars);
+        }
+        binding.is_valid().then_some(()).ok_or(RuleError::BindName)
+    }
+
+    /// What a rule grants for these claims. None if its selector does not match.
+    pub fn bind(&self, rule: &BindingRule, claims: &Claims) -> Result<Option<Binding>, LoginError> {
+        if !self.selector(rule).is_ok_and(|selector| selector.is_none_or(|selector| selector.matches(&claims.0))) {
+            return Ok(None);
+        }
+        let value = |name: &str| {
+            let (map, key) = name.split_once('.').filter(|_| self.has_variable(name))?;
+            Some(claims.0[map][key].as_str().unwrap_or_default().to_lowercase())
+        };
+        let invalid = |name: &str| LoginError::BindName(rule.bind_type.clone(), name.to_owned());
+        match binding(rule, value) {
+            Ok(binding) if binding.is_valid() => Ok(Some(binding)),
+            Ok(binding) => Err(invalid(binding.name())),
+            // A type of a later Consul, from an archive.
+            Err(RuleError::BindType(_)) => Ok(None),
+            Err(_) => Err(invalid(&rule.bind_name)),
+        }
+    }
+
+    fn selector(&self, rule: &BindingRule) -> Result<Option<Filter>, agent_filter::Error> {
+        let schema: &'static Schema = match self.0 {
+            Kind::Jwt(_) => &jwt::SCHEMA,
+            Kind::Kubernetes(_) => &kubernetes::SCHEMA,
+        };
+        (!rule.selector.is_empty()).then(|| Filter::compile(&rule.selector, schema).map(Filter::strict)).transpose()
+    }
+
+    fn has_variable(&self, name: &str) -> bool {
+        match &self.0 {
+            Kind::Jwt(jwt) => name.strip_prefix("value.").is_some_and(|name| jwt.maps_to(name)),
+            Kind::Kubernetes(_) => matches!(name.strip_prefix("serviceaccount."), Some("namespace" | "name" | "uid")),
+        }
+    }
+}
+
+impl Binding {
+    fn name(&self) -> &str {
+        let (Self::Service(name)
+        | Self::Node(name)
+        | Self::Role(name)
+        | Self::Policy(name)
+        | Self::TemplatedPolicy(_, name)) = self;
+        name
+    }
+
+    fn is_valid(&self) -> bool {
+        match self {
+            Self::Service(name) | Self::Node(name) => is_identity_name(name),
+            Self::Role(name) => is_name(name),
+            Self::Policy(name) => is_name(name.strip_prefix("builtin/").unwrap_or(name)),
+            Self::TemplatedPolicy(template, name) => {
+                Template::named(template).is_some_and(|it| it.render(name).is_some())
+            }
+        }
+    }
+}
+
+fn binding(rule: &BindingRule, value: impl Fn(&str) -> Option<String>) -> Result<Binding, RuleError> {
+    let name = || interpolate(&rule.bind_name, &value);
+    Ok(match &*rule.bind_type {
+        "service" => Binding::Service(name()?),
+        "node" => Binding::Node(name()?),
+        "role" => Binding::Role(name()?),
+        "policy" => Binding::Policy(name()?),
+        "templated-policy" => {
+            let variable = rule.bind_vars.as_ref().map_or("", |variables| &variables.name);
+            Binding::TemplatedPolicy(name()?, interpolate(variable, &value)?)
+        }
+        other => return Err(RuleError::BindType(other.to_owned())),
+    })
+}
+
+/// Replaces each `${NAME}`.
+fn interpolate(text: &str, value: &impl Fn(&str) -> Option<String>) -> Result<String, RuleError> {
+    let (mut out, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once("${") {
+        let (name, next) = after.split_once('}').ok_or(RuleError::BindName)?;
+        let unknown =
+            || RuleError::Variable { column: text.len() - after.trim_start().len() + 1, name: name.trim().to_owned() };
+        out.extend([before, &value(name.trim()).ok_or_else(unknown)?]);
+        rest = next;
+    }
+    Ok(out + rest)
+}

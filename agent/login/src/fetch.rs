@@ -1,0 +1,107 @@
+//! Requests to identity providers, with limits on time and size.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use reqwest::{Client, RequestBuilder, Url, redirect};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use serde_json::Value;
+use shared_client::Failure;
+use shared_client::verifier::Verifier;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+const ANSWER_TIME_MAX: Duration = if cfg!(test) { Duration::from_secs(1) } else { Duration::from_secs(5) };
+/// A set of a hundred keys with their certificates has a third of it.
+const BODY_BYTES_MAX: usize = 1 << 20;
+const REDIRECTS_MAX: usize = 3;
+/// Logins that wait for the provider of one auth method.
+const WAITING_MAX: usize = 512;
+
+/// No text quotes an answer: anybody may cause these errors.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FetchError {
+    #[error("it is no URL that begins with http:// or https://")]
+    Url,
+    #[error("its CA certificate is not in PEM")]
+    Certificate,
+    #[error("{0}")]
+    Unreachable(String),
+    #[error("no answer within {ANSWER_TIME_MAX:?}")]
+    TimedOut,
+    #[error("the answer has status {0}")]
+    Status(u16),
+    #[error("the answer is longer than {BODY_BYTES_MAX} bytes")]
+    TooLong,
+    #[error("the answer is no {0}")]
+    Unexpected(&'static str),
+    #[error("{WAITING_MAX} logins wait for the identity provider, try again later")]
+    Busy,
+}
+
+pub(super) struct Provider {
+    pub(super) client: Client,
+    waiting: Semaphore,
+}
+
+pub(super) fn url(text: &str) -> Result<Url, FetchError> {
+    Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https")).ok_or(FetchError::Url)
+}
+
+impl Provider {
+    /// Without a CA certificate, those of the host count.
+    pub(super) fn new(url: &Url, ca_certificate: Option<&str>) -> Result<Self, FetchError> {
+        let verifier = match ca_certificate
+            .map(|pem| CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect::<Vec<_>>())
+        {
+            Some(roots) if roots.is_empty() => return Err(FetchError::Certificate),
+            Some(roots) => Verifier::with_roots(roots),
+            None => Verifier::system(),
+        };
+        let redirects = redirect::Policy::custom(|attempt| {
+            let is_downgrade =
+                attempt.previous().iter().any(|url| url.scheme() == "https") && attempt.url().scheme() != "https";
+            if is_downgrade || attempt.previous().len() > REDIRECTS_MAX { attempt.stop() } else { attempt.follow() }
+        });
+        let builder = Client::builder().redirect(redirects).user_agent("Quorate");
+        let builder = builder.tls_backend_preconfigured(Arc::new(verifier).into_config().with_no_client_auth());
+        // Go sends nothing for loopback to a proxy.
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+        let client = if is_loopback { builder.no_proxy() } else { builder }.build();
+        let client = client.map_err(|error| FetchError::Unreachable(error.to_string()))?;
+        Ok(Self { client, waiting: Semaphore::new(WAITING_MAX) })
+    }
+
+    /// Counts a login that waits for the provider, until the result is dropped.
+    pub(super) fn begin_waiting(&self) -> Result<SemaphorePermit<'_>, FetchError> {
+        self.waiting.try_acquire().map_err(|_| {
+            metrics::counter!("quorate.acl.login_over_limit").increment(1);
+            FetchError::Busy
+        })
+    }
+}
+
+/// Sends a request, and decodes its answer.
+pub(super) async fn json(request: RequestBuilder) -> Result<Value, FetchError> {
+    let failed = |error: reqwest::Error| {
+        let host = error.url().and_then(Url::host_str).unwrap_or_default();
+        let port = error.url().and_then(Url::port_or_known_default).unwrap_or_default();
+        FetchError::Unreachable(Failure::from_chain(&error, &format!("{host}:{port}"), host).to_string())
+    };
+    let exchange = async {
+        let mut response = request.send().await.map_err(failed)?;
+        if !response.status().is_success() {
+            return Err(FetchError::Status(response.status().as_u16()));
+        }
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(failed)? {
+            body.extend_from_slice(&chunk);
+            if body.len() > BODY_BYTES_MAX {
+                return Err(FetchError::TooLong);
+            }
+        }
+        serde_json::from_slice(&body).map_err(|_| FetchError::Unexpected("JSON"))
+    };
+    tokio::time::timeout(ANSWER_TIME_MAX, exchange).await.unwrap_or(Err(FetchError::TimedOut))
+}

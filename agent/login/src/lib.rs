@@ -1,0 +1,124 @@
+//! Verifies the bearer token of a login, and applies binding rules to what it proves. Stores nothing.
+//!
+//! The leader keeps a [`Validator`] for each auth method. No error and no log line has a part of a bearer token.
+
+mod binding;
+mod fetch;
+mod jws;
+mod jwt;
+mod key_set;
+mod kubernetes;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+use serde_json::Value;
+use shared_api::login::AuthMethod;
+use shared_api::options::{OptionError, Options};
+
+pub use self::binding::{Binding, RuleError};
+pub use self::fetch::FetchError;
+use self::jwt::Jwt;
+use self::kubernetes::Kubernetes;
+
+/// Verifies the logins by one auth method.
+pub struct Validator(Kind);
+
+enum Kind {
+    Jwt(Box<Jwt>),
+    Kubernetes(Kubernetes),
+}
+
+/// What a bearer token proves, as selectors and names see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claims(Value);
+
+/// Why an auth method is refused. The texts are Consul's where it has the case.
+#[derive(Debug, thiserror::Error)]
+pub enum MethodError {
+    #[error("Type should be one of: [jwt kubernetes]")]
+    Type,
+    #[error(transparent)]
+    Option(#[from] OptionError),
+    #[error("error decoding config: the type of the method has no key {0:?}")]
+    UnknownKey(String),
+    #[error("exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set for type \"jwt\"")]
+    KeySources,
+    #[error("'{0}' should not be set unless '{1}' is set")]
+    Unused(&'static str, &'static str),
+    #[error("error parsing public key JWTValidationPubKeys[{0}]: it is neither a public key nor a certificate in PEM")]
+    PublicKey(usize),
+    #[error("Invalid supported algorithm: {0}")]
+    Algorithm(String),
+    #[error("{0} contains multiple mappings for key {1:?}")]
+    Mapping(&'static str, String),
+    #[error("Config.{0} is required")]
+    Required(&'static str),
+    #[error("Config.ServiceAccountJWT is not a valid JWT")]
+    ServiceAccountJwt,
+    #[error("error checking {0}: {1}")]
+    Checking(&'static str, FetchError),
+}
+
+/// Why a login is refused. The texts are Consul's where it has the case.
+#[derive(Debug, thiserror::Error)]
+pub enum LoginError {
+    #[error("missing jwt")]
+    Missing,
+    #[error("error parsing token: it is no signed JWT")]
+    Malformed,
+    #[error("error verifying token: its algorithm is not one of {0}")]
+    Algorithm(String),
+    #[error("no known key successfully validated the token signature")]
+    Signature,
+    #[error("error verifying token: failed to verify id token signature")]
+    RemoteSignature,
+    #[error("error verifying token: fetching keys: {0}")]
+    Keys(FetchError),
+    #[error("no issue time, notbefore, or expiration time encoded in token")]
+    NoTime,
+    #[error("error validating claims: {0}")]
+    Claim(&'static str),
+    #[error("error converting claim '{0}' to {1}")]
+    Mapping(String, &'static str),
+    #[error("lookup failed: {0}")]
+    Lookup(FetchError),
+    #[error("lookup failed: {0}")]
+    Review(&'static str),
+    #[error("computed {0:?} bind name for bind target is invalid: {1:?}")]
+    BindName(String, String),
+}
+
+impl Validator {
+    /// Reads the method's configuration. Sends nothing.
+    pub fn new(method: &AuthMethod) -> Result<Self, MethodError> {
+        let options = method.config.clone().unwrap_or_default();
+        Ok(Self(match &*method.kind {
+            "jwt" => Kind::Jwt(Box::new(Jwt::new(&options)?)),
+            "kubernetes" => Kind::Kubernetes(Kubernetes::new(&options)?),
+            _ => return Err(MethodError::Type),
+        }))
+    }
+
+    /// Fetches the keys of a method that is written, so that a wrong URL is found then.
+    pub async fn check(&self) -> Result<(), MethodError> {
+        match &self.0 {
+            Kind::Jwt(jwt) => jwt.check().await,
+            Kind::Kubernetes(_) => Ok(()),
+        }
+    }
+
+    pub async fn verify(&self, bearer_token: &str) -> Result<Claims, LoginError> {
+        Ok(Claims(match &self.0 {
+            Kind::Jwt(jwt) => jwt.verify(bearer_token).await?,
+            Kind::Kubernetes(kubernetes) => kubernetes.verify(bearer_token).await?,
+        }))
+    }
+}
+
+/// A key with a typing error, such as `BoundAudience`, would leave a check out.
+fn refuse_unknown(options: &Options, known: &[&str]) -> Result<(), MethodError> {
+    let is_unknown = |key: &&String| !known.iter().any(|known| known.eq_ignore_ascii_case(key));
+    options.0.keys().find(is_unknown).map_or(Ok(()), |key| Err(MethodError::UnknownKey(key.clone())))
+}

@@ -1,0 +1,202 @@
+//! Logins that are taken and refused, with providers on loopback.
+
+use std::sync::Arc;
+
+use agent_runtime::tasks::Tasks;
+use axum::extract::Request;
+use parking_lot::Mutex;
+use serde_json::json;
+use shared_api::login::BindingRule;
+
+use super::testing::Issuer;
+use super::*;
+
+const CA: &str = include_str!("../../../shared/client/tests/certificates/authority.pem");
+
+fn validator(kind: &str, config: &Value) -> Result<Validator, MethodError> {
+    Validator::new(&serde_json::from_value(json!({"Type": kind, "Config": config})).expect("a method"))
+}
+
+fn rule(selector: &str, bind_type: &str, name: &str) -> BindingRule {
+    BindingRule {
+        selector: selector.into(),
+        bind_type: bind_type.into(),
+        bind_name: name.into(),
+        ..BindingRule::default()
+    }
+}
+
+async fn refusal(validator: &Validator, token: &str) -> String {
+    validator.verify(token).await.err().map(|error| error.to_string()).unwrap_or_default()
+}
+
+/// Answers each path with its text, and never if that is `hang`.
+#[derive(Clone, Default)]
+struct Server {
+    answers: Arc<Mutex<Value>>,
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl Server {
+    async fn start() -> (Self, String) {
+        let (server, listener) = (Self::default(), tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port"));
+        let (url, shared) = (format!("http://{}", listener.local_addr().expect("an address")), server.clone());
+        let answer = async move |request: Request| {
+            let token = request.headers().get("authorization").and_then(|it| it.to_str().ok()).unwrap_or_default();
+            shared.requests.lock().push(format!("{} {token}", request.uri()));
+            let answer = shared.answers.lock()[request.uri().path()].clone();
+            match answer {
+                Value::String(text) if text == "hang" => std::future::pending().await,
+                Value::String(text) => text,
+                other => other.to_string(),
+            }
+        };
+        let serving = axum::serve(listener, axum::Router::new().fallback(answer)).into_future();
+        Tasks::default().spawn("provider", async { serving.await.expect("served") });
+        (server, url)
+    }
+
+    fn set(&self, path: &str, answer: Value) {
+        self.answers.lock()[path] = answer;
+    }
+}
+
+#[tokio::test]
+async fn a_token_needs_the_key_the_algorithm_the_issuer_the_audience_and_its_time() {
+    let (issuer, now) = (Issuer::new("a"), agent_runtime::clock::wall().micros() / 1_000_000);
+    let config = json!({"JWTValidationPubKeys": [CA, issuer.pem()], "BoundIssuer": "me", "BoundAudiences": "us"});
+    let validator = validator("jwt", &config).expect("valid");
+    let with = |name: &str, value: Value| {
+        let mut claims = json!({"iss": "me", "aud": ["them", "us"]});
+        claims[name] = value;
+        claims
+    };
+    let good = || with("a", json!(1));
+    let unsigned = issuer.sign_as("none", good());
+    for (token, expected) in [
+        (issuer.sign(good()), ""),
+        (issuer.sign(with("exp", json!(now - 50))), ""),
+        (issuer.sign(with("exp", json!(now - 70))), "token is expired (exp)"),
+        (issuer.sign(with("exp", json!("never"))), "a time is no number"),
+        (issuer.sign(with("iat", json!(now - 400))), "token is expired (exp)"),
+        (issuer.sign(with("iat", Value::Null)), "no issue time"),
+        (issuer.sign(with("nbf", json!(now + 400))), "not valid yet (nbf)"),
+        (issuer.sign(with("iss", json!("you"))), "invalid issuer claim (iss)"),
+        (issuer.sign(with("aud", json!("them"))), "does not match any bound audience"),
+        (issuer.sign(with("aud", Value::Null)), "does not match any bound audience"),
+        (Issuer::new("a").sign(good()), "no known key"),
+        (issuer.sign_as("RS256", good()), "no known key"),
+        (issuer.sign_as("HS256", good()), "its algorithm is not one of RS256, "),
+        (unsigned[..=unsigned.rfind('.').expect("a signature")].to_owned(), "its algorithm is not one of"),
+        ("a.b.c".to_owned(), "no signed JWT"),
+    ] {
+        let found = refusal(&validator, &token).await;
+        assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{expected}: {found}");
+    }
+}
+
+#[test]
+fn a_method_is_refused_with_its_fault() {
+    let key = Issuer::new("a").pem();
+    for (kind, config, expected) in [
+        ("oidc", json!({}), "Type should be one of"),
+        ("jwt", json!({}), "exactly one of"),
+        ("jwt", json!({"JWTValidationPubKeys": key, "JWKSURL": "http://a"}), "exactly one of"),
+        ("jwt", json!({"JWTValidationPubKeys": [key, "x"]}), "JWTValidationPubKeys[1]"),
+        ("jwt", json!({"JWTValidationPubKeys": key, "BoundAudience": "a"}), "no key \"BoundAudience\""),
+        ("jwt", json!({"JWTValidationPubKeys": key, "JWTSupportedAlgs": ["HS256"]}), "algorithm: HS256"),
+        ("jwt", json!({"JWTValidationPubKeys": key, "ClaimMappings": {"a": "x", "b": "x"}}), "multiple mappings"),
+        ("jwt", json!({"JWKSURL": "file:///keys"}), "error checking JWKSURL: it is no URL"),
+        ("kubernetes", json!({"Host": "k", "CACert": "x"}), "not in PEM"),
+        ("kubernetes", json!({"Host": "k", "CACert": CA, "ServiceAccountJWT": "x"}), "not a valid JWT"),
+    ] {
+        let error = validator(kind, &config).err().expect(expected).to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn claims_are_data_in_selectors_and_names() {
+    let issuer = Issuer::new("a");
+    let mappings = json!({"job": "job", "/deep/n": "n", "team": "team", "trick": "trick"});
+    let config =
+        json!({"JWTValidationPubKeys": issuer.pem(), "ClaimMappings": mappings, "ListClaimMappings": {"g": "groups"}});
+    let validator = validator("jwt", &config).expect("valid");
+    let token = issuer.sign(json!({"job": "Web", "deep": {"n": 7}, "g": ["ops"], "trick": "${value.job}"}));
+    let claims = validator.verify(&token).await.expect("verified");
+    let bind = |rule: BindingRule| validator.bind(&rule, &claims).map_err(|error| error.to_string());
+    let matching = rule("ops in list.groups and job in value", "service", "${value.job}-${ value.n }");
+    assert_eq!(bind(matching), Ok(Some(Binding::Service("web-7".into()))));
+    for selector in ["value.team matches `.*`", "team in value", "value.job == web", "broken ("] {
+        assert_eq!(bind(rule(selector, "role", "admin")), Ok(None), "{selector}");
+    }
+    for name in ["${value.trick}", "${value.team}"] {
+        assert!(bind(rule("", "node", name)).is_err_and(|error| error.contains("is invalid")), "{name}");
+    }
+    let mut templated = rule("", "templated-policy", "builtin/node");
+    assert!(matches!(validator.check_rule(&templated), Err(RuleError::BindName)));
+    templated.bind_vars = serde_json::from_value(json!({"Name": "${value.job}"})).expect("variables");
+    assert_eq!(bind(templated), Ok(Some(Binding::TemplatedPolicy("builtin/node".into(), "web".into()))));
+    let error = validator.check_rule(&rule("", "role", "${value.zz}")).expect_err("unknown").to_string();
+    assert!(error.ends_with("1:3: unknown variable accessed: value.zz"), "{error}");
+}
+
+#[tokio::test]
+async fn keys_are_fetched_again_for_an_unknown_one_and_once_for_many_logins() {
+    let ((server, url), old, new) = (Server::start().await, Issuer::new("old"), Issuer::new("new"));
+    server.set("/.well-known/openid-configuration", json!({"issuer": url, "jwks_uri": format!("{url}/keys")}));
+    server.set("/keys", json!({"keys": [{"kty": "oct"}, old.jwk()]}));
+    let validator =
+        Arc::new(validator("jwt", &json!({"OIDCDiscoveryURL": url, "JWTSupportedAlgs": "ES256"})).expect("valid"));
+    validator.check().await.expect("the keys");
+    assert_eq!(refusal(&validator, &old.sign(json!({"iss": url, "aud": "any"}))).await, "");
+    assert!(refusal(&validator, &old.sign(json!({"iss": "other"}))).await.contains("(iss)"));
+    server.set("/keys", json!({"keys": [new.jwk()]}));
+    let mut logins = tokio::task::JoinSet::new();
+    for _ in 0..20 {
+        let (validator, token) = (Arc::clone(&validator), new.sign(json!({"iss": url})));
+        logins.spawn(async move { refusal(&validator, &token).await });
+    }
+    assert_eq!(logins.join_all().await.concat(), "");
+    assert!(server.requests.lock().iter().filter(|line| line.starts_with("/keys")).count() <= 3);
+    assert!(refusal(&validator, &old.sign(json!({"iss": url}))).await.ends_with("failed to verify id token signature"));
+}
+
+#[tokio::test]
+async fn a_provider_that_hangs_or_answers_garbage_stops_no_login_with_a_known_key() {
+    let ((server, url), known) = (Server::start().await, Issuer::new("known"));
+    server.set("/", json!({"keys": [known.jwk()]}));
+    let validator = validator("jwt", &json!({"JWKSURL": url})).expect("valid");
+    validator.check().await.expect("the keys");
+    for (answer, expected) in [
+        ("hang", "no answer within"),
+        ("<html>", "no JSON"),
+        ("{}", "no set of"),
+        (&" ".repeat(2 << 20), "longer than"),
+    ] {
+        server.set("/", answer.into());
+        let found = refusal(&validator, &Issuer::new("other").sign(json!({}))).await;
+        assert!(found.contains(expected), "{found}");
+        assert_eq!(refusal(&validator, &known.sign(json!({}))).await, "");
+    }
+}
+
+#[tokio::test]
+async fn kubernetes_names_the_service_account() {
+    let ((server, url), issuer) = (Server::start().await, Issuer::new("a"));
+    let (reviewer, token) = (issuer.sign(json!({"sub": "reviewer"})), issuer.sign(json!({})));
+    let validator =
+        validator("kubernetes", &json!({"Host": url, "CACert": CA, "ServiceAccountJWT": reviewer})).expect("valid");
+    let review = |status| server.set("/apis/authentication.k8s.io/v1/tokenreviews", json!({"status": status}));
+    review(json!({"user": {"username": "system:serviceaccount:shop:app"}}));
+    assert!(refusal(&validator, &token).await.ends_with("not valid"));
+    review(json!({"authenticated": true, "user": {"username": "admin"}}));
+    assert!(refusal(&validator, &token).await.ends_with("not a service account"));
+    review(json!({"authenticated": true, "user": {"username": "system:serviceaccount:shop:app", "uid": "1"}}));
+    let annotations = json!({"metadata": {"annotations": {"consul.hashicorp.com/service-name": "web"}}});
+    server.set("/api/v1/namespaces/shop/serviceaccounts/app", annotations);
+    let claims = validator.verify(&token).await.expect("verified");
+    let bound = validator.bind(&rule("serviceaccount.namespace == shop", "service", "${serviceaccount.name}"), &claims);
+    assert_eq!(bound.expect("valid"), Some(Binding::Service("web".into())));
+    assert!(server.requests.lock().iter().all(|line| line.ends_with(&format!("Bearer {reviewer}"))));
+}

@@ -1,0 +1,228 @@
+//! `auto_encrypt`: a client gets its certificate from the servers and renews it, and a server trusts the CA's roots.
+//!
+//! A client starts without waiting, and asks the servers that gossip shows. It keeps its certificate in the data
+//! directory, so that it can start while they are down.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agent_backend::{Backend, ReadOptions};
+use agent_gossip::Gossip;
+use agent_rpc::msgpack::{DecodeError, StructWriter, decode};
+use agent_runtime::tasks::Tasks;
+use agent_runtime::{atomic_file, clock};
+use agent_tls::authority::{self, Subject};
+use agent_tls::{Certificates, LoadError};
+use shared_api::ca::SignedResponse;
+use shared_events::consul_server::ConsulServer;
+use shared_time::{WallTime, backoff};
+use tokio::time::{sleep, timeout};
+use tracing::{debug, error, info, warn};
+
+use super::start_context::StartContext;
+
+const FILE: &str = "auto-encrypt.json";
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The longest wait for a change of the roots. Then the wall clock is read again, which may have jumped.
+const WAIT_MAX: Duration = Duration::from_secs(300);
+/// After a rotation, clients renew within this time. The old root stays trusted for much longer.
+const ROTATION_SPREAD: Duration = Duration::from_secs(30);
+/// After so many failed reads of the roots, servers may be refusing the certificate, as after the restore of a snapshot.
+const FAILURES_MAX: u32 = 3;
+
+pub(super) fn start(start: &StartContext, pool: &agent_rpc::Pool, lan: &Gossip, backend: &Backend, tasks: &Tasks) {
+    let (config, end) = (&start.config, tasks.token());
+    let (certificates, backend, settings) = (start.certificates.clone(), backend.clone(), &config.tls.auto_encrypt);
+    if settings.allow_tls {
+        tasks.spawn("trust the CA", async move {
+            end.run_until_cancelled(trust_roots(&backend, &certificates)).await;
+        });
+    } else if settings.tls {
+        let (datacenter, name) = (config.datacenter.clone(), config.node_name.clone());
+        let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+        let client = Client {
+            // Consul's stand-in, which servers replace.
+            subject: Subject { trust_domain: "dummytrustdomain".to_owned(), datacenter, name, is_agent: true },
+            dns_names: [&["localhost".to_owned()], &settings.dns_san[..]].concat(),
+            addresses: [&loopback, &settings.ip_san[..]].concat(),
+            file: config.data_dir.as_ref().map(|dir| dir.join(FILE)),
+            pool: pool.clone(),
+            lan: lan.clone(),
+            backend,
+            certificates,
+        };
+        client.install_saved();
+        tasks.spawn("auto_encrypt", async move {
+            end.run_until_cancelled(client.run()).await;
+        });
+    }
+}
+
+async fn trust_roots(backend: &Backend, certificates: &Certificates) {
+    let (mut min_index, mut failures) = (0, 0);
+    loop {
+        let trusted = match backend.ca_roots(ReadOptions { min_index, ..ReadOptions::STALE }).await {
+            Ok(reply) => certificates.trust(&reply.answer).map(|()| reply.index).map_err(Failure::from),
+            Err(error) => Err(error.into()),
+        };
+        match trusted {
+            Ok(index) => (min_index, failures) = (index, 0),
+            Err(Failure::Backend(error)) if matches!(error.origin(), agent_backend::Error::NoLeader) => {
+                sleep(FIRST_PAUSE).await
+            }
+            Err(error) => {
+                error!(target: "agent.server.connect", %error, "failed to read the roots of the CA, trying again");
+                (min_index, failures) = (0, failures + 1);
+                sleep(backoff(FIRST_PAUSE, PAUSE_MAX, failures)).await;
+            }
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Request(#[from] authority::Error),
+    #[error(transparent)]
+    Call(#[from] agent_rpc::Error),
+    #[error(transparent)]
+    Backend(#[from] agent_backend::Error),
+    /// In the server's words.
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error(transparent)]
+    Install(#[from] LoadError),
+}
+
+struct Client {
+    subject: Subject,
+    dns_names: Vec<String>,
+    addresses: Vec<IpAddr>,
+    /// None with `-dev`.
+    file: Option<PathBuf>,
+    pool: agent_rpc::Pool,
+    lan: Gossip,
+    backend: Backend,
+    certificates: Certificates,
+}
+
+impl Client {
+    /// It serves until a new one is signed. A file that is missing, damaged or too old is replaced then.
+    fn install_saved(&self) {
+        let saved = self
+            .file
+            .as_ref()
+            .and_then(|file| serde_json::from_slice::<SignedResponse>(&std::fs::read(file).ok()?).ok());
+        // The configuration alone says whom a new process trusts.
+        let saved = saved.map(|saved| SignedResponse { manual_roots: Vec::new(), ..saved });
+        if let Some(saved) =
+            saved.filter(|saved| saved.issued_cert.valid_before.micros() > Some(clock::wall().micros()))
+            && let Err(error) = self.certificates.install(&saved)
+        {
+            warn!(target: "agent.auto_config", file = FILE, %error, "the saved certificate is not used");
+        }
+    }
+
+    async fn run(&self) {
+        let mut signed = self.obtain().await;
+        info!(target: "agent.auto_config", "automatically upgraded to TLS");
+        loop {
+            self.until_due(&signed).await;
+            signed = self.obtain().await;
+            info!(target: "agent.auto_config", until = signed.issued_cert.valid_before.0, "renewed the certificate");
+        }
+    }
+
+    /// Asks until a server has signed.
+    async fn obtain(&self) -> SignedResponse {
+        let mut failures = 0;
+        loop {
+            let address = self.server().await;
+            match self.request(address).await {
+                Ok(signed) => return signed,
+                Err(error) => {
+                    error!(target: "agent.auto_config", addr = %address, %error, "AutoEncrypt.Sign RPC failed")
+                }
+            }
+            metrics::counter!("quorate.tls.auto_encrypt_failed").increment(1);
+            failures += 1;
+            sleep(backoff(FIRST_PAUSE, PAUSE_MAX, failures).mul_f64(0.5 + random_share() / 2.0)).await;
+        }
+    }
+
+    /// Waits for a live server, and chooses one at random.
+    async fn server(&self) -> SocketAddr {
+        let mut members = self.lan.members();
+        loop {
+            let all = members.borrow_and_update().clone();
+            let servers = all.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
+            let addresses: Vec<_> = servers.filter_map(|server| server.rpc_socket()).collect();
+            if let Some(address) = addresses.get((random_share() * addresses.len() as f64) as usize) {
+                return *address;
+            }
+            if members.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    async fn request(&self, address: SocketAddr) -> Result<SignedResponse, Failure> {
+        let (request, key) = authority::request(&self.subject, &self.dns_names, &self.addresses)?;
+        let arguments = StructWriter::default().field("Datacenter", &self.subject.datacenter).field("CSR", &request);
+        let arguments = arguments.field("Token", &*self.backend.with_agent_token().secret());
+        let answer = self.pool.request_certificate(address, arguments.finish()).await?;
+        if !answer.error.is_empty() {
+            return Err(Failure::Refused(answer.error));
+        }
+        let mut signed: SignedResponse = decode(&answer.body)?;
+        signed.issued_cert.private_key_pem = key;
+        self.certificates.install(&signed)?;
+        if let Some(file) = self.file.clone() {
+            let content = serde_json::json!(signed).to_string();
+            if let Ok(Err(error)) =
+                tokio::task::spawn_blocking(move || atomic_file::replace(&file, content.as_bytes())).await
+            {
+                warn!(target: "agent.auto_config", file = FILE, %error, "failed to save the certificate: a restart needs a server");
+            }
+        }
+        Ok(signed)
+    }
+
+    /// Returns when the certificate is old, or no longer one of the active root.
+    async fn until_due(&self, signed: &SignedResponse) {
+        let due = authority::renewal_time(&signed.issued_cert, clock::wall());
+        let left =
+            |due: WallTime| Duration::from_micros(u64::try_from(due.micros() - clock::wall().micros()).unwrap_or(0));
+        let (mut min_index, mut failures) = (0, 0);
+        while !left(due).is_zero() && failures < FAILURES_MAX {
+            let wait = left(due).min(WAIT_MAX);
+            match timeout(left(due), self.is_rotated(&signed.roots.active_root_id, &mut min_index, wait)).await {
+                Ok(Ok(true)) => return sleep(ROTATION_SPREAD.min(left(due)).mul_f64(random_share())).await,
+                Ok(Ok(false)) | Err(_) => failures = 0,
+                Ok(Err(error)) => {
+                    debug!(target: "agent.auto_config", %error, "failed to read the roots of the CA");
+                    failures += 1;
+                    sleep(PAUSE_MAX.min(left(due)).mul_f64(random_share())).await;
+                }
+            }
+        }
+    }
+
+    /// Waits for a change of the roots after `index`, and returns whether another one is active.
+    async fn is_rotated(&self, root: &str, index: &mut u64, wait: Duration) -> Result<bool, agent_backend::Error> {
+        let reply = self.backend.ca_roots(ReadOptions { min_index: *index, wait, ..ReadOptions::STALE }).await?;
+        *index = reply.index;
+        // A follower may be behind the leader that has signed.
+        Ok(reply.answer.active_root_id != root
+            && self.backend.ca_roots(ReadOptions::default()).await?.answer.active_root_id != root)
+    }
+}
+
+/// From 0 up to 1.
+fn random_share() -> f64 {
+    rand::Rng::random(&mut <rand::rngs::SmallRng as rand::SeedableRng>::from_os_rng())
+}

@@ -1,0 +1,171 @@
+//! Clients that get their certificates from the servers, ours and HashiCorp's in any mix.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use agent_tls::authority::{self, Subject};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::support::real_consul::{RealConsul, program};
+use crate::support::{Agent, eventually, http_request, scratch, within};
+use crate::tls::{EndsWriter, STRICT, make_certificates, settings, start_client, start_servers, write};
+
+/// Certificates begin a minute in the past, so these have 12 seconds.
+const SHORT_LIVES: &str = r#"connect { enabled = true ca_config { leaf_cert_ttl = "72s" SkipValidate = true } }"#;
+/// Clients renew within half a minute after a rotation.
+const RENEWAL_MAX: Duration = Duration::from_secs(60);
+
+/// Writes the files of servers and clients, and returns their paths.
+fn configure(dir: &Path, for_servers: &str) -> (PathBuf, String) {
+    make_certificates(dir);
+    let (server, client) = (dir.join("server.hcl"), dir.join("client.hcl"));
+    let more = format!("{STRICT}auto_encrypt {{ allow_tls = true }}\n{for_servers}");
+    std::fs::write(&server, settings(dir, "server", &more)).unwrap();
+    let ca = dir.join("consul-agent-ca.pem");
+    let text = format!(
+        "ca_file = {ca:?}\nverify_outgoing = true\nverify_server_hostname = true\nauto_encrypt {{ tls = true }}"
+    );
+    std::fs::write(&client, text).unwrap();
+    (server, format!("-config-file={}", client.display()))
+}
+
+fn ask(address: &str, line: &str, body: &str) -> Value {
+    let answer = http_request(address, line, body, Duration::from_secs(30)).unwrap();
+    assert_eq!(answer.status, 200, "{line}: {}", answer.body);
+    serde_json::from_str(&answer.body).unwrap_or_default()
+}
+
+fn wait_until_served(client: &str) {
+    let status =
+        || http_request(client, "PUT /v1/kv/ready", "x", Duration::from_secs(30)).map(|it| (it.status, it.body)).ok();
+    eventually("a write through the client", status, |answer| matches!(answer, Some((200, _))));
+}
+
+/// Has the servers make a new root, and returns its ID.
+fn rotate(server: &str) -> Value {
+    let old = ask(server, "GET /v1/connect/ca/roots", "")["ActiveRootID"].take();
+    let mut config = ask(server, "GET /v1/connect/ca/configuration", "");
+    let anybody = Subject { trust_domain: "a".into(), datacenter: "a".into(), name: "a".into(), is_agent: false };
+    let (_, key) = authority::request(&anybody, &[], &[]).unwrap();
+    config["Config"]["PrivateKey"] = key.0.into();
+    ask(server, "PUT /v1/connect/ca/configuration", &config.to_string());
+    let new = ask(server, "GET /v1/connect/ca/roots", "")["ActiveRootID"].take();
+    assert_ne!(new, old);
+    new
+}
+
+/// What our client has saved: the root of its certificate, and the serial number.
+fn saved(dir: &Path) -> (Value, Value) {
+    let mut saved: Value =
+        serde_json::from_slice(&std::fs::read(dir.join("ours/data/auto-encrypt.json")).unwrap()).unwrap();
+    (saved["ConnectCARoots"]["ActiveRootID"].take(), saved["IssuedCert"]["SerialNumber"].take())
+}
+
+/// Writes through each client while ours renews its certificate, and renews it again under a new root.
+fn renew_and_rotate_under_writes(dir: &Path, server: &str, clients: &[String]) {
+    clients.iter().for_each(|client| wait_until_served(client));
+    let ends = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let writers: Vec<_> = clients.iter().map(|client| scope.spawn(|| write(client, &ends))).collect();
+        let guard = EndsWriter(&ends);
+        let first = saved(dir);
+        within(RENEWAL_MAX, "a renewal", || saved(dir), |now| now.1 != first.1);
+        let root = rotate(server);
+        within(RENEWAL_MAX, "a certificate of the new root", || saved(dir), |now| now.0 == root);
+        drop(guard);
+        for writer in writers {
+            let (count, failed) = writer.join().unwrap();
+            assert_eq!(failed, None, "after {count} writes");
+            assert!(count > 20, "{count} writes");
+        }
+    });
+}
+
+/// Ends every connection, so that each client has to show its newest certificate.
+fn restart_all(servers: &mut [Agent]) {
+    servers.iter_mut().for_each(|server| drop(server.stop(Signal::KILL)));
+    servers.iter_mut().for_each(Agent::start_again);
+}
+
+#[test]
+fn a_client_needs_only_the_ca_file_also_after_a_rotation_a_restart_and_an_outage() {
+    let dir = scratch();
+    let (config, of_client) = configure(dir.path(), SHORT_LIVES);
+    let mut servers = start_servers(dir.path(), &config);
+    let mut client = start_client(dir.path(), "ours", &servers[0], &of_client);
+    renew_and_rotate_under_writes(dir.path(), &servers[0].http(), &[client.http()]);
+
+    servers.iter_mut().for_each(|server| drop(server.stop(Signal::KILL)));
+    client.stop(Signal::TERM);
+    client.start_again();
+    servers.iter_mut().for_each(Agent::start_again);
+    wait_until_served(&client.http());
+    for agent in servers.iter().chain([&client]) {
+        assert!(!agent.log().contains("PRIVATE KEY"));
+        for path in ["/v1/agent/self", "/v1/connect/ca/configuration", "/v1/connect/ca/roots"] {
+            assert!(!agent.get(path).body.contains("PRIVATE KEY"), "{path}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs a real Consul"]
+fn a_genuine_client_gets_its_certificates_from_our_servers() {
+    let dir = scratch();
+    let (config, of_client) = configure(dir.path(), SHORT_LIVES);
+    let mut servers = start_servers(dir.path(), &config);
+    let ours = start_client(dir.path(), "ours", &servers[0], &of_client);
+    let join = format!("-retry-join={}", servers[0].address);
+    let theirs = RealConsul::client(&program(), &dir.path().join("theirs"), &["-node=theirs", &join, &of_client]);
+    let clients = [ours.http(), theirs.address()];
+    renew_and_rotate_under_writes(dir.path(), &servers[0].http(), &clients);
+    restart_all(&mut servers);
+    clients.iter().for_each(|client| wait_until_served(client));
+    let leaf = ask(&theirs.address(), "GET /v1/agent/connect/ca/leaf/web", "");
+    assert_eq!(leaf["CertPEM"].as_str().unwrap().matches("BEGIN CERTIFICATE").count(), 2, "with the cross-signed root");
+}
+
+#[test]
+#[ignore = "needs a real Consul"]
+fn our_client_gets_its_certificates_from_a_genuine_server() {
+    let dir = scratch();
+    let (config, of_client) = configure(dir.path(), "");
+    let server = RealConsul::start_with(&program(), &[&format!("-config-file={}", config.display())]);
+    let home = dir.path().join("ours");
+    std::fs::create_dir(&home).unwrap();
+    let (data, join) = (format!("-data-dir={}", home.join("data").display()), format!("-retry-join={}", server.ip));
+    let client = Agent::start(&home, &["-node=ours", &of_client, &data, &join]);
+    wait_until_served(&client.http());
+    assert_eq!(ask(&client.http(), "GET /v1/agent/connect/ca/leaf/web", "")["Service"], "web");
+    let root = rotate(&client.http());
+    within(RENEWAL_MAX, "a certificate of the new root", || saved(dir.path()), |now| now.0 == root);
+    wait_until_served(&client.http());
+}
+
+#[test]
+#[ignore = "needs a real Consul"]
+fn snapshots_carry_the_roots_and_their_key_in_both_directions() {
+    let (dir, consul) = (scratch(), program());
+    let copy = |from: &str, to: &str, name: &str| {
+        let file = dir.path().join(name).display().to_string();
+        for (verb, address) in [("save", from), ("restore", to)] {
+            crate::tls::succeeds(dir.path(), &format!("snapshot {verb} -http-addr={address} {file}"), &[]);
+        }
+    };
+    let roots = |address: &str| {
+        let roots = ask(address, "GET /v1/connect/ca/roots", "");
+        json!([roots["ActiveRootID"], roots["TrustDomain"], roots["Roots"].as_array().unwrap().len()])
+    };
+    let (old, ours, new) = (RealConsul::start(&consul), Agent::server(dir.path()), RealConsul::start(&consul));
+    rotate(&old.address());
+    copy(&old.address(), &ours.http(), "in.snap");
+    assert_eq!(roots(&ours.http()), roots(&old.address()));
+    assert_eq!(ask(&ours.http(), "GET /v1/agent/connect/ca/leaf/web", "")["Service"], "web");
+    rotate(&ours.http());
+    copy(&ours.http(), &new.address(), "out.snap");
+    eventually("our roots at Consul", || roots(&new.address()), |theirs| *theirs == roots(&ours.http()));
+    let leaf = || new.http("/v1/agent/connect/ca/leaf/db");
+    eventually("a certificate by our key", leaf, |leaf| leaf.contains("BEGIN CERTIFICATE"));
+}

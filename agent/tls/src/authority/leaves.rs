@@ -1,0 +1,202 @@
+//! The certificates of services and agents: their requests, their signature, and when they are renewed.
+
+use std::net::IpAddr;
+
+use percent_encoding::percent_decode_str;
+use rcgen::{CertificateParams, DistinguishedName, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, SanType};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, DnsName};
+use rustls::sign::CertifiedKey;
+use shared_api::ca::{Authority, IssuedCert, PrivateKey};
+use shared_api::encoding::Time;
+use shared_client::identity::{self, IdentityError};
+use shared_client::verifier::is_signed_by;
+use shared_client::x509::{Certificate, DNS_NAME, IP_ADDRESS, SigningRequest, URI};
+use shared_go::url::path;
+use shared_time::WallTime;
+
+use super::roots::identifier_of;
+use super::{CLOCK_SKEW, Error, Settings, hex};
+use crate::pki::{self, authority_key_identifier, draft, issue, key_pem, pem};
+
+/// Far above a request with hundreds of names.
+const REQUEST_BYTES_MAX: usize = 32 << 10;
+
+/// A SPIFFE ID: whose certificate it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subject {
+    pub trust_domain: String,
+    pub datacenter: String,
+    /// Of a node, or else of a service.
+    pub name: String,
+    pub is_agent: bool,
+}
+
+impl Subject {
+    fn parse(uri: &str) -> Option<Self> {
+        let parts: Vec<&str> = uri.strip_prefix("spiffe://")?.split('/').collect();
+        let (domain, datacenter, name, is_agent) = match parts[..] {
+            [domain, "agent", "client", "dc", datacenter, "id", name] => (domain, datacenter, name, true),
+            [domain, "ns", "default", "dc", datacenter, "svc", name] => (domain, datacenter, name, false),
+            _ => return None,
+        };
+        let decode = |text| percent_decode_str(text).decode_utf8().ok().filter(|it| !it.is_empty()).map(String::from);
+        Some(Self {
+            trust_domain: domain.to_lowercase(),
+            datacenter: decode(datacenter)?,
+            name: decode(name)?,
+            is_agent,
+        })
+    }
+
+    fn uri(&self) -> String {
+        let escape = |text: &str| path(text).replace('/', "%2F");
+        let (domain, datacenter, name) = (&self.trust_domain, escape(&self.datacenter), escape(&self.name));
+        match self.is_agent {
+            true => format!("spiffe://{domain}/agent/client/dc/{datacenter}/id/{name}"),
+            false => format!("spiffe://{domain}/ns/default/dc/{datacenter}/svc/{name}"),
+        }
+    }
+
+    /// Only for people: it has 64 characters at most.
+    fn common_name(&self) -> String {
+        let name: String = self.name.to_lowercase().chars().filter(char::is_ascii_alphanumeric).collect();
+        match self.is_agent {
+            true => format!("{name:.43}.agnt.{:.8}.consul", self.trust_domain),
+            false => format!("{name:.36}.svc.default.{:.8}.consul", self.trust_domain),
+        }
+    }
+
+    fn alternative_names(&self, dns_names: &[String], addresses: &[IpAddr]) -> Result<Vec<SanType>, rcgen::Error> {
+        let names = dns_names.iter().map(|name| name.clone().try_into().map(SanType::DnsName));
+        let addresses = addresses.iter().map(|address| Ok(SanType::IpAddress(*address)));
+        names.chain(addresses).chain([self.uri().try_into().map(SanType::URI)]).collect()
+    }
+}
+
+/// Makes a key, and the request for its certificate in PEM.
+pub fn request(subject: &Subject, dns_names: &[String], addresses: &[IpAddr]) -> Result<(String, PrivateKey), Error> {
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(rcgen::DnType::CommonName, subject.common_name());
+    params.subject_alt_names = subject.alternative_names(dns_names, addresses)?;
+    Ok((params.serialize_request(&key)?.pem()?, PrivateKey(key_pem(&key))))
+}
+
+/// A request whose signature is not verified yet: its token is asked first.
+#[derive(Debug)]
+pub struct Request {
+    pub subject: Subject,
+    dns_names: Vec<String>,
+    addresses: Vec<IpAddr>,
+    der: CertificateSigningRequestDer<'static>,
+}
+
+impl Request {
+    pub fn parse(text: &str) -> Result<Self, Error> {
+        let text = Some(text).filter(|text| text.len() <= REQUEST_BYTES_MAX).ok_or(Error::Request)?;
+        let der = CertificateSigningRequestDer::from_pem_slice(text.as_bytes()).map_err(|_| Error::Request)?;
+        let (mut uris, mut dns_names, mut addresses) = (Vec::new(), Vec::new(), Vec::new());
+        for (tag, name) in SigningRequest::parse(&der).ok_or(Error::Request)?.names {
+            let text = String::from_utf8_lossy(name).into_owned();
+            match (tag, <[u8; 4]>::try_from(name), <[u8; 16]>::try_from(name)) {
+                (URI, ..) => uris.push(text),
+                (DNS_NAME, ..) if may_have(&text) => dns_names.push(text),
+                (IP_ADDRESS, Ok(address), _) => addresses.push(address.into()),
+                (IP_ADDRESS, _, Ok(address)) => addresses.push(address.into()),
+                _ => return Err(Error::Name(text)),
+            }
+        }
+        let [uri] = &uris[..] else { return Err(Error::SpiffeId) };
+        Ok(Self { subject: Subject::parse(uri).ok_or(Error::SpiffeId)?, dns_names, addresses, der })
+    }
+}
+
+/// HashiCorp's agents trust this CA for servers too, so nobody gets `server.DATACENTER.DOMAIN`. Nor a wildcard.
+fn may_have(name: &str) -> bool {
+    DnsName::try_from(name).is_ok() && !name.to_ascii_lowercase().starts_with("server.")
+}
+
+/// The active root with its key.
+pub struct Signer {
+    pub settings: Settings,
+    root: CertifiedKey,
+    /// In PEM.
+    intermediates: String,
+    trust_domain: String,
+}
+
+impl Signer {
+    pub fn new(authority: &Authority) -> Result<Self, Error> {
+        let settings = Settings::read(&authority.config)?;
+        let root = authority.active_root().filter(|_| !authority.key.is_empty()).ok_or(Error::NoKey)?;
+        Ok(Self {
+            settings,
+            root: identity::load(root.root_cert.as_bytes(), authority.key.0.as_bytes())?,
+            intermediates: root.intermediate_certs.iter().flatten().map(|one| format!("{}\n", one.trim())).collect(),
+            trust_domain: authority.trust_domain(),
+        })
+    }
+
+    /// The certificate has the names of the request, and no other part of it.
+    pub fn sign(&self, request: &Request, datacenter: &str, now: WallTime) -> Result<IssuedCert, Error> {
+        let foreign = |what, found: &str, ours: &str| Error::Foreign { what, found: found.into(), ours: ours.into() };
+        let asked = &request.subject;
+        if asked.datacenter != datacenter {
+            return Err(foreign("datacenter", &asked.datacenter, datacenter));
+        }
+        // An agent does not know the trust domain before its first certificate.
+        if !asked.is_agent && asked.trust_domain != self.trust_domain {
+            return Err(foreign("trust domain", &asked.trust_domain, &self.trust_domain));
+        }
+        let SigningRequest { signed, public_key, algorithm, signature, .. } =
+            SigningRequest::parse(&request.der).ok_or(Error::Request)?;
+        if !is_signed_by(public_key, algorithm, signed, signature) {
+            return Err(Error::RequestSignature);
+        }
+        let subject = Subject { trust_domain: self.trust_domain.clone(), ..asked.clone() };
+        let mut params = draft(&subject.common_name(), public_key, backdated(now), self.settings.leaf_ttl);
+        params.subject_alt_names = subject.alternative_names(&request.dns_names, &request.addresses)?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages =
+            vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment, KeyUsagePurpose::KeyAgreement];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
+        let time = |seconds: i64| Time::from_micros(seconds * 1_000_000);
+        let issued = IssuedCert {
+            serial_number: params.serial_number.as_ref().map(|serial| hex(serial.as_ref())).unwrap_or_default(),
+            valid_after: time(params.not_before.unix_timestamp()),
+            valid_before: time(params.not_after.unix_timestamp()),
+            cert_pem: pem("CERTIFICATE", &self.issue(params, None, public_key)?) + &self.intermediates,
+            ..IssuedCert::default()
+        };
+        Ok(match subject.is_agent {
+            true => IssuedCert { agent_uri: subject.uri(), agent: subject.name, ..issued },
+            false => IssuedCert { service_uri: subject.uri(), service: subject.name, ..issued },
+        })
+    }
+
+    pub(super) fn issue(
+        &self,
+        mut params: CertificateParams,
+        subject: Option<&[u8]>,
+        public_key: &[u8],
+    ) -> Result<CertificateDer<'static>, pki::Error> {
+        let root =
+            self.root.cert.first().and_then(|der| Certificate::parse(der)).ok_or(IdentityError::InvalidCertificate)?;
+        params.custom_extensions.push(authority_key_identifier(&identifier_of(&root)));
+        issue(&params, subject, public_key, Some(root.subject), &*self.root.key)
+    }
+}
+
+pub(super) fn backdated(now: WallTime) -> WallTime {
+    WallTime::from_micros(now.micros() - CLOCK_SKEW.as_secs().cast_signed() * 1_000_000)
+}
+
+/// When a certificate that arrived at `now` is renewed: at random after 50 to 70 % of its time, so that agents come one
+/// by one, and servers may be down for the rest. Never within a second, even if the clocks disagree.
+pub fn renewal_time(certificate: &IssuedCert, now: WallTime) -> WallTime {
+    let left = certificate.valid_before.micros().unwrap_or_default() - now.micros();
+    let per_mille = 500 + i64::from(uuid::Uuid::new_v4().as_fields().1 % 200);
+    WallTime::from_micros(now.micros() + (left / 1_000 * per_mille).max(1_000_000))
+}

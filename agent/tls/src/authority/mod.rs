@@ -1,0 +1,74 @@
+//! The built-in CA, which signs the certificates of services and of `auto_encrypt`. Sends and stores nothing.
+//!
+//! `roots` makes and rotates roots, `leaves` has requests and their certificates, `settings` reads the configuration.
+
+mod leaves;
+mod roots;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use shared_api::options::OptionError;
+use shared_client::identity::IdentityError;
+use shared_go::duration::format;
+
+pub use self::leaves::{Request, Signer, Subject, renewal_time, request};
+pub use self::roots::{configure, without_old_roots};
+pub use self::settings::{Settings, initial_configuration};
+use crate::pki;
+
+/// Certificates begin this long ago, for agents whose clocks are behind.
+const CLOCK_SKEW: Duration = Duration::from_secs(60);
+
+/// Nothing changed. No text has a part of a key.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the CA provider {0:?} is not supported: change to \"consul\" with `connect ca set-config`")]
+    Provider(String),
+    #[error("the key of the CA's root is in another datacenter: make a new root with `connect ca set-config`")]
+    NoKey,
+    #[error("Provider State is read-only. It must be omitted or identical to the current value")]
+    State,
+    #[error(transparent)]
+    Option(#[from] OptionError),
+    #[error("leaf cert TTL must be greater or equal than {}", format(*.0))]
+    LeafTtlTooShort(Duration),
+    #[error("leaf cert TTL must be less than {}", format(*.0))]
+    LeafTtlTooLong(Duration),
+    #[error("RootCertTTL must be from twice the LeafCertTTL to 100 years")]
+    RootTtl,
+    #[error("must provide a private key when providing a root cert")]
+    RootWithoutKey,
+    #[error("keys of type {0:?} with {1} bits are not generated: choose ec with 256 or 384 bits, or set PrivateKey")]
+    KeyType(String, u32),
+    #[error("the CA's PrivateKey and RootCert: {0}")]
+    Identity(#[from] IdentityError),
+    #[error(
+        "The current CA Provider does not support cross-signing. You can try again with ForceWithoutCrossSigningSet but \
+         this may cause disruption - see documentation for more."
+    )]
+    CrossSigning,
+    #[error("the CA has {0} roots: wait until old ones are dropped, twice the LeafCertTTL after their rotation")]
+    TooManyRoots(usize),
+    #[error("the CSR is no certificate signing request in PEM")]
+    Request,
+    #[error("the CSR is not signed by its key")]
+    RequestSignature,
+    #[error("the CSR must have one URI, the SPIFFE ID of a service or an agent")]
+    SpiffeId,
+    #[error("the CSR may not have the name {0:?}")]
+    Name(String),
+    #[error("SPIFFE ID in CSR from a different {what}: {found}, we are {ours}")]
+    Foreign { what: &'static str, found: String, ours: String },
+    #[error(transparent)]
+    Pki(#[from] pki::Error),
+    #[error("{0}")]
+    Encode(#[from] rcgen::Error),
+}
+
+/// `0a:1b`
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
+}

@@ -1,0 +1,176 @@
+//! The built-in CA: `/v1/connect/ca/…`, and the certificates of services and of `auto_encrypt`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::{Time, null_as_default};
+use crate::options::Options;
+
+/// The only provider that is supported.
+pub const BUILT_IN: &str = "consul";
+/// The option with the operator's own key, and what answers show in its place.
+pub const PRIVATE_KEY: &str = "PrivateKey";
+pub const HIDDEN: &str = "hidden";
+
+/// All that servers keep of the CA. Consul has it as three kinds of records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Authority {
+    pub config: Configuration,
+    pub roots: Vec<Root>,
+    /// Of the active root. Empty if another provider has it.
+    pub key: PrivateKey,
+}
+
+impl Authority {
+    pub fn active_root(&self) -> Option<&Root> {
+        self.roots.iter().find(|root| root.active)
+    }
+
+    pub fn trust_domain(&self) -> String {
+        format!("{}.consul", self.config.cluster_id.to_lowercase())
+    }
+
+    /// The roots as anybody may see them.
+    pub fn public_roots(&self) -> Roots {
+        Roots {
+            active_root_id: self.active_root().map(|root| root.id.clone()).unwrap_or_default(),
+            trust_domain: self.trust_domain(),
+            roots: self.roots.iter().map(|root| Root { rotated_out_at: None, ..root.clone() }).collect(),
+        }
+    }
+}
+
+/// A key in PEM. `Debug` does not show it.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrivateKey(pub String);
+
+impl PrivateKey {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl fmt::Debug for PrivateKey {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(HIDDEN)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Configuration {
+    /// Makes the trust domain. Empty in answers.
+    #[serde(rename = "ClusterID", skip_serializing_if = "String::is_empty")]
+    pub cluster_id: String,
+    pub provider: String,
+    #[serde(deserialize_with = "null_as_default")]
+    pub config: Options,
+    /// Of other providers.
+    pub state: Option<BTreeMap<String, String>>,
+    pub force_without_cross_signing: bool,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
+
+impl Configuration {
+    /// The configuration as operators see it: without a private key, nor the credentials of another provider.
+    #[must_use]
+    pub fn shown(mut self) -> Self {
+        for key in [PRIVATE_KEY, "Token", "AuthMethod"] {
+            if self.config.get(key).is_some() {
+                self.config.replace(key, &HIDDEN.into());
+            }
+        }
+        Self { cluster_id: String::new(), ..self }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Roots {
+    #[serde(rename = "ActiveRootID")]
+    pub active_root_id: String,
+    pub trust_domain: String,
+    #[serde(deserialize_with = "null_as_default")]
+    pub roots: Vec<Root>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Root {
+    /// The SHA-1 of the certificate.
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub name: String,
+    pub serial_number: u64,
+    #[serde(rename = "SigningKeyID")]
+    pub signing_key_id: String,
+    pub external_trust_domain: String,
+    pub not_before: Time,
+    pub not_after: Time,
+    pub root_cert: String,
+    /// This root, signed by the one before.
+    pub intermediate_certs: Option<Vec<String>>,
+    pub active: bool,
+    /// None in answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rotated_out_at: Option<Time>,
+    pub private_key_type: String,
+    pub private_key_bits: usize,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
+
+/// The key of a root, in an archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProviderState {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub private_key: PrivateKey,
+    pub root_cert: String,
+    /// In a secondary datacenter, the certificate that the key belongs to.
+    pub intermediate_cert: String,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
+
+/// The certificate of a service or an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct IssuedCert {
+    pub serial_number: String,
+    /// With the intermediate ones.
+    #[serde(rename = "CertPEM")]
+    pub cert_pem: String,
+    /// Added by the agent that made the key.
+    #[serde(rename = "PrivateKeyPEM", skip_serializing_if = "PrivateKey::is_empty")]
+    pub private_key_pem: PrivateKey,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub service: String,
+    #[serde(rename = "ServiceURI", skip_serializing_if = "String::is_empty")]
+    pub service_uri: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub agent: String,
+    #[serde(rename = "AgentURI", skip_serializing_if = "String::is_empty")]
+    pub agent_uri: String,
+    pub valid_after: Time,
+    pub valid_before: Time,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
+
+/// The reply to `AutoEncrypt.Sign`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SignedResponse {
+    pub issued_cert: IssuedCert,
+    #[serde(rename = "ConnectCARoots")]
+    pub roots: Roots,
+    /// The certificates in the server's `ca_file`.
+    #[serde(rename = "ManualCARoots", deserialize_with = "null_as_default")]
+    pub manual_roots: Vec<String>,
+    pub verify_server_hostname: bool,
+}

@@ -1,0 +1,78 @@
+//! Auth methods, their binding rules, and a login: `/v1/acl/…`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::acl::TemplateVariables;
+use crate::encoding::{is_default, nanoseconds, null_as_default};
+use crate::options::Options;
+
+/// Says how the bearer tokens of a login are verified.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AuthMethod {
+    pub name: String,
+    #[serde(rename = "Type")]
+    pub kind: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub display_name: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub description: String,
+    /// In nanoseconds. 0: its tokens do not expire.
+    #[serde(rename = "MaxTokenTTL", with = "nanoseconds", skip_serializing_if = "is_default")]
+    pub max_token_ttl: i64,
+    /// `local`, which is the default, or `global`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub token_locality: String,
+    /// None in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config: Option<Options>,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
+
+/// Grants something to the tokens of those logins that its selector matches.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BindingRule {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub description: String,
+    pub auth_method: String,
+    /// Empty: matches all.
+    pub selector: String,
+    pub bind_type: String,
+    pub bind_name: String,
+    /// Of a templated policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bind_vars: Option<TemplateVariables>,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
+
+impl BindingRule {
+    /// What it grants, such as `role:ops` or `templated-policy:builtin/service:${value.app}`.
+    pub fn target(&self) -> String {
+        let variable = self.bind_vars.iter().map(|it| it.name.as_str()).filter(|name| !name.is_empty());
+        [self.bind_type.as_str(), &self.bind_name].into_iter().chain(variable).collect::<Vec<_>>().join(":")
+    }
+}
+
+/// `Debug` shows only the auth method.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Login {
+    pub auth_method: String,
+    pub bearer_token: String,
+    /// Becomes a part of the token's description.
+    #[serde(deserialize_with = "null_as_default")]
+    pub meta: BTreeMap<String, String>,
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Login").field("auth_method", &self.auth_method).finish_non_exhaustive()
+    }
+}
