@@ -32,7 +32,6 @@ class Known:
     step: str
     reason: str
     shows: list[str]
-    stops: bool = False
 
     def explains(self, lines: Sequence[str]) -> bool:
         """Each line must contain one of the texts, and each text must be in a line."""
@@ -148,7 +147,6 @@ def run(
                     break
                 time.sleep(0.25)
             results.append(result)
-            stops = result.verdict is Verdict.CONSUL or (step in known and known[step].stops)
-            if stops or sum(one.has_failed() for one in results) >= FAILURES_MAX:
+            if result.verdict is Verdict.CONSUL or sum(one.has_failed() for one in results) >= FAILURES_MAX:
                 break
     return results

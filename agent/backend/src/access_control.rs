@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use agent_runtime::clock;
@@ -25,7 +25,7 @@ use super::calls::Read;
 use super::calls::acl::ResolveToken;
 use super::exchange::Reading;
 use super::route::AttemptError;
-use super::{Error, Options, ReadOptions, ServerPool};
+use super::{Backend, Error, Primary, ReadOptions};
 use crate::agent_tokens::AgentTokens;
 
 /// The secret of the token for requests without one.
@@ -39,6 +39,9 @@ const ATTEMPTS_MAX: usize = 3;
 /// While no server answers, one request in this time asks again. The others do not wait.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// How long a token counts that the copy in a secondary does not have yet.
+const UNCOPIED_TTL: Duration = Duration::from_secs(1);
+
 /// As many as there can be event streams. Beyond it, the oldest one is forgotten.
 pub const READER_TOKENS_MAX: usize = 256;
 
@@ -51,8 +54,6 @@ pub struct AccessSettings {
     pub ttl: Duration,
     /// `acl.enable_key_list_policy`
     pub needs_list: bool,
-    /// `primary_datacenter` names another datacenter.
-    pub is_secondary: bool,
 }
 
 /// Clones share what they remember.
@@ -71,6 +72,8 @@ struct Inner {
     remembered: Mutex<Remembered>,
     /// The tokens of those who read events on this client.
     reader_tokens: watch::Sender<VecDeque<Secret>>,
+    /// Set on the servers of a secondary datacenter.
+    primary: OnceLock<Primary>,
     tasks: Tasks,
 }
 
@@ -152,6 +155,10 @@ fn anonymous_without_policies(secret: &str) -> Option<Arc<AclIdentity>> {
     is_anonymous.then(|| Arc::new(AclIdentity { accessor: ANONYMOUS_TOKEN, ..AclIdentity::default() }))
 }
 
+pub(super) fn or_anonymous(secret: &str) -> &str {
+    if secret.is_empty() { ANONYMOUS } else { secret }
+}
+
 pub(super) fn digest(secret: impl AsRef<[u8]>) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
@@ -175,6 +182,7 @@ impl AccessControl {
             unrestricted: Arc::new(Authorizer::unrestricted()),
             remembered: Mutex::new(remembered),
             reader_tokens: watch::Sender::default(),
+            primary: OnceLock::new(),
             tasks: tasks.clone(),
         }))
     }
@@ -231,9 +239,21 @@ impl AccessControl {
         remembered.tokens.peek(&digest(secret)).map_or_else(String::new, |known| known.identity.accessor.to_string())
     }
 
-    fn call(&self, secret: &str) -> ResolveToken {
-        let secret = if secret.is_empty() { ANONYMOUS } else { secret };
-        ResolveToken { secret: secret.into(), datacenter: self.0.datacenter.clone() }
+    pub(super) fn follow(&self, primary: Primary) {
+        self.0.primary.get_or_init(|| primary);
+    }
+
+    pub(super) fn primary(&self) -> Option<&Primary> {
+        self.0.primary.get()
+    }
+
+    pub(super) fn call(&self, secret: &str, datacenter: &str) -> ResolveToken {
+        ResolveToken { secret: or_anonymous(secret).into(), datacenter: datacenter.to_owned() }
+    }
+
+    pub(super) fn compile(&self, identity: &AclIdentity) -> Arc<Authorizer> {
+        let default = self.settings().map_or(DefaultPolicy::Deny, |settings| settings.default_policy);
+        Arc::new(compile(identity, default).held_by(holder(identity)))
     }
 
     /// Resolves a token by the state of this server. None: access control is off.
@@ -244,7 +264,10 @@ impl AccessControl {
             Some(known) if known.valid == valid => return known.authorizer(now).map(Some),
             other => other.cloned(),
         };
-        let found = self.call(secret).run(view);
+        if self.primary().is_some_and(|primary| !primary.is_held(view, secret)) {
+            return Err(Error::AclNotFound);
+        }
+        let found = self.call(secret, &self.0.datacenter).run(view);
         // A server without the state does not know what the anonymous token is denied. Consul refuses too.
         let fallback = || anonymous_without_policies(secret).filter(|_| !view.is_new());
         let identity = found.or_else(fallback).ok_or(Error::AclNotFound)?;
@@ -254,26 +277,30 @@ impl AccessControl {
         authorizer.map(Some)
     }
 
-    /// Resolves a token on a client.
+    /// Resolves a token on a client, or on a server that has to ask its primary. `is_copied`: its state has the tokens,
+    /// so that it only asks for one that is too new for the copy.
     pub(super) async fn resolve_by_servers(
         &self,
-        servers: &ServerPool,
-        options: &Options,
+        backend: &Backend,
         secret: &str,
+        is_copied: bool,
     ) -> Result<Arc<Authorizer>, Error> {
-        let Some(settings) = self.settings() else { return Ok(self.unrestricted()) };
+        let Some(mut settings) = self.settings().copied() else { return Ok(self.unrestricted()) };
+        if is_copied {
+            (settings.ttl, settings.down_policy) = (settings.ttl.min(UNCOPIED_TTL), DownPolicy::Deny);
+        }
         let key = digest(secret);
         let known = self.0.remembered.lock().tokens.get(&key).cloned();
         if let Some(known) = &known {
             let is_fresh = matches!(known.valid, Valid::Until(until) if clock::now() < until);
             if !is_fresh && settings.down_policy == DownPolicy::AsyncCache {
-                self.refresh(servers, options, secret);
+                self.refresh(backend, settings, secret);
             }
             if is_fresh || settings.down_policy == DownPolicy::AsyncCache {
                 return known.authorizer(clock::wall());
             }
         }
-        match (self.ask(servers, options, secret).await, settings.down_policy, known) {
+        match (self.ask(backend, settings, secret).await, settings.down_policy, known) {
             (Lookup::Decided(answer), ..) => answer,
             (Lookup::Down, DownPolicy::Allow, _) => Ok(self.unrestricted()),
             (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => {
@@ -286,20 +313,19 @@ impl AccessControl {
     }
 
     /// Asks for a remembered token in the background.
-    fn refresh(&self, servers: &ServerPool, options: &Options, secret: &str) {
+    fn refresh(&self, backend: &Backend, settings: AccessSettings, secret: &str) {
         // Until the answer is there, other requests do not ask too.
         if let Some(known) = self.0.remembered.lock().tokens.get_mut(&digest(secret)) {
             known.valid = Valid::Until(clock::now() + ANSWER_TIME_MAX);
         }
-        let (access, servers, options, secret) = (self.clone(), servers.clone(), *options, secret.to_owned());
+        let (access, backend, secret) = (self.clone(), backend.clone(), secret.to_owned());
         self.0.tasks.spawn("refresh a token", async move {
-            access.ask(&servers, &options, &secret).await;
+            access.ask(&backend, settings, &secret).await;
         });
     }
 
     /// Asks the servers, and remembers their answer.
-    async fn ask(&self, servers: &ServerPool, options: &Options, secret: &str) -> Lookup {
-        let Some(settings) = self.settings() else { return Lookup::Decided(Ok(self.unrestricted())) };
+    async fn ask(&self, backend: &Backend, settings: AccessSettings, secret: &str) -> Lookup {
         {
             let mut remembered = self.0.remembered.lock();
             if remembered.retry_at.is_some_and(|at| clock::now() < at) {
@@ -309,7 +335,7 @@ impl AccessControl {
                 remembered.retry_at = Some(clock::now() + RETRY_AFTER);
             }
         }
-        let answer = timeout(ANSWER_TIME_MAX, ask_each(servers, &self.call(secret), options)).await;
+        let answer = timeout(ANSWER_TIME_MAX, ask_each(backend, &self.call(secret, &self.0.datacenter))).await;
         let identity = match answer.unwrap_or(Err(Error::NoServers)) {
             Ok(identity) => identity.or_else(|| anonymous_without_policies(secret)),
             Err(error) if matches!(error.origin(), Error::AclNotFound) => None,
@@ -339,11 +365,16 @@ impl AccessControl {
 }
 
 /// Asks one server after the other. [`Error::NoServers`]: none can answer now.
-async fn ask_each(
-    servers: &ServerPool,
-    call: &ResolveToken,
-    options: &Options,
-) -> Result<Option<Arc<AclIdentity>>, Error> {
+async fn ask_each(backend: &Backend, call: &ResolveToken) -> Result<Option<Arc<AclIdentity>>, Error> {
+    let Backend { servers, options, access, .. } = backend;
+    if let Some(primary) = access.primary() {
+        let reply = backend.clone().in_datacenter(&primary.name).call(call.clone(), ReadOptions::STALE).await;
+        return reply.map(|reply| reply.answer).map_err(|error| match error {
+            Error::Remote(_) if !matches!(error.origin(), Error::NoLeader | Error::Unreachable(_)) => error,
+            Error::RateExceeded => error,
+            _ => Error::NoServers,
+        });
+    }
     servers.first_known().await;
     for _ in 0..servers.count().min(ATTEMPTS_MAX) {
         match servers.send_to_any(&Reading { call, options: ReadOptions::STALE, shared: None }, None, options).await {
@@ -380,7 +411,6 @@ mod tests {
                 down_policy: DownPolicy::ExtendCache,
                 ttl: Duration::from_secs(30),
                 needs_list: false,
-                is_secondary: false,
             };
             let tokens = AgentTokens::new(&shared_acl::AclTokens::default());
             let access = AccessControl::new(Some(settings), tokens, "one", "dc1", &Tasks::new());

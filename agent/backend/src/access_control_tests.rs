@@ -24,13 +24,8 @@ const TOKEN: &str = "0000000a-0000-0000-0000-000000000000";
 const ID: Uuid = Uuid::from_u128(10 << 96);
 
 fn access(down_policy: DownPolicy, tasks: &Tasks) -> AccessControl {
-    let settings = AccessSettings {
-        default_policy: DefaultPolicy::Deny,
-        down_policy,
-        ttl: Duration::ZERO,
-        needs_list: false,
-        is_secondary: false,
-    };
+    let settings =
+        AccessSettings { default_policy: DefaultPolicy::Deny, down_policy, ttl: Duration::ZERO, needs_list: false };
     let tokens = AclTokens { agent_master: "master".to_owned(), ..AclTokens::default() };
     AccessControl::new(Some(settings), AgentTokens::new(&tokens), "two", "dc1", tasks)
 }

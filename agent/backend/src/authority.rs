@@ -32,6 +32,8 @@ pub(super) enum CaRequest {
     Configure(Box<Configuration>),
     /// Has a certificate signing request in PEM.
     Sign(String),
+    /// The same for the CA of a secondary datacenter. Answered with the certificate in PEM.
+    SignIntermediate(String),
 }
 
 #[derive(Default)]
@@ -93,6 +95,10 @@ impl Backend {
         self.send::<(u64, _)>(Request::Ca(CaRequest::Configure(Box::new(config)))).await.map(drop)
     }
 
+    pub async fn sign_intermediate(&self, request: String) -> Result<String, Error> {
+        self.send(Request::Ca(CaRequest::SignIntermediate(request))).await
+    }
+
     /// Has a request in PEM signed. The token must be allowed to write its service or node.
     pub async fn sign(&self, request: String) -> Result<IssuedCert, Error> {
         self.send(Request::Ca(CaRequest::Sign(request))).await
@@ -110,6 +116,12 @@ impl LocalServer {
         match request {
             CaRequest::Create => self.change_authority(initial, None).await?,
             CaRequest::Configure(config) => self.change_authority(initial, Some(config)).await?,
+            CaRequest::SignIntermediate(text) => {
+                self.change_authority(initial, None).await?;
+                return self
+                    .with_signer(|signer| signer.sign_intermediate(text, clock::wall()))
+                    .map(Response::Operated);
+            }
             CaRequest::Sign(text) => return self.sign(initial, text, token).await,
         }
         Ok(Response::Written { index: 0, outcome: agent_store::command::Outcome::Done })

@@ -4,7 +4,7 @@
 //! does not compile until it is decided here.
 
 use agent_store::Store;
-use agent_store::command::{AclCommand, Command, Outcome};
+use agent_store::command::{AclCommand, Command, LoginCommand, Outcome};
 use shared_acl::{Access, Authorizer, Denial, Scope};
 
 use super::authority::CaRequest;
@@ -39,7 +39,7 @@ impl From<Result<(), Denial>> for Decision {
 pub(super) fn is_public(request: &Request) -> bool {
     match request {
         // Consul: anybody may know the addresses of the servers.
-        Request::RaftPeers { .. } => true,
+        Request::RaftPeers { .. } | Request::Replication => true,
         Request::Login(_) | Request::Ca(CaRequest::Create) => true,
         // Works only while nobody has a token that could permit it.
         Request::Write(_) => is_bootstrap(request),
@@ -51,15 +51,24 @@ pub(super) fn is_bootstrap(request: &Request) -> bool {
     matches!(request, Request::Write(Command::Acl(command)) if matches!(**command, AclCommand::Bootstrap { .. }))
 }
 
+pub(super) fn makes_global_logins(request: &Request) -> bool {
+    let Request::Write(Command::Acl(command)) = request else { return false };
+    matches!(&**command, AclCommand::Login(LoginCommand::SetMethod(method)) if method.token_locality == "global")
+}
+
 /// Decides about every request but reads.
 pub(super) fn decide(request: &Request, view: &Store, token: &Authorizer) -> Decision {
     match request {
         Request::Write(command) => change(command).authorize(view, token),
         // Public.
-        Request::RaftPeers { .. } | Request::Login(_) | Request::Ca(CaRequest::Create) => Decision::Allowed,
+        Request::RaftPeers { .. } | Request::Replication | Request::Login(_) | Request::Ca(CaRequest::Create) => {
+            Decision::Allowed
+        }
         // The leader asks for the service or node, once it has read its name.
         Request::Ca(CaRequest::Sign(_)) => Decision::Allowed,
-        Request::Operate(_) | Request::RemovePeer(_) | Request::Ca(CaRequest::Configure(_)) => {
+        Request::Operate(_)
+        | Request::RemovePeer(_)
+        | Request::Ca(CaRequest::Configure(_) | CaRequest::SignIntermediate(_)) => {
             token.require_scope(Scope::Operator, Access::Write).into()
         }
         Request::Health => token.require_scope(Scope::Operator, Access::Read).into(),

@@ -92,8 +92,8 @@ impl Backend {
         call: &C,
         options: ReadOptions,
     ) -> Result<Cached<C::Reply>, Error> {
-        let (authorizer, secret) = (self.authorizer().await?, self.secret());
-        let key = digest(payload::encode(&(C::METHOD, call, &*secret)));
+        let (authorizer, secret) = (self.cache_authorizer().await?, self.secret());
+        let key = digest(payload::encode(&(C::METHOD, call, &*secret, self.datacenter())));
         let found = self.cache.get(&key, &authorizer);
         let mut is_hit = found.is_some();
         let mut states = match found {
@@ -122,12 +122,17 @@ impl Backend {
                 return Ok(Cached { reply: self.call(call.clone(), ReadOptions::STALE).await?, age: None });
             }
             // The token may have been deleted meanwhile.
-            self.authorizer().await?;
+            self.cache_authorizer().await?;
         }
         metrics::counter!(if is_hit { "consul.cache.hit" } else { "consul.cache.miss_new" }).increment(1);
         let state = states.borrow();
         let age = state.failing_since.map_or(Duration::ZERO, |since| clock::now().since(since));
         Ok(Cached { reply: state.reply.clone(), age: is_hit.then_some(age) })
+    }
+
+    /// Another datacenter judges the token at each refresh instead.
+    async fn cache_authorizer(&self) -> Result<Arc<Authorizer>, Error> {
+        if self.is_far() { Ok(self.access.unrestricted()) } else { self.authorizer().await }
     }
 
     async fn refresh<C: Call<Reply: Sync>>(&self, call: C, key: &Key, states: &watch::Sender<State<C::Reply>>) {

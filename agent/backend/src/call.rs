@@ -18,6 +18,7 @@ use crate::exchange::{Exchange, Reading};
 use crate::expected::Expected;
 use crate::local_server::LocalServer;
 use crate::route::{self, AttemptError, LocalRole, Origin, RequestKind, Route};
+use crate::secondary::Resolved;
 use crate::wire::{self, Request, Response};
 use crate::writes::Write;
 use crate::{Backend, Error, LazyAnswer, ReadOptions, Reply, SharedWatch, released, server_pool};
@@ -53,32 +54,17 @@ impl Backend {
         self.send(Request::Write(command)).await
     }
 
-    /// The same backend for requests to a datacenter.
-    #[must_use]
-    pub fn in_datacenter(self, name: &str) -> Self {
-        Self { other_datacenter: (name != self.servers.datacenter()).then(|| name.into()), ..self }
-    }
-
-    /// Fails as every request would, if there is no path to the datacenter of this backend: requests are not forwarded
-    /// to other datacenters. Consul: a client learns that from a server.
-    pub fn check_path(&self) -> Result<(), Error> {
-        match (&self.other_datacenter, &self.local) {
-            (None, _) => Ok(()),
-            (Some(_), Some(_)) => Err(Error::NoPath),
-            (Some(_), None) => Err(Error::Remote(Box::new(Error::NoPath))),
-        }
-    }
-
     /// Revalidates an answer that was read with `index`. When a stale read would return the same one, returns
     /// its `last_contact_ms`. None when the answer changed, when the token may read only a part of it, or when only a
     /// read can tell.
     pub fn revalidate(&self, call: &impl Read, index: u64) -> Option<u64> {
-        self.local.as_ref()?.revalidate(call, index, self.permissions())
+        self.local.as_ref().filter(|_| !self.is_far())?.revalidate(call, index, self.permissions())
     }
 
     /// Whether the token may read the whole answer to a call, as far as this server knows. False on a client.
     pub fn reads_whole(&self, call: &impl Read) -> bool {
-        self.local.as_ref().is_some_and(|server| server.reads_whole(call.permission(), self.permissions()))
+        !self.is_far()
+            && self.local.as_ref().is_some_and(|server| server.reads_whole(call.permission(), self.permissions()))
     }
 
     pub(crate) async fn call_for<C: Call>(
@@ -134,7 +120,18 @@ impl Backend {
 
     /// Executes a request here or on another server, and retries until it succeeds or no retry is safe.
     pub(crate) async fn execute<E: Exchange>(&self, origin: Origin, mut exchange: E) -> Result<E::Output, Error> {
-        self.check_path()?;
+        if let Some(datacenter) = &self.other_datacenter {
+            return self.execute_far(datacenter, &mut exchange).boxed().await;
+        }
+        let mut resolved = Resolved::default();
+        if self.is_secondary() && !self.is_agent() {
+            if let Some(output) = self.execute_at_primary(&mut exchange).boxed().await? {
+                return Ok(output);
+            }
+            if !exchange.is_public() {
+                resolved = self.resolve_at_primary().boxed().await?;
+            }
+        }
         let kind = exchange.kind();
         if let Some(server) = self.local.as_ref().filter(|_| !self.is_agent() && exchange.is_limited()) {
             server.limiter.take(kind == RequestKind::Write, clock::now, || self.is_leader())?;
@@ -156,7 +153,9 @@ impl Backend {
             let route = route::route(&role, kind, origin, last.as_ref(), is_time_up);
             let attempt = match (route, &self.local) {
                 (Route::Fail(error), _) => return Err(error),
-                (Route::Local, Some(server)) => exchange.execute_here(server, hold_until, self.permissions()).await,
+                (Route::Local, Some(server)) => {
+                    exchange.execute_here(server, hold_until, self.permissions().with(&resolved)).await
+                }
                 (Route::Wait, Some(server)) => {
                     // The next round of the loop handles a time-out.
                     let _ = timeout(hold_until.since(now), server.role_changed(&role).boxed()).await;

@@ -17,6 +17,7 @@ use crate::identity::Permissions;
 use crate::local_server::LocalServer;
 use crate::permission::Permission;
 use crate::route::{AttemptError, RequestKind};
+use crate::secondary::Home;
 use crate::wire::{CALL_FORMAT, Request, Response};
 use crate::{Error, LazyAnswer, Options, ReadOptions, Reply, SharedWatch, consul, expected, released};
 
@@ -27,6 +28,14 @@ pub(crate) trait Exchange: Send + Sync {
 
     /// Whether `limits.request_limits` counts it. Operators and the resolution of tokens are exempt.
     fn is_limited(&self) -> bool;
+
+    /// Whether any token may ask, also one that does not exist.
+    fn is_public(&self) -> bool;
+
+    fn home(&self) -> Home<'_>;
+
+    /// Replaces addresses by WAN addresses.
+    fn translate(_output: &mut Self::Output) {}
 
     /// The wait of a blocking query, which a retry shortens.
     fn wait(&mut self) -> Option<&mut Duration>;
@@ -67,6 +76,20 @@ impl<C: Call> Exchange for Reading<'_, C> {
 
     fn is_limited(&self) -> bool {
         !matches!(self.call.permission(), Permission::Public | Permission::Operator)
+    }
+
+    fn is_public(&self) -> bool {
+        self.call.permission() == Permission::Public
+    }
+
+    fn home(&self) -> Home<'_> {
+        self.call.home()
+    }
+
+    fn translate(output: &mut Self::Output) {
+        if let LazyAnswer::Ready(reply) = &mut output.answer {
+            C::translate(reply);
+        }
     }
 
     fn wait(&mut self) -> Option<&mut Duration> {
@@ -114,6 +137,14 @@ impl Exchange for Request {
 
     fn is_limited(&self) -> bool {
         matches!(self, Self::Write(command) if !matches!(command, Command::Autopilot(_) | Command::Restore(_)))
+    }
+
+    fn is_public(&self) -> bool {
+        crate::authorization::is_public(self)
+    }
+
+    fn home(&self) -> Home<'_> {
+        Self::home(self)
     }
 
     fn wait(&mut self) -> Option<&mut Duration> {

@@ -56,6 +56,7 @@ expected!(Response {
     (u64, Outcome) { Response::Written { index, outcome } => Ok((index, outcome)) }
     RaftPeers { Response::RaftPeers(peers) => Ok(peers) }
     IssuedCert { Response::Issued(issued) => Ok(*issued) }
+    shared_api::acl::Replication { Response::Replication(status) => Ok(*status) }
     String { Response::Operated(name) => Ok(name) }
     OperatorHealth { Response::Health(health) => Ok(health) }
     Option<Arc<Session>> { Response::Session(session) => Ok(session) }

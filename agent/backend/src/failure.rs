@@ -55,6 +55,11 @@ pub(super) fn classify_consul_error(text: &str) -> AttemptError {
     let has = |parts: &[&str]| parts.iter().any(|part| reason.contains(part));
     let error = match reason {
         "No cluster leader" => WireError::NoLeader,
+        "No path to datacenter" => {
+            return AttemptError::Permanent(
+                (0..=hops.min(3)).fold(Error::NoPath, |error, _| Error::Remote(Box::new(error))),
+            );
+        }
         "node is not the leader" => WireError::NotLeader,
         _ if let Some(denial) = Denial::parse(reason) => {
             return AttemptError::Permanent(wire::remote_error(hops, WireError::PermissionDenied, denial.cause()));

@@ -13,8 +13,10 @@ use tokio::sync::watch;
 
 use super::access_control::AccessControl;
 use super::credentials::{Credentials, Execution};
+use super::incoming::MethodError;
 use super::permission::{Extent, Permission};
-use super::{Backend, Error};
+use super::secondary::Resolved;
+use super::{Backend, Error, ReadOptions};
 use crate::agent_tokens::AgentTokens;
 use crate::query_rules;
 
@@ -57,7 +59,7 @@ impl Identity {
 
 /// An identity with what decides about its permissions on this server.
 #[derive(Clone, Copy)]
-pub(super) struct Permissions<'a>(Option<(&'a Identity, &'a AccessControl)>);
+pub(super) struct Permissions<'a>(Option<(&'a Identity, &'a AccessControl)>, Option<&'a Resolved>);
 
 /// How much of a reply a caller gets.
 pub(super) enum Grant {
@@ -69,14 +71,19 @@ pub(super) enum Grant {
     },
 }
 
-impl Permissions<'_> {
+impl<'a> Permissions<'a> {
     /// Everything is allowed.
-    pub(super) const ALL: Self = Self(None);
+    pub(super) const ALL: Self = Self(None, None);
+
+    pub(super) fn with(self, resolved: &'a Resolved) -> Self {
+        Self(self.0, Some(resolved))
+    }
 
     /// None: everything is allowed.
     pub(super) fn authorizer(self, view: &Store) -> Result<Option<Arc<Authorizer>>, Error> {
         let Some((identity, access)) = self.0 else { return Ok(None) };
-        access.resolve(view, &identity.secret(access))
+        let resolved = self.1.and_then(|it| it.own.clone());
+        resolved.map_or_else(|| access.resolve(view, &identity.secret(access)), |token| Ok(Some(token)))
     }
 
     /// Decides about a read.
@@ -84,7 +91,10 @@ impl Permissions<'_> {
         let (Some((_, access)), false) = (self.0, permission == Permission::Public) else { return Ok(Grant::Whole) };
         if let Permission::Instances(service) = permission
             && let Some(lender) = self.lender(view, service)
-            && let Some(token) = access.resolve(view, &lender.token)?
+            && let Some(token) = self
+                .1
+                .and_then(|it| it.lent.clone())
+                .map_or_else(|| access.resolve(view, &lender.token), |it| Ok(Some(it)))?
         {
             return Ok(Grant::Part { token, selection: Some(Box::new(lender.service)) });
         }
@@ -113,7 +123,7 @@ impl Permissions<'_> {
 
     /// Whether the first token belongs to another datacenter.
     pub(super) fn is_secondary(self) -> bool {
-        self.0.and_then(|(_, access)| access.settings()).is_some_and(|settings| settings.is_secondary)
+        self.0.is_some_and(|(_, access)| access.primary().is_some())
     }
 }
 
@@ -126,7 +136,7 @@ impl Backend {
             | Identity::NoToken
             | Identity::Dns
             | Identity::Token(_)
-            | Identity::Execution { .. } => Permissions(Some((&self.identity, &self.access))),
+            | Identity::Execution { .. } => Permissions(Some((&self.identity, &self.access)), None),
         }
     }
 
@@ -187,11 +197,20 @@ impl Backend {
         if self.access.settings().is_none() || self.is_agent() {
             return Ok(self.access.unrestricted());
         }
+        if self.is_far() {
+            return self.resolve_far().await;
+        }
         let secret = self.identity.secret(&self.access);
         if let Some(of_agent) = self.access.of_agent(&secret) {
             return Ok(of_agent);
         }
         match &self.local {
+            Some(_)
+                if self.is_secondary()
+                    && let Some(token) = self.permissions_at_primary(&secret).boxed().await? =>
+            {
+                Ok(token)
+            }
             Some(server) => {
                 let authorizer = self.access.resolve(&server.store(), &secret)?;
                 Ok(authorizer.unwrap_or_else(|| self.access.unrestricted()))
@@ -202,7 +221,21 @@ impl Backend {
 
     /// Boxed for the same reason as a [`Call`](crate::calls::Call).
     fn resolve_by_servers<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<Arc<Authorizer>, Error>> {
-        self.access.resolve_by_servers(&self.servers, &self.options, secret).boxed()
+        self.access.resolve_by_servers(self, secret, false).boxed()
+    }
+
+    /// Rights are judged where the data are.
+    fn resolve_far(&self) -> BoxFuture<'_, Result<Arc<Authorizer>, Error>> {
+        Box::pin(async move {
+            let call = self.access.call(&self.travelling_secret(), self.datacenter());
+            match self.call(call, ReadOptions::STALE).await {
+                Ok(reply) => Ok(self.access.compile(&*reply.answer.ok_or(Error::AclNotFound)?)),
+                Err(error) if error.to_string().ends_with(&MethodError::AclDisabled.to_string()) => {
+                    Ok(self.access.unrestricted())
+                }
+                Err(error) => Err(error),
+            }
+        })
     }
 
     /// The public ID of the token, for the log. Empty if nobody knows the token.

@@ -143,7 +143,9 @@ impl Incoming {
         if !args.peer_name.is_empty() {
             return Err(MethodError::Peering);
         }
-        let backend = backend.with_sent_token(args.token.as_str()).in_datacenter(&args.datacenter);
+        let backend = backend.with_sent_token(args.token.as_str());
+        // Servers of other datacenters name none in some calls.
+        let backend = if args.datacenter.is_empty() { backend } else { backend.in_datacenter(&args.datacenter) };
         Ok(Self { backend, args, lan: lan.clone(), arguments })
     }
 
@@ -156,6 +158,22 @@ impl Incoming {
     pub async fn read<C: Call>(&self, call: C) -> Result<(Meta, C::Reply), MethodError> {
         let reply = self.backend.call(call, self.args.options()).boxed().await?;
         Ok((Meta::new(&reply), reply.answer))
+    }
+
+    /// Like [`Self::read`], but at the leader if there is one. Secondaries ask for stale lists and delete what those lack,
+    /// so a follower that is catching up must not answer.
+    pub async fn read_current<C: Call>(&self, call: C) -> Result<(Meta, C::Reply), MethodError> {
+        let mut options = self.args.options();
+        if options.consistency == Consistency::Stale && !self.backend.status().leader.is_empty() {
+            options.consistency = Consistency::Default;
+        }
+        let reply = self.backend.call(call, options).boxed().await?;
+        Ok((Meta::new(&reply), reply.answer))
+    }
+
+    /// Has the servers of another backend answer the call.
+    pub async fn forward(&self, to: &Backend, method: &str) -> Answered {
+        Ok(to.forward(method, &self.arguments, self.args.options()).boxed().await?.into())
     }
 
     /// Reads what this server has, whatever the token may read.

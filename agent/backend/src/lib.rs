@@ -20,6 +20,7 @@ mod credentials;
 mod exchange;
 mod expected;
 mod failure;
+mod federation;
 pub mod id;
 mod identity;
 pub mod incoming;
@@ -34,8 +35,10 @@ mod query_execution;
 pub mod query_rules;
 mod rate_limit;
 mod released;
+mod replication;
 mod request_limits;
 mod route;
+mod secondary;
 mod server_pool;
 mod server_rotation;
 mod session_deadlines;
@@ -51,6 +54,7 @@ mod token_expansion;
 mod token_expiry;
 mod tokens;
 pub mod topology;
+mod translation;
 mod watches;
 mod wire;
 pub mod writes;
@@ -77,14 +81,16 @@ pub use self::access_control::{AccessControl, AccessSettings, READER_TOKENS_MAX}
 use self::cache::Cache;
 pub use self::cache::Cached;
 use self::calls::Read;
+pub use self::consul_requests::EXECUTE_REMOTE;
 use self::identity::Identity;
 use self::leaves::Leaves;
 use self::local_server::LocalServer;
 pub use self::options::Options;
-pub use self::query_execution::QueryExecution;
+pub use self::query_execution::{ExecutedQuery, QueryExecution};
 pub use self::rate_limit::RateLimit;
 pub use self::request_limits::{RequestLimits, Throttled};
 use self::route::Origin;
+pub use self::secondary::Primary;
 pub use self::server_pool::ServerPool;
 pub use self::session_timers::{ActiveTimers, SessionTimers};
 pub use self::snapshot::{RestoreError, SnapshotReader};
@@ -194,7 +200,7 @@ pub enum Error {
     /// Nothing changed. Safe to retry.
     #[error("No known Consul servers")]
     NoServers,
-    /// The request names another datacenter. Nothing changed.
+    /// The request names an unknown datacenter. Nothing changed.
     #[error("No path to datacenter")]
     NoPath,
     /// The request was sent to this server as the leader, which it is not. Nothing changed. Safe to retry.
@@ -296,6 +302,8 @@ pub struct Backend {
     identity: Identity,
     /// The datacenter that requests are for, if it is another than this agent's.
     other_datacenter: Option<Arc<str>>,
+    /// `translate_wan_addrs`, for the edges.
+    is_translating: bool,
     /// The writes of other agents that this one executes. Closed: it stops.
     sent_writes: TaskTracker,
     cache: Cache,
@@ -318,6 +326,7 @@ impl Backend {
             access,
             identity,
             other_datacenter: None,
+            is_translating: false,
             sent_writes,
             cache: Cache::default(),
             leaves: Leaves::default(),

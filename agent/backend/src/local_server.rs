@@ -31,11 +31,13 @@ use super::authority::Signing;
 use super::authorization::{self, Decision};
 use super::calls::Read;
 use super::exchange::Reading;
+use super::federation::Federation;
 use super::identity::{Grant, Permissions};
 use super::incoming::MethodError;
 use super::latencies::Latencies;
 use super::logins::Logins;
 use super::permission::Permission;
+use super::replication::Report;
 use super::request_limits::Limiter;
 use super::route::{AttemptError, LocalRole};
 use super::session_timers::SessionTimers;
@@ -68,6 +70,8 @@ pub(super) struct LocalServer {
     pub(super) limiter: Limiter,
     pub(super) logins: Arc<Logins>,
     pub(super) signing: Arc<Signing>,
+    pub(super) federation: OnceLock<Arc<Federation>>,
+    pub(super) replication: Arc<Mutex<Report>>,
     /// Permits another first token. Not set in tests.
     pub(super) reset_file: OnceLock<PathBuf>,
 }
@@ -94,6 +98,8 @@ impl LocalServer {
             limiter: Limiter::default(),
             logins: Arc::default(),
             signing: Arc::default(),
+            federation: OnceLock::new(),
+            replication: Arc::default(),
             reset_file: OnceLock::new(),
         }
     }
@@ -109,10 +115,15 @@ impl LocalServer {
         if permissions.is_secondary() && authorization::is_bootstrap(request) {
             tracing::warn!(
                 target: "agent.server.acl",
-                "ACL bootstrap refused: primary_datacenter names another datacenter; set acl.tokens.initial_management"
+                "ACL bootstrap refused: primary_datacenter names another datacenter, which has the first token"
             );
             // Consul: the text.
             return Err(refused(MethodError::AclDisabled));
+        }
+        if permissions.is_secondary() && authorization::makes_global_logins(request) {
+            return Err(refused(
+                "Invalid Auth Method: TokenLocality 'global' can only be used in the primary datacenter",
+            ));
         }
         let permissions = if authorization::is_public(request) { Permissions::ALL } else { permissions };
         let view = self.store();
@@ -158,6 +169,7 @@ impl LocalServer {
                 })
             }
             Request::RaftPeers { .. } => Ok(Response::RaftPeers(self.raft_peers())),
+            Request::Replication => Ok(Response::Replication(Box::new(self.replication.lock().status()))),
             Request::Operate(operation) => self.operate(*operation).boxed().await,
             Request::RemovePeer(peer) => self.remove_peer(peer).boxed().await,
             Request::Health => self.health(hold_until).boxed().await,

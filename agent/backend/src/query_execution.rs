@@ -21,6 +21,9 @@ pub struct ExecutedQuery {
     pub dns_ttl: String,
     /// In their final order.
     pub instances: Vec<InstanceHealth>,
+    /// Where they were found, after so many failovers.
+    pub datacenter: String,
+    pub failovers: u64,
     pub known_leader: bool,
     pub last_contact_ms: u64,
 }

@@ -4,7 +4,6 @@
 //! `consul` translates the requests to HashiCorp's servers.
 //! The root starts the pool with its RPC connections.
 
-use std::fs::File;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -23,7 +22,7 @@ use shared_time::Moment;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::timeout;
 
-use super::consul::{self, ArchiveStream, Caller};
+use super::consul::{self, Caller};
 use super::credentials::Credentials;
 use super::exchange::Exchange;
 use super::failure::{classify_remote_error, classify_rpc_error};
@@ -31,7 +30,7 @@ use super::rate_limit::{RateLimit, TokenBucket};
 use super::route::AttemptError;
 use super::server_rotation::{Rotation, ServerEntry};
 use super::wire::{self, Envelope, Request, Response, TOKEN_FORMAT};
-use super::{Consistency, Error, Options, Reply, compatibility};
+use super::{Error, Options, compatibility};
 
 /// Time for the network, added to the time for which a server may hold a request.
 const NETWORK_TIME_MAX: Duration = Duration::from_secs(3);
@@ -141,6 +140,26 @@ impl ServerPool {
         &self.0.datacenter
     }
 
+    pub(super) fn connections(&self) -> &agent_rpc::Pool {
+        &self.0.connections
+    }
+
+    /// Counts a request of a client, and returns the servers in the order in which it tries them.
+    pub(super) async fn admit(&self) -> Result<Vec<SocketAddr>, Error> {
+        self.first_known().await;
+        self.count_request()?;
+        Ok(self.lock().order.iter().map(|server| server.address).collect())
+    }
+
+    fn count_request(&self) -> Result<(), Error> {
+        metrics::counter!("consul.client.rpc").increment(1);
+        if !self.0.rate.lock().take(clock::now()) {
+            metrics::counter!("consul.client.rpc.exceeded").increment(1);
+            return Err(Error::RateExceeded);
+        }
+        Ok(())
+    }
+
     pub(super) fn count(&self) -> usize {
         self.lock().order.len()
     }
@@ -176,11 +195,7 @@ impl ServerPool {
         let server = self.lock().first_for(format_min).cloned();
         let server = server.ok_or(AttemptError::NotApplied(Error::NoServers))?;
         let request = &*exchange.request(server.format);
-        metrics::counter!("consul.client.rpc").increment(1);
-        if !self.0.rate.lock().take(clock::now()) {
-            metrics::counter!("consul.client.rpc.exceeded").increment(1);
-            return Err(AttemptError::Permanent(Error::RateExceeded));
-        }
+        self.count_request().map_err(AttemptError::Permanent)?;
         let sending = async {
             match server.is_quorate {
                 true => {
@@ -190,7 +205,7 @@ impl ServerPool {
                 false => {
                     let _permit = self.permit(request)?;
                     let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
-                    let server = self.consul_server(server.address, token, response_time_max(request, options));
+                    let server = self.consul_server(server.address, token, response_time(request, options));
                     exchange.execute_on_consul(&server, options).boxed().await
                 }
             }
@@ -237,7 +252,7 @@ impl ServerPool {
             None => sent,
         };
         let payload = Envelope { from_server, request: sent }.encode();
-        let (connections, within) = (&self.0.connections, response_time_max(request, options));
+        let (connections, within) = (&self.0.connections, response_time(request, options));
         let response = if let Some(_permit) = self.permit(request)? {
             connections.call_long(address, Service::Backend, payload, within).await
         } else {
@@ -258,30 +273,6 @@ impl ServerPool {
     fn consul_server<'a>(&'a self, address: SocketAddr, token: &'a str, within: Duration) -> consul::Server<'a> {
         let caller = Caller { datacenter: &self.0.datacenter, token };
         consul::Server { connections: &self.0.connections, address, caller, within }
-    }
-
-    /// Starts to read the archive of the state from one of HashiCorp's servers.
-    pub(super) async fn save_consul_snapshot(
-        &self,
-        token: &str,
-        consistency: Consistency,
-        options: &Options,
-    ) -> Result<Reply<ArchiveStream>, AttemptError> {
-        let server = self.first_of_consul().ok_or(AttemptError::NotApplied(Error::NoServers))?;
-        let within = options.rpc_hold_timeout + NETWORK_TIME_MAX;
-        self.consul_server(server, token, within).save(consistency == Consistency::Stale).await
-    }
-
-    /// Has one of HashiCorp's servers replace the state by that of an archive.
-    pub(super) async fn restore_consul_snapshot(
-        &self,
-        token: &str,
-        archive: File,
-        options: &Options,
-    ) -> Result<(), AttemptError> {
-        let server = self.first_of_consul().ok_or(AttemptError::NotApplied(Error::NoServers))?;
-        let within = options.rpc_hold_timeout + NETWORK_TIME_MAX;
-        self.consul_server(server, token, within).restore(archive).await
     }
 
     /// The address of the server that the next request goes to, if it is one of HashiCorp's.
@@ -413,13 +404,18 @@ fn rebalance_after() -> Duration {
 }
 
 /// The deadline of a request to another server, from now.
-fn response_time_max(request: &Request, options: &Options) -> Duration {
+fn response_time(request: &Request, options: &Options) -> Duration {
+    // The server encodes its whole state before the first chunk.
+    let is_slow = request.is_write() || matches!(request, Request::OpenSnapshot { .. } | Request::ReadSnapshot { .. });
+    response_time_max(request.blocking_wait().map(|wait| options.wait(wait)), is_slow, options)
+}
+
+/// `wait` is that of a blocking query.
+pub(super) fn response_time_max(wait: Option<Duration>, is_slow: bool, options: &Options) -> Duration {
     let hold = options.rpc_hold_timeout + NETWORK_TIME_MAX;
-    match request.blocking_wait().map(|wait| options.wait(wait)) {
+    match wait {
         Some(wait) => hold + wait + wait / super::JITTER_FRACTION,
-        None if request.is_write() => hold + WRITE_TIME_MAX,
-        // The server encodes its whole state before the first chunk.
-        None if matches!(request, Request::OpenSnapshot { .. } | Request::ReadSnapshot { .. }) => hold + WRITE_TIME_MAX,
+        None if is_slow => hold + WRITE_TIME_MAX,
         None => hold,
     }
 }

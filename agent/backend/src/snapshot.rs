@@ -13,6 +13,7 @@ use agent_runtime::clock;
 use agent_store::command::{Command, RestoreCommand};
 use agent_store::restore::downgrade_piece;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use uuid::Uuid;
@@ -105,8 +106,9 @@ impl Backend {
     pub async fn save_snapshot(&self, consistency: Consistency) -> Result<Reply<SnapshotReader>, Error> {
         self.check_path()?;
         if self.asks_consul().await {
-            let reply = self.servers.save_consul_snapshot(&self.secret(), consistency, &self.options).await;
-            return reply.map(|reply| reply.map(SnapshotReader::Consul)).map_err(|failure| failure.error().clone());
+            let (trip, is_stale) = (self.trip(self.datacenter(), false, None), consistency == Consistency::Stale);
+            let reply = trip.run(&|server, _| async move { server.save(is_stale).await }.boxed()).await?;
+            return Ok(reply.map(SnapshotReader::Consul));
         }
         let request = Request::OpenSnapshot { stale: consistency == Consistency::Stale };
         let opened: Reply<OpenedSnapshot> = self.send(request).await?;
@@ -117,7 +119,8 @@ impl Backend {
 
     async fn send_to_server(&self, id: Uuid, request: &Request) -> Result<Response, AttemptError> {
         if let Some(server) = self.local.as_ref().filter(|server| server.id() == id) {
-            return server.execute(request, clock::now(), self.permissions()).await;
+            let resolved = self.resolve_at_primary().await.map_err(AttemptError::Permanent)?;
+            return server.execute(request, clock::now(), self.permissions().with(&resolved)).await;
         }
         let address = self.servers.address_of(&id.to_string()).ok_or(AttemptError::NotApplied(Error::NoServers))?;
         self.servers.send(address, false, request, Some(self.credentials()), &self.options).await
@@ -127,8 +130,9 @@ impl Backend {
     pub async fn restore_snapshot(&self, archive: File) -> Result<Unused, RestoreError> {
         self.check_path()?;
         if self.asks_consul().await {
-            let restored = self.servers.restore_consul_snapshot(&self.secret(), archive, &self.options).await;
-            return restored.map(|()| Unused::default()).map_err(|failure| failure.error().clone().into());
+            let (trip, archive) = (self.trip(self.datacenter(), true, None), &archive);
+            trip.run(&|server, _| async move { server.restore(archive).await }.boxed()).await?;
+            return Ok(Unused::default());
         }
         // The first run only checks that the archive is intact and that all of its state can be restored.
         let (archive, contents) = blocking(move || {

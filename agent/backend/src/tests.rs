@@ -260,21 +260,21 @@ fn deeply_nested_requests_are_refused() {
 }
 
 #[tokio::test]
-async fn there_is_no_path_to_another_datacenter() {
+async fn there_is_no_path_to_an_unknown_datacenter() {
     let server = Server::alone().await;
     let client =
         Backend::client(ServerPool::empty(&server.tasks), Options::default(), AccessControl::off(&server.tasks));
-    for (backend, prefix) in [(server.backend.clone(), ""), (client, "rpc error making call: ")] {
+    for (backend, text) in [(server.backend.clone(), "No path to datacenter"), (client, "No known Consul servers")] {
         let elsewhere = backend.in_datacenter("dc2");
         let errors = [
             elsewhere.call(get("a"), ReadOptions::STALE).await.err(),
             elsewhere.write(set("a", "1")).await.err(),
             elsewhere.raft_peers(Consistency::Stale).await.err(),
             elsewhere.save_snapshot(Consistency::Stale).await.err(),
-            elsewhere.authorizer().await.err(),
+            elsewhere.replication().await.err(),
         ];
         for error in errors {
-            assert_eq!(error.expect("an error").to_string(), format!("{prefix}No path to datacenter"));
+            assert_eq!(error.expect("an error").to_string(), text);
         }
     }
     let here = server.backend.clone().in_datacenter("dc1").call(get("a"), ReadOptions::default()).await;

@@ -11,6 +11,7 @@ use agent_store::query::Session;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shared_acl::Denial;
+use shared_api::acl::Replication;
 use shared_api::ca::IssuedCert;
 use shared_api::login::Login;
 use shared_api::operator::OperatorHealth;
@@ -96,6 +97,8 @@ pub(super) enum Request {
     /// Answered with the token as its outcome.
     Login(Box<Login>),
     Ca(CaRequest),
+    /// The state of the replication from the primary datacenter.
+    Replication,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -144,6 +147,7 @@ pub(super) enum Response {
         is_filtered: bool,
     },
     Issued(Box<IssuedCert>),
+    Replication(Box<Replication>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -180,7 +184,7 @@ impl Request {
             Self::Read { query, .. } => query.format(),
             Self::RenewSession(_) | Self::OpenSnapshot { .. } | Self::ReadSnapshot { .. } => 2,
             Self::WithToken { .. } => TOKEN_FORMAT,
-            Self::Call { .. } | Self::Login(_) | Self::Ca(_) => CALL_FORMAT,
+            Self::Call { .. } | Self::Login(_) | Self::Ca(_) | Self::Replication => CALL_FORMAT,
             Self::RaftPeers { .. }
             | Self::Operate(_)
             | Self::RemovePeer(_)
@@ -207,6 +211,7 @@ impl Request {
             Self::RaftPeers { stale: false }
             | Self::OpenSnapshot { stale: false }
             | Self::Health
+            | Self::Replication
             | Self::RenewSession(_) => RequestKind::Read(Consistency::Default),
         }
     }

@@ -23,6 +23,7 @@ pub struct Acl {
     pub enable_key_list_policy: bool,
     /// Keeps the tokens that requests set in the data directory.
     pub enable_token_persistence: bool,
+    pub enable_token_replication: bool,
     pub tokens: AclTokens,
 }
 
@@ -66,6 +67,9 @@ pub(super) fn read(v: &mut Values<'_>) -> Acl {
         role_ttl: v.duration("acl.role_ttl"),
         enable_key_list_policy: (v.bool_if_set("acl.enable_key_list_policy"))
             .unwrap_or_else(|| v.bool("acl_enable_key_list_policy")),
+        enable_token_replication: v
+            .bool_if_set("acl.enable_token_replication")
+            .unwrap_or_else(|| v.bool("enable_acl_replication") || v.text_if_filled("acl_replication_token").is_some()),
         enable_token_persistence: v.bool("acl.enable_token_persistence"),
         tokens: AclTokens {
             master: (v.text_if_set("acl.tokens.initial_management"))

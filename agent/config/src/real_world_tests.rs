@@ -78,7 +78,6 @@ fn newer_keys_have_the_effect_of_the_old_ones() {
 
 #[test]
 fn missing_features_are_warned_of() {
-    loads(&format!("{BIND} datacenter = \"b\" primary_datacenter = \"a\""), &["WAN federation is not implemented yet"]);
     loads(&format!("{BIND} http_config {{ read_timeout = \"1m\" }}"), &["read_timeout has no effect"]);
 }
 

@@ -8,7 +8,6 @@ use super::key::Kind::{
 };
 use super::key::{Key, deprecated, enterprise, ignored, refused, unneeded, works};
 
-const ONE_DATACENTER: &str = "tokens are not copied between datacenters";
 const CHECKS_TLS: &str = "HTTPS checks show no client certificate";
 const OWN_NAMES: &str = "certificates of servers are checked for the name server.DATACENTER.DOMAIN";
 const SUITE_ORDER: &str = "every suite is strong, so the client's order counts";
@@ -39,7 +38,8 @@ pub(super) const KEYS: &[Key] = &[
         "Listing keys needs the access `list` to the whole prefix."),
     works("acl.enable_token_persistence", Bool, "false",
         "Keeps the agent's tokens that requests set, in acl-tokens.json in data_dir."),
-    unneeded("acl.enable_token_replication", Bool, ONE_DATACENTER),
+    works("acl.enable_token_replication", Bool, "false",
+        "Servers of a secondary datacenter copy the global tokens too. Local tokens and logins need it."),
     works("acl.enabled", Bool, "false", "Enables ACLs."),
     works("acl.policy_ttl", Duration, "30s",
         "How long a client caches a token; the shorter of this and token_ttl counts."),
@@ -57,7 +57,7 @@ pub(super) const KEYS: &[Key] = &[
     works("acl.tokens.initial_management", Text, "", "Name of acl.tokens.master since Consul 1.11."),
     enterprise("acl.tokens.managed_service_provider", Block),
     works("acl.tokens.master", Text, "", "Management token; the first leader creates it."),
-    unneeded("acl.tokens.replication", Text, ONE_DATACENTER),
+    works("acl.tokens.replication", Text, "", "Token with which the servers of a secondary datacenter copy the ACLs."),
     works("acl_agent_master_token", Text, "", "Old name of acl.tokens.agent_master.").reloadable(),
     works("acl_agent_token", Text, "", "Old name of acl.tokens.agent.").reloadable(),
     works("acl_datacenter", Text, "",
@@ -67,7 +67,7 @@ pub(super) const KEYS: &[Key] = &[
     works("acl_enable_key_list_policy", Bool, "false", "Old name of acl.enable_key_list_policy."),
     deprecated("acl_enforce_version_8", Block),
     works("acl_master_token", Text, "", "Old name of acl.tokens.master."),
-    unneeded("acl_replication_token", Text, ONE_DATACENTER),
+    works("acl_replication_token", Text, "", "Old name of acl.tokens.replication; also enables token replication."),
     works("acl_token", Text, "", "Old name of acl.tokens.default.").reloadable(),
     works("acl_ttl", Duration, "", "Old name of acl.token_ttl."),
     works("addresses.dns", Addresses, "(same as client_addr)", "Addresses to serve DNS on."),
@@ -188,7 +188,7 @@ pub(super) const KEYS: &[Key] = &[
     works("dns_config.use_cache", Bool, "false",
         "Lets a client answer for services from the agent cache, if allow_stale is set.").reloadable(),
     works("domain", Text, "consul", "Domain that DNS answers for."),
-    unneeded("enable_acl_replication", Bool, ONE_DATACENTER),
+    works("enable_acl_replication", Bool, "false", "Old name of acl.enable_token_replication."),
     ignored("enable_agent_tls_for_checks", Bool, CHECKS_TLS),
     unneeded("enable_central_service_config", Bool, NO_MESH),
     unneeded("enable_debug", Bool, "there is no profiler").default("false").dev_default("true"),
@@ -293,7 +293,7 @@ pub(super) const KEYS: &[Key] = &[
     unneeded("ports.sidecar_max_port", Int, NO_MESH),
     unneeded("ports.sidecar_min_port", Int, NO_MESH),
     works("primary_datacenter", Text, "(same as datacenter)",
-        "Name of the primary datacenter; nothing is replicated from it. Other datacenters refuse an ACL bootstrap."),
+        "Name of the datacenter that has the policies, the roles and the global tokens."),
     ignored("primary_gateways", TextList, NO_MESH),
     unneeded("primary_gateways_interval", Duration, NO_MESH),
     works("protocol", Int, "2", "Consul protocol version to announce, 2 or 3."),
@@ -420,7 +420,7 @@ pub(super) const KEYS: &[Key] = &[
     works("tls_cipher_suites", Text, "", "Permitted cipher suites of TLS 1.2, separated by commas.").reloadable(),
     works("tls_min_version", Text, "tls12", "Lowest permitted version: tls12 or tls13.").reloadable(),
     unneeded("tls_prefer_server_cipher_suites", Bool, SUITE_ORDER),
-    unneeded("translate_wan_addrs", Bool, "WAN federation is not implemented yet"),
+    works("translate_wan_addrs", Bool, "false", "Shows nodes and services of other datacenters with their WAN addresses."),
     works("ui", Bool, "false", "Serves the web UI.").dev_default("true"),
     works("ui_config.content_path", Text, "(same as ui_content_path)", "Path of the web UI."),
     unneeded("ui_config.dashboard_url_templates", Block, NO_CHARTS),

@@ -83,9 +83,6 @@ fn names(v: &mut Values<'_>, config: &Config) {
     if is_set && !is_datacenter_name(&config.primary_datacenter) {
         let text = format!("acl_datacenter cannot be {:?}. Please use only [a-z0-9-_]", config.primary_datacenter);
         v.refuse("primary_datacenter", text);
-    } else if is_set && config.primary_datacenter != config.datacenter {
-        let reason = "WAN federation is not implemented yet, and nothing is replicated from the primary datacenter";
-        v.warn("primary_datacenter", reason);
     }
     if config.node_name.is_empty() {
         v.refuse("node_name", "node_name cannot be empty");

@@ -165,3 +165,7 @@ pub(super) async fn logout(_: &Context, incoming: Incoming) -> Answered {
     incoming.backend.logout().await?;
     Ok(encode(&true))
 }
+
+pub(super) async fn replication(_: &Context, incoming: Incoming) -> Answered {
+    Ok(encode(&incoming.backend.replication().await?))
+}

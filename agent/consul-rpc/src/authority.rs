@@ -28,6 +28,11 @@ pub(super) async fn sign(_: &Context, mut incoming: Incoming) -> Answered {
     Ok(encode(&incoming.backend.sign(request).await?))
 }
 
+pub(super) async fn sign_intermediate(_: &Context, mut incoming: Incoming) -> Answered {
+    let Arguments { request, .. } = incoming.take_arguments()?;
+    Ok(encode(&incoming.backend.sign_intermediate(request).await?))
+}
+
 pub(super) async fn auto_encrypt(context: &Context, mut incoming: Incoming) -> Answered {
     let refusal = || MethodError::rejected("AutoEncrypt.AllowTLS must be enabled in order to use this endpoint");
     let settings = context.certificates.for_clients().ok_or_else(refusal)?;

@@ -11,6 +11,7 @@ mod authority;
 mod connection;
 mod grpc;
 mod legacy_policy;
+mod mesh_replication;
 mod methods;
 mod operator;
 mod protobuf;
@@ -43,7 +44,6 @@ pub struct Context {
     /// Acts for the agent itself. Each call gets the permissions of its token.
     pub backend: Backend,
     pub lan: Gossip,
-    pub wan: Option<Gossip>,
     pub datacenter: String,
     pub no_mesh: NoMesh,
     pub certificates: Certificates,

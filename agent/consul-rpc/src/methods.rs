@@ -35,7 +35,7 @@ pub(super) async fn nothing(_: &Context, _: Incoming) -> Answered {
 }
 
 pub(super) async fn datacenters(context: &Context, _: Incoming) -> Answered {
-    Ok(encode(&topology::datacenters(&context.datacenter, context.wan.as_ref())))
+    Ok(encode(&context.backend.datacenters().await?))
 }
 
 pub(super) async fn register(context: &Context, mut incoming: Incoming) -> Answered {
@@ -178,6 +178,8 @@ struct QueryExecution {
     limit: i64,
     /// Only instances of the service mesh are wanted, and there is none.
     connect: bool,
+    /// Of a failover.
+    query: ConsulQuery,
     /// The agent that asks.
     agent: Source,
 }
@@ -206,18 +208,29 @@ pub(super) async fn explain(context: &Context, mut incoming: Incoming) -> Answer
 }
 
 pub(super) async fn execute(context: &Context, mut incoming: Incoming) -> Answered {
-    let QueryExecution { id_or_name, limit, connect, agent } = incoming.take_arguments()?;
+    let QueryExecution { id_or_name, limit, connect, agent, .. } = incoming.take_arguments()?;
     let (source, options) = (&incoming.args.source, incoming.args.without_blocking());
     let client = source.ip.parse().unwrap_or(IpAddr::from([0, 0, 0, 0]));
     let execution = Execution { id_or_name: &id_or_name, near: &source.node, client, options };
     let executed = queries(context, &incoming, agent).execute(execution).await.map_err(failed)?;
+    Ok(encode_executed(&executed, limit, connect))
+}
+
+/// Executes the query of another datacenter, which has failed over.
+pub(super) async fn execute_remote(context: &Context, mut incoming: Incoming) -> Answered {
+    let QueryExecution { query, limit, connect, agent, .. } = incoming.take_arguments()?;
+    let executed = queries(context, &incoming, agent).execute_given(query, incoming.args.without_blocking()).await;
+    Ok(encode_executed(&executed.map_err(failed)?, limit, connect))
+}
+
+fn encode_executed(executed: &Executed, limit: i64, connect: bool) -> Vec<u8> {
     let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
     let limit = if connect { 0 } else { limit };
     let nodes: Vec<_> = executed.instances.iter().take(limit).map(ServiceEntry::from).collect();
     let fields = &executed.query.fields;
-    let answer = meta(&executed).write().field("Service", &fields.service.service).field("Nodes", &nodes);
+    let answer = meta(executed).write().field("Service", &fields.service.service).field("Nodes", &nodes);
     let answer = answer.field("DNS", &QueryDns { ttl: fields.dns_ttl.clone() });
-    Ok(answer.field("Datacenter", &context.datacenter).field("Failovers", &0).finish())
+    answer.field("Datacenter", &executed.datacenter).field("Failovers", &executed.failovers).finish()
 }
 
 #[derive(Deserialize)]
@@ -243,7 +256,7 @@ pub(super) async fn update_coordinate(context: &Context, mut incoming: Incoming)
 }
 
 pub(super) async fn server_coordinates(context: &Context, _: Incoming) -> Answered {
-    Ok(encode(&topology::server_coordinates(context.wan.as_ref().unwrap_or(&context.lan)).await))
+    Ok(encode(&context.backend.server_coordinates().await?))
 }
 
 pub(super) async fn node_coordinates(context: &Context, mut incoming: Incoming) -> Answered {

@@ -79,10 +79,12 @@ struct KeyringRequest {
     key: String,
     relay_factor: u8,
     local_only: bool,
+    /// A server of another datacenter asks each one.
+    forwarded: bool,
 }
 
 pub(super) async fn keyring(context: &Context, mut incoming: Incoming) -> Answered {
-    let KeyringRequest { operation, key, relay_factor, local_only } = incoming.take_arguments()?;
+    let KeyringRequest { operation, key, relay_factor, local_only, forwarded } = incoming.take_arguments()?;
     let (action, access) = match &*operation {
         "list" => (KeyAction::List, Access::Read),
         "install" => (KeyAction::Install, Access::Write),
@@ -94,7 +96,7 @@ pub(super) async fn keyring(context: &Context, mut incoming: Incoming) -> Answer
     if local_only && action != KeyAction::List {
         return Err(MethodError::rejected("argument error: LocalOnly can only be used for List operations"));
     }
-    let (operation, wan) = (KeyringOperation { action, key: &key, relay_factor }, context.wan.as_ref());
-    let responses = operation.run(&context.datacenter, &context.lan, wan.filter(|_| !local_only)).await;
+    let operation = KeyringOperation { action, key: &key, relay_factor };
+    let responses = operation.run(&incoming.backend, &context.lan, local_only || forwarded).await;
     Ok(Meta::at(0).with("Responses", &responses))
 }

@@ -9,7 +9,7 @@ use agent_backend::writes;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::{Context, access_control, authority, legacy_policy, methods, operator, transaction};
+use super::{Context, access_control, authority, legacy_policy, mesh_replication, methods, operator, transaction};
 
 type Handler = for<'a> fn(&'a Context, Incoming) -> BoxFuture<'a, Answered>;
 
@@ -38,8 +38,7 @@ static METHODS: &[(&str, Handler)] = methods![
     writes::acl::DELETE_POLICY           => access_control::delete_policy,
     "ACL.PolicyResolve"                  => access_control::resolve_policies,
     writes::acl::SET_POLICY              => access_control::set_policy,
-    // Nothing is replicated: all fields are zero.
-    "ACL.ReplicationStatus"              => methods::nothing,
+    "ACL.ReplicationStatus"              => access_control::replication,
     writes::acl::DELETE_ROLE             => access_control::delete_role,
     "ACL.RoleResolve"                    => access_control::resolve_roles,
     writes::acl::SET_ROLE                => access_control::set_role,
@@ -51,14 +50,19 @@ static METHODS: &[(&str, Handler)] = methods![
     "Catalog.NodeServiceList"            => |_, incoming| CatalogNode::serve_list(incoming),
     writes::catalog::REGISTER            => methods::register,
     "ConfigEntry.List"                   => methods::list_config_entries,
+    "ConfigEntry.ListAll"                => mesh_replication::config_entries,
     "ConfigEntry.ResolveServiceConfig"   => methods::resolve_service_config,
     "ConnectCA.ConfigurationSet"         => authority::configure,
     "ConnectCA.Sign"                     => authority::sign,
+    "ConnectCA.SignIntermediate"         => authority::sign_intermediate,
     "Coordinate.ListNodes"               => |context, incoming| methods::coordinates(context, incoming, None),
     "Coordinate.Node"                    => methods::node_coordinates,
     "Coordinate.Update"                  => methods::update_coordinate,
+    "FederationState.Apply"              => mesh_replication::apply_federation_state,
+    "FederationState.List"               => mesh_replication::federation_states,
+    "Intention.List"                     => mesh_replication::intentions,
     "Internal.EventFire"                 => methods::fire_event,
-    "Internal.KeyringOperation"          => operator::keyring,
+    agent_backend::keyring::METHOD       => operator::keyring,
     "Internal.ServiceDump"               => methods::service_dump,
     writes::kv::APPLY                    => methods::write_key,
     writes::operator::SET_AUTOPILOT      => operator::set_autopilot,
@@ -69,6 +73,7 @@ static METHODS: &[(&str, Handler)] = methods![
     "Operator.ServerHealth"              => operator::server_health,
     writes::prepared_query::APPLY        => methods::write_prepared_query,
     "PreparedQuery.Execute"              => methods::execute,
+    agent_backend::EXECUTE_REMOTE        => methods::execute_remote,
     QueryResolve::METHOD                 => methods::explain,
     writes::session::APPLY               => methods::write_session,
     "Session.Renew"                      => methods::renew_session,
@@ -78,8 +83,7 @@ static METHODS: &[(&str, Handler)] = methods![
     ReadOnlyTxn::METHOD                  => transaction::read,
 ];
 
-/// Prefixes of the methods of the service mesh. The lists that other datacenters replicate are
-/// refused too: an empty one would delete their entries.
+/// Prefixes of the methods of the service mesh.
 const MESH: [&str; 8] = [
     "Catalog.GatewayServices",
     "Catalog.ServiceList",
@@ -98,7 +102,14 @@ pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Answered
     let answering = if let Some(handler) = find(GLOBAL) {
         handler(context, incoming)
     } else {
-        incoming.backend.check_path()?;
+        if incoming.backend.is_far() {
+            return incoming.forward(&incoming.backend, method).await;
+        }
+        if ["ACL.PolicyResolve", "ACL.RoleResolve"].contains(&method)
+            && let Some(primary) = incoming.backend.holder_of(incoming.args.token.as_str())
+        {
+            return incoming.forward(&primary, method).await;
+        }
         if method.starts_with("ACL.") && !context.backend.has_access_control() {
             return Err(MethodError::AclDisabled);
         }

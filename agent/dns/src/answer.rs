@@ -49,6 +49,7 @@ pub(super) struct AnswerConfig {
 }
 
 /// Builds the response to one query.
+#[derive(Clone, Copy)]
 pub(super) struct AnswerBuilder<'a> {
     pub(super) request: &'a Request,
     pub(super) transport: Transport,
@@ -61,6 +62,12 @@ pub(super) struct AnswerBuilder<'a> {
     pub(super) now: u32,
     /// The records of resolved aliases, by name in lower case.
     pub(super) aliases: &'a BTreeMap<String, Vec<Record>>,
+}
+
+/// Whether the node is shown with its WAN address, which resolvers elsewhere would not get for its name.
+fn is_translated(node: &Node) -> bool {
+    let is = |tag: &str| node.fields.tagged_addresses.get(tag).map(|address| *address == node.fields.address);
+    is("wan") == Some(true) && is("lan") == Some(false)
 }
 
 impl AnswerConfig {
@@ -352,10 +359,10 @@ impl AnswerBuilder<'_> {
             InstanceAddress::Node(ip) | InstanceAddress::Service(ip) if self.request.record_type != RecordType::SRV => {
                 answers.push(Record { owner: self.request.name.clone(), ttl, data: Data::address(ip) });
             }
-            InstanceAddress::Node(ip) => {
+            InstanceAddress::Node(ip) if !is_translated(node) => {
                 self.push_srv(instance, ip, ttl, self.node_name(&instance.node, self.datacenter), answers, additionals);
             }
-            InstanceAddress::Service(ip) => {
+            InstanceAddress::Node(ip) | InstanceAddress::Service(ip) => {
                 let target = Name::from_parts(&[&hex(ip), "addr", self.datacenter, self.domain]);
                 self.push_srv(instance, ip, ttl, target, answers, additionals);
             }

@@ -297,18 +297,37 @@ impl Responder {
             now: u32::try_from(clock::wall().micros() / 1_000_000).unwrap_or(u32::MAX),
             aliases: &no_aliases,
         };
-        if datacenter != self.datacenter {
-            if !self.backend.knows_servers() {
-                return Err(agent_backend::Error::NoServers.into());
+        let far;
+        let backend = match datacenter == self.datacenter {
+            true => &self.backend,
+            false => {
+                far = self.backend.clone().in_datacenter(&datacenter);
+                &far
             }
-            // Consul asks the other datacenter's servers. Without a path to them the name does not exist.
-            tracing::error!(target: "agent.dns", error = "No path to datacenter", "rpc error");
-            return Ok(Some(builder.no_such_name()));
+        };
+        match self.look_up_in(backend, live, builder, origin, depth, lookup).await {
+            Err(error) if error.is_no_path() => {
+                tracing::error!(target: "agent.dns", %error, "rpc error");
+                Ok(Some(builder.no_such_name()))
+            }
+            response => response,
         }
+    }
+
+    async fn look_up_in(
+        &self,
+        backend: &Backend,
+        live: &LiveSettings,
+        builder: AnswerBuilder<'_>,
+        origin: Origin,
+        depth: u8,
+        lookup: Lookup,
+    ) -> Result<Option<Response>, Error> {
+        let request = builder.request;
         Ok(Some(match lookup {
             Lookup::Service { service, .. } if service.is_empty() => return Err(Error::NoServiceName),
             Lookup::Service { service, tag, port, .. } => {
-                let found = self.service(live, &service, tag).await?;
+                let found = self.service(backend, live, &service, tag).await?;
                 let aliases = self.resolve_aliases(live, found.aliases.iter().map(String::as_str), depth).await;
                 let named = port.map(|name| at_port(&found.instances, &name));
                 let instances = named.as_deref().unwrap_or(&found.instances);
@@ -318,20 +337,22 @@ impl Responder {
                 authoritative(ResponseCode::NoError)
             }
             Lookup::Node { node, .. } => {
-                let found = self.read(live, CatalogNode { node }).await?.answer;
+                let found = read(backend, live, CatalogNode { node }).await?.answer;
                 // A TXT query returns metadata alone, so the address is not resolved.
                 let nodes = found.iter().filter(|_| request.record_type != RecordType::TXT);
                 let names = nodes.filter_map(|found| node_alias(&found.node));
                 let aliases = self.resolve_aliases(live, names, depth).await;
                 AnswerBuilder { aliases: &aliases, ..builder }.node(found.as_ref())
             }
-            Lookup::PreparedQuery { name, .. } => self.prepared_query(live, builder, origin, depth, &name).await?,
+            Lookup::PreparedQuery { name, .. } => {
+                self.prepared_query(backend, live, builder, origin, depth, &name).await?
+            }
             // Consul: when the servers cannot be read, the SOA record is returned without them.
             Lookup::StartOfAuthority => builder.soa(&self.name_servers(live).await.instances, &mut self.rng()),
             Lookup::NameServers => builder.name_servers(&self.name_servers(live).await.instances, &mut self.rng()),
             Lookup::Unsupported { .. } => {
                 // Consul reads the catalog here, and fails where it cannot.
-                self.read(live, CatalogNode::default()).await?;
+                read(backend, live, CatalogNode::default()).await?;
                 builder.no_such_name()
             }
             Lookup::Address(ip) => builder.address(&self.zone.subdomain(&request.name), ip),
@@ -352,6 +373,7 @@ impl Responder {
 
     async fn prepared_query(
         &self,
+        backend: &Backend,
         live: &LiveSettings,
         builder: AnswerBuilder<'_>,
         origin: Origin,
@@ -359,18 +381,20 @@ impl Responder {
         name: &str,
     ) -> Result<Response, Error> {
         let client = origin.client_address(builder.request);
-        let Some(executed) = self.execute(live, name, client).await? else { return Ok(builder.no_such_name()) };
+        let Some(executed) = self.execute(backend, live, name, client).await? else {
+            return Ok(builder.no_such_name());
+        };
         let names = executed.instances.iter().filter_map(instance_alias);
         let aliases = self.resolve_aliases(live, names, depth).await;
         let fields = &executed.query.fields;
         let ttl = shared_go::duration::parse_signed(&fields.dns_ttl).ok().map(seconds);
-        let builder = AnswerBuilder { aliases: &aliases, ..builder };
+        let builder = AnswerBuilder { aliases: &aliases, datacenter: &executed.datacenter, ..builder };
         Ok(builder.prepared_query(&fields.service.service, ttl, &executed.instances))
     }
 
     async fn reverse(&self, live: &LiveSettings, builder: &AnswerBuilder<'_>, ip: Option<IpAddr>) -> Option<Response> {
         // Consul: a failed read counts as an unknown address.
-        let found = self.read(live, AtAddress { address: ip? }).await.ok()?.answer;
+        let found = read(&self.backend, live, AtAddress { address: ip? }).await.ok()?.answer;
         builder.pointer(found.as_ref())
     }
 
@@ -409,7 +433,7 @@ impl Responder {
     }
 
     async fn name_servers(&self, live: &LiveSettings) -> Arc<ServiceInstances> {
-        self.service(live, SERVER_SERVICE, None).await.unwrap_or_else(|error| {
+        self.service(&self.backend, live, SERVER_SERVICE, None).await.unwrap_or_else(|error| {
             tracing::warn!(target: "agent.dns", %error, "Unable to get list of servers");
             Arc::default()
         })
@@ -417,6 +441,7 @@ impl Responder {
 
     async fn service(
         &self,
+        backend: &Backend,
         live: &LiveSettings,
         service: &str,
         tag: Option<String>,
@@ -424,32 +449,39 @@ impl Responder {
         let query = ServiceHealth { tag, ..ServiceHealth::of(service) };
         if live.allow_stale
             && let Some((index, cached)) = self.cache.get(&query)
-            && self.backend.revalidate(&query, index).is_some_and(|last_contact_ms| live.allows_age(last_contact_ms))
+            && backend.revalidate(&query, index).is_some_and(|last_contact_ms| live.allows_age(last_contact_ms))
         {
             return Ok(cached);
         }
-        if live.use_cache && !self.backend.is_server() {
-            let Cached { reply, age } = self.backend.call_cached(&query, ReadOptions::STALE).boxed().await?;
+        if live.use_cache && (!backend.is_server() || backend.is_far()) {
+            let Cached { reply, age } = backend.call_cached(&query, ReadOptions::STALE).boxed().await?;
             let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
             if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
                 return Ok(Arc::new(ServiceInstances::new(reply.answer)));
             }
         }
         // Asked before and after the read, in case the permissions change meanwhile.
-        let is_whole = self.backend.reads_whole(&query);
-        let Reply { index, answer: instances, .. } = self.read(live, query.clone()).await?;
+        let is_whole = backend.reads_whole(&query);
+        let Reply { index, answer: instances, .. } = read(backend, live, query.clone()).await?;
         let instances = Arc::new(ServiceInstances::new(instances));
-        if is_whole && self.backend.revalidate(&query, index).is_some() {
+        if is_whole && backend.revalidate(&query, index).is_some() {
             self.cache.put(query, index, &instances);
         }
         Ok(instances)
     }
 
     /// Executes a prepared query. None if there is none with this name.
-    async fn execute(&self, live: &LiveSettings, name: &str, client: IpAddr) -> Result<Option<Executed>, Error> {
+    async fn execute(
+        &self,
+        backend: &Backend,
+        live: &LiveSettings,
+        name: &str,
+        client: IpAddr,
+    ) -> Result<Option<Executed>, Error> {
+        let queries = PreparedQueries { backend: backend.clone(), ..self.prepared_queries.clone() };
         let run = |consistency| {
             let options = ReadOptions { consistency, ..ReadOptions::default() };
-            self.prepared_queries.execute(Execution { id_or_name: name, near: "", client, options })
+            queries.execute(Execution { id_or_name: name, near: "", client, options })
         };
         let mut executed = run(if live.allow_stale { Consistency::Stale } else { Consistency::Default }).await;
         if executed.as_ref().is_ok_and(|executed| live.allow_stale && !live.allows_age(executed.last_contact_ms)) {
@@ -461,17 +493,17 @@ impl Responder {
             Err(error) => Err(error.into()),
         }
     }
+}
 
-    async fn read<C: Call>(&self, live: &LiveSettings, call: C) -> Result<Reply<C::Reply>, Error> {
-        if live.allow_stale {
-            let reply = self.backend.call(call.clone(), ReadOptions::STALE).await?;
-            if live.allows_age(reply.last_contact_ms) {
-                return Ok(reply);
-            }
-            // Consul: an answer older than `max_stale` is read again from the leader.
+async fn read<C: Call>(backend: &Backend, live: &LiveSettings, call: C) -> Result<Reply<C::Reply>, Error> {
+    if live.allow_stale {
+        let reply = backend.call(call.clone(), ReadOptions::STALE).await?;
+        if live.allows_age(reply.last_contact_ms) {
+            return Ok(reply);
         }
-        Ok(self.backend.call(call, ReadOptions::default()).await?)
+        // Consul: an answer older than `max_stale` is read again from the leader.
     }
+    Ok(backend.call(call, ReadOptions::default()).await?)
 }
 
 fn network(transport: Transport) -> &'static str {
@@ -493,6 +525,15 @@ fn log_recursion(request: &Request, start: Moment, client: SocketAddr, transport
 
 fn seconds(ttl: Duration) -> u32 {
     u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX)
+}
+
+impl Error {
+    fn is_no_path(&self) -> bool {
+        let (Self::Backend(error) | Self::PreparedQuery(agent_prepared_query::Error::Backend(error))) = self else {
+            return false;
+        };
+        matches!(error.origin(), agent_backend::Error::NoPath)
+    }
 }
 
 #[derive(Debug, thiserror::Error)]

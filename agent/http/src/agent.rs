@@ -250,6 +250,12 @@ pub(super) async fn force_leave(request: ApiRequest) -> Result<Response, ErrorRe
         false => &request.context.lan,
     };
     let outcome = pool.force_leave(name.clone(), request.params.has("prune")).await?;
+    if let Some(wan) =
+        request.context.wan.as_ref().filter(|_| !request.params.has("wan") && outcome != ForceLeaveOutcome::StillAlive)
+    {
+        // A client is no member there.
+        let _ = wan.force_leave(format!("{name}.{}", request.context.datacenter), request.params.has("prune")).await;
+    }
     let mut response = response::empty();
     if outcome == ForceLeaveOutcome::StillAlive {
         // Consul returns success too, and may leave the member in status leaving: see compat.md.

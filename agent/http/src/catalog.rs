@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, MatchingServices, ServiceNodes, has_tags};
 use agent_backend::calls::health::ConnectHealth;
-use agent_backend::topology;
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_store::query as stored;
 use axum::response::Response;
@@ -29,9 +28,8 @@ impl ApiRequest {
 
 pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.check_consistency()?;
-    // A client agent is only in the LAN pool, whose servers are in its own datacenter.
     request.check_servers()?;
-    response::json(&request, &topology::datacenters(&request.context.datacenter, request.context.wan.as_ref()))
+    response::json(&request, &request.context.backend.datacenters().await?)
 }
 
 pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse> {

@@ -177,12 +177,12 @@ impl ApiRequest {
     }
 
     /// Consul: an agent that is not the leader forwards the request, and prefixes the leader's error. A request for
-    /// another datacenter reaches no leader.
+    /// an unknown datacenter reaches no leader.
     pub(super) fn as_leader_error(&self, error: Error) -> Error {
         if let Err(no_path) = self.backend.check_path() {
             return no_path.into();
         }
-        if self.backend.is_leader() {
+        if self.backend.is_leader() && !self.backend.is_far() {
             return error;
         }
         let is_refused_token = error.is_refused_token();

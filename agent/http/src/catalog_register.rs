@@ -18,7 +18,7 @@ const BODY_BYTES_MAX: usize = 512 << 10;
 
 pub(super) async fn register(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let fields = read_body(&mut request, &REGISTRATION).await?;
-    let command = match registration(&fields, &request.context.datacenter) {
+    let command = match registration(&fields, request.backend.datacenter()) {
         Ok(registration) => registration.into(),
         Err(DefinitionError::Unsupported(what)) => return Err(Error::NotImplemented(what).into()),
         Err(DefinitionError::Malformed(reason)) => return Err(Error::DecodeBody(reason).into()),

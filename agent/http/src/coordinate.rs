@@ -27,7 +27,12 @@ fn check_coordinates_enabled(request: &ApiRequest) -> Result<(), Error> {
 }
 
 /// Waits as the blocking parameters ask, then returns the coordinates of all nodes.
-async fn entries(request: &ApiRequest, params: ReadParams) -> (QueryMeta, Vec<CoordinateEntry>) {
+async fn entries(request: &ApiRequest, params: ReadParams) -> Result<(QueryMeta, Vec<CoordinateEntry>), Error> {
+    if request.backend.is_far() {
+        let reading = request.stop.run_until_cancelled(request.backend.far_coordinates(params.to_options()));
+        let reply = reading.await.ok_or(Error::ShuttingDown)??;
+        return Ok((QueryMeta::of_gossip(reply.index, reply.known_leader), reply.answer));
+    }
     let lan = &request.context.lan;
     if params.index > 0 {
         let wait = request.backend.options().wait(params.wait);
@@ -39,7 +44,7 @@ async fn entries(request: &ApiRequest, params: ReadParams) -> (QueryMeta, Vec<Co
     let (index, entries) = topology::node_coordinates(lan, &request.backend).await;
     let peers = tokio::time::timeout(LEADER_TIME_MAX, request.backend.raft_peers(Consistency::Stale)).await;
     let has_leader = matches!(peers, Ok(Ok(raft)) if !raft.leader.is_empty());
-    (QueryMeta::of_gossip(index, has_leader), entries)
+    Ok((QueryMeta::of_gossip(index, has_leader), entries))
 }
 
 /// Whether `?segment=` names another segment than the only one, whose name is empty.
@@ -56,7 +61,7 @@ pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse
     check_coordinates_enabled(&request)?;
     let params = request.read_params()?;
     request.check_servers().map_err(ErrorResponse::with_query_meta)?;
-    let (meta, mut entries) = entries(&request, params).await;
+    let (meta, mut entries) = entries(&request, params).await.map_err(ErrorResponse::with_query_meta)?;
     let token = request.authorizer().await.map_err(|error| request.server_error(error))?;
     entries.retain(|entry| token.allows(Resource::Node, &entry.node, Access::Read) && !is_other_segment(&request));
     response::json_with_meta(&request, meta, &entries)
@@ -67,7 +72,7 @@ pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse>
     let params = request.read_params()?;
     request.check_servers().map_err(ErrorResponse::with_query_meta)?;
     require_node(&request, &request.tail, Access::Read).await?;
-    let (meta, mut entries) = entries(&request, params).await;
+    let (meta, mut entries) = entries(&request, params).await.map_err(ErrorResponse::with_query_meta)?;
     require_node(&request, &request.tail, Access::Read).await?;
     entries.retain(|entry| entry.node == request.tail && !is_other_segment(&request));
     if entries.is_empty() {
@@ -79,9 +84,7 @@ pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse>
 pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorResponse> {
     check_coordinates_enabled(&request)?;
     request.check_servers()?;
-    // A client agent is only in the LAN pool, which has the servers of its own datacenter.
-    let pool = request.context.wan.as_ref().unwrap_or(&request.context.lan);
-    response::json(&request, &topology::server_coordinates(pool).await)
+    response::json(&request, &request.context.backend.server_coordinates().await?)
 }
 
 static UPDATE: Struct = Struct {
@@ -130,7 +133,10 @@ pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorRes
     // Consul: updates for an unknown segment are ignored without an error.
     require_node(&request, update.str("Node"), Access::Write).await?;
     let node = if update.text("Segment").is_empty() { update.text("Node") } else { String::new() };
-    if request.context.lan.set_coordinate(node, coordinate).await {
+    if request.backend.is_far() {
+        request.backend.send_coordinate(&node, &coordinate).await?;
+        Ok(response::empty())
+    } else if request.context.lan.set_coordinate(node, coordinate).await {
         Ok(response::empty())
     } else {
         Err(Error::InvalidCoordinate("invalid coordinate").into())
@@ -139,7 +145,8 @@ pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorRes
 
 /// Distances from the node that `?near=` names. None without the parameter, or if the node has no coordinate.
 pub(super) async fn near(request: &ApiRequest) -> Option<Distances> {
-    let name = match request.params.non_empty("near")? {
+    // Consul: nodes of two datacenters have no distance.
+    let name = match request.params.non_empty("near").filter(|_| !request.backend.is_far())? {
         "_agent" => &request.context.node_name,
         name => name,
     };

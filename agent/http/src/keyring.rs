@@ -88,8 +88,7 @@ async fn query_pools(
     if !request.authorizer().await?.allows_scope(Scope::Keyring, access) {
         return Err(Error::Keyring(denied.to_owned()));
     }
-    let wan = context.wan.as_ref().filter(|_| !local_only);
-    Ok(KeyringOperation { action, key, relay_factor }.run(&context.datacenter, &context.lan, wan).await)
+    Ok(KeyringOperation { action, key, relay_factor }.run(&request.backend, &context.lan, local_only).await)
 }
 
 /// The errors of both pools in Consul's format and order; none without errors.

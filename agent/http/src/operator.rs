@@ -23,7 +23,7 @@ pub(super) async fn usage(request: ApiRequest) -> Result<Response, ErrorResponse
     let reply = request.read(Usage, request.read_params()?).await?;
     let meta = QueryMeta::new(&reply);
     let mut body = serde_json::json!(BodyMeta { index: reply.index, ..meta.in_body("") });
-    body["Usage"] = serde_json::json!({ &request.context.datacenter: reply.answer });
+    body["Usage"] = serde_json::json!({ request.backend.datacenter(): reply.answer });
     response::json_with_meta(&request, meta, &body)
 }
 

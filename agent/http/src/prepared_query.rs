@@ -260,8 +260,8 @@ async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
         service: fields.service.service.clone(),
         nodes: executed.instances.iter().take(limit).map(convert::queried_entry).collect(),
         dns: QueryDns { ttl: fields.dns_ttl.clone() },
-        datacenter: request.context.datacenter.clone(),
-        failovers: 0,
+        datacenter: executed.datacenter.clone(),
+        failovers: executed.failovers,
         meta: meta.in_body(params.consistency.as_str()),
     };
     let mut response = response::json_with_meta(request, meta, &body)?;

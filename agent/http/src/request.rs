@@ -239,7 +239,7 @@ impl ApiRequest {
         Ok((wait, index))
     }
 
-    /// Fails where a request to a server would: for another datacenter, and on a client agent that knows no server.
+    /// Fails where a request to a server would: for an unknown datacenter, and on a client agent that knows no server.
     pub(super) fn check_servers(&self) -> Result<(), Error> {
         self.backend.check_path()?;
         if self.backend.knows_servers() { Ok(()) } else { Err(agent_backend::Error::NoServers.into()) }

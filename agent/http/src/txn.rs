@@ -33,7 +33,7 @@ pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorRespon
         Error::BodyTooLarge(limit) => Error::TxnBodyTooLarge(limit),
         other => other,
     })?;
-    let transaction = txn::parse(&body, &request.context.datacenter)?;
+    let transaction = txn::parse(&body, request.backend.datacenter())?;
     drop(body);
     if transaction.is_query { query(&request, transaction).await } else { write(&request, transaction).await }
 }

@@ -31,6 +31,11 @@ async fn empty_table(request: &ApiRequest, body: &(impl Serialize + Sync)) -> Re
 }
 
 async fn meta(request: &ApiRequest, params: ReadParams, of_catalog: bool) -> Result<QueryMeta, ErrorResponse> {
+    if request.backend.is_far() {
+        // The table may not be empty there.
+        request.backend.check_path().map_err(|error| ErrorResponse::with_query_meta(error.into()))?;
+        return Err(Error::NotImplemented("reads of the service mesh in other datacenters").into());
+    }
     let read = request.read(CatalogNode::default(), ReadParams { index: 0, ..params });
     let mut reply = read.await.map_err(ErrorResponse::with_query_meta)?;
     if params.index > 0 {

@@ -59,7 +59,14 @@ pub(super) async fn fire(mut request: ApiRequest) -> Result<Response, ErrorRespo
         }
         error => error,
     })?;
-    let fired = request.context.user_events.fire(event).await.map_err(Error::UserEvent)?;
+    let fired = match request.backend.is_far() {
+        true => {
+            let event = event.identified();
+            request.backend.fire_event(&event.name, event.to_bytes().into()).await?;
+            event
+        }
+        false => request.context.user_events.fire(event).await.map_err(Error::UserEvent)?,
+    };
     response::json(&request, &to_json(&fired, 0))
 }
 

@@ -30,6 +30,13 @@ impl AccessControl {
     /// Runs while this server leads. Never returns.
     pub(super) async fn run(&self, backend: &Backend) {
         info!(target: "agent.server", "initializing acls");
+        if backend.is_secondary() {
+            tokio::join!(backend.replicate(), async {
+                loop {
+                    reap(backend).await;
+                }
+            });
+        }
         // A restored snapshot may have nothing of what every cluster needs.
         let (mut initialized, mut is_complete) = (None, false);
         loop {
@@ -47,10 +54,7 @@ impl AccessControl {
             }
             // Refused while servers of the last release are left.
             is_complete = is_complete || complete(backend).await.is_ok();
-            tokio::time::sleep(EXPIRE_INTERVAL).await;
-            if let Err(error) = expire_tokens(backend).await {
-                debug!(target: "agent.server", %error, "failed to delete expired ACL tokens, trying again");
-            }
+            reap(backend).await;
         }
     }
 
@@ -114,6 +118,14 @@ async fn add(backend: &Backend, builtin: AclBuiltin) -> Result<bool, Error> {
     }
     let (_, outcome) = backend.write(AclCommand::AddBuiltin(builtin).into()).await?;
     Ok(matches!(outcome, Outcome::Acl(outcome) if !matches!(*outcome, AclOutcome::Bootstrapped { .. })))
+}
+
+/// Waits, then deletes the expired tokens.
+async fn reap(backend: &Backend) {
+    tokio::time::sleep(EXPIRE_INTERVAL).await;
+    if let Err(error) = expire_tokens(backend).await {
+        debug!(target: "agent.server", %error, "failed to delete expired ACL tokens, trying again");
+    }
 }
 
 async fn expire_tokens(backend: &Backend) -> Result<(), Error> {

@@ -8,14 +8,14 @@ use agent_backend::calls::catalog::AtAddress;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::prepared_query::QueryResolve;
 use agent_backend::query_rules::{TemplateError, move_to_front, render, select};
-use agent_backend::{Backend, QueryExecution, ReadOptions};
+use agent_backend::{Backend, ExecutedQuery, QueryExecution, ReadOptions, Reply};
 use agent_gossip::Gossip;
 use agent_store::command::PreparedQueryFields;
 use agent_store::query::{InstanceHealth, PreparedQuery};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use shared_api::prepared_query::ServiceQuery;
+use shared_api::prepared_query::{self as api, ServiceQuery};
 use uuid::Uuid;
 
 pub use self::validation::{InvalidQuery, define};
@@ -62,8 +62,22 @@ pub struct Execution<'a> {
 pub struct Executed {
     pub query: PreparedQuery,
     pub instances: Vec<InstanceHealth>,
+    /// Where the instances were found, after so many failovers.
+    pub datacenter: String,
+    pub failovers: u64,
     pub known_leader: bool,
     pub last_contact_ms: u64,
+}
+
+impl From<ExecutedQuery> for Executed {
+    fn from(executed: ExecutedQuery) -> Self {
+        let ExecutedQuery { service, dns_ttl, instances, datacenter, failovers, known_leader, last_contact_ms } =
+            executed;
+        let service = ServiceQuery { service, ..ServiceQuery::default() };
+        let fields = PreparedQueryFields { service, dns_ttl, ..PreparedQueryFields::default() };
+        let query = PreparedQuery { fields, create_index: 0, modify_index: 0 };
+        Self { query, instances, datacenter, failovers, known_leader, last_contact_ms }
+    }
 }
 
 impl PreparedQueries {
@@ -78,10 +92,31 @@ impl PreparedQueries {
             query.fields = render(&query.fields, id_or_name).map_err(Error::InvalidTemplate)?;
         }
         let (known_leader, last_contact_ms) = (reply.known_leader, reply.last_contact_ms);
-        Ok(Executed { query, instances: Vec::new(), known_leader, last_contact_ms })
+        let datacenter = self.backend.datacenter().to_owned();
+        Ok(Executed { query, instances: Vec::new(), datacenter, failovers: 0, known_leader, last_contact_ms })
     }
 
     pub async fn execute(&self, execution: Execution<'_>) -> Result<Executed, Error> {
+        let mut executed = self.find_instances(execution).await?;
+        self.backend.translate(&executed.datacenter, &mut executed.instances);
+        Ok(executed)
+    }
+
+    /// Executes a query that is not stored here, without its failover.
+    pub async fn execute_given(&self, query: api::PreparedQuery, options: ReadOptions) -> Result<Executed, Error> {
+        let backend =
+            if query.token.is_empty() { self.backend.clone() } else { self.backend.with_sent_token(&query.token) };
+        let Reply { answer: mut instances, known_leader, last_contact_ms, .. } =
+            backend.call(ServiceHealth::of(&query.service.service), options).await?;
+        select(&query.service, &mut instances);
+        instances.retain(|_| !query.service.connect);
+        instances.shuffle(&mut SmallRng::from_os_rng());
+        let (service, dns_ttl, datacenter) = (query.service.service, query.dns.ttl, backend.datacenter().to_owned());
+        Ok(ExecutedQuery { service, dns_ttl, instances, datacenter, failovers: 0, known_leader, last_contact_ms }
+            .into())
+    }
+
+    async fn find_instances(&self, execution: Execution<'_>) -> Result<Executed, Error> {
         if self.backend.asks_consul().await {
             return self.execute_elsewhere(execution).await;
         }
@@ -94,6 +129,14 @@ impl PreparedQueries {
         let backend = self.backend.executing(&resolved.query.fields, execution.id_or_name);
         let mut instances = backend.call(ServiceHealth::of(&service.service), execution.options).await?.answer;
         select(service, &mut instances);
+        let failover = &service.failover;
+        if instances.is_empty() && (failover.nearest_n > 0 || failover.datacenters.iter().flatten().next().is_some()) {
+            // Only servers have the token of the query.
+            return match self.backend.is_server() {
+                true => self.fail_over(resolved, execution.options).await,
+                false => self.execute_elsewhere(execution).await,
+            };
+        }
         instances.shuffle(&mut SmallRng::from_os_rng());
         let near = if execution.near.is_empty() { service.near.as_str() } else { execution.near };
         if let Some(node) = self.node_near(near, execution).await? {
@@ -107,6 +150,28 @@ impl PreparedQueries {
         Ok(Executed { instances, ..resolved })
     }
 
+    /// Asks one datacenter after the other, until one has an instance.
+    async fn fail_over(&self, mut executed: Executed, options: ReadOptions) -> Result<Executed, Error> {
+        let (others, failover) =
+            (self.backend.datacenters().await?.split_off(1), &executed.query.fields.service.failover);
+        let nearest = &others[..others.len().min(usize::try_from(failover.nearest_n).unwrap_or(0))];
+        let named =
+            failover.datacenters.iter().flatten().filter(|name| others.contains(name) && !nearest.contains(name));
+        for name in nearest.iter().chain(named) {
+            executed.failovers += 1;
+            match self.backend.clone().in_datacenter(name).execute_remote(&executed.query, options).await {
+                Ok(found) => (executed.instances, executed.datacenter) = (found.instances, found.datacenter),
+                Err(error) => {
+                    tracing::warn!(target: "agent.server.prepared_query", datacenter = name, %error, "Failed querying for service in datacenter")
+                }
+            }
+            if !executed.instances.is_empty() {
+                break;
+            }
+        }
+        Ok(executed)
+    }
+
     /// Has a server execute the query. The result has only the fields of the query that clients see.
     async fn execute_elsewhere(&self, execution: Execution<'_>) -> Result<Executed, Error> {
         let query = QueryExecution {
@@ -116,15 +181,7 @@ impl PreparedQueries {
             agent: self.node_name.clone(),
         };
         let executed = self.backend.execute_query(query, execution.options.consistency).await?;
-        let executed = executed.ok_or(Error::NotFound)?;
-        let service = ServiceQuery { service: executed.service, ..ServiceQuery::default() };
-        let fields = PreparedQueryFields { service, dns_ttl: executed.dns_ttl, ..PreparedQueryFields::default() };
-        Ok(Executed {
-            query: PreparedQuery { fields, create_index: 0, modify_index: 0 },
-            instances: executed.instances,
-            known_leader: executed.known_leader,
-            last_contact_ms: executed.last_contact_ms,
-        })
+        Ok(executed.ok_or(Error::NotFound)?.into())
     }
 
     /// The node that a value of `Near` stands for.

@@ -93,7 +93,7 @@ impl Pool {
     pub async fn call_consul(
         &self,
         address: SocketAddr,
-        method: &'static str,
+        method: &str,
         arguments: Vec<u8>,
         within: Duration,
     ) -> Result<ConsulAnswer, Error> {
@@ -106,9 +106,9 @@ impl Pool {
             never(Unsent::TooMany(CALLS_MAX))
         })?;
         let (answered, answer) = oneshot::channel();
-        let (pool, stop) = (self.clone(), self.inner.tasks.token());
+        let (pool, stop, method) = (self.clone(), self.inner.tasks.token(), method.to_owned());
         self.inner.tasks.spawn("consul call", async move {
-            let call = pool.complete_consul_call(address, method, arguments, within);
+            let call = pool.complete_consul_call(address, &method, arguments, within);
             if let Some(answer) = stop.run_until_cancelled(call).await {
                 // The caller may have given up.
                 let _ = answered.send(answer);

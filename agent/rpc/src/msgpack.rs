@@ -125,6 +125,52 @@ fn append(bytes: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
     rmp_serde::encode::write_named(bytes, value).expect("a Vec accepts every byte, and all lengths are known");
 }
 
+/// Splits the first value off.
+pub fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    Some(bytes.split_at(Scan::default().end(bytes).ok()??))
+}
+
+/// The names and values of a map, still encoded. None: it is no map.
+fn fields(map: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
+    let (head, count) = measure(map).ok()?.filter(|_| matches!(map[0], 0x80..=0x8f | 0xde | 0xdf))?;
+    let (mut rest, mut fields) = (map.get(head as usize..)?, Vec::new());
+    for _ in 0..count / 2 {
+        let (name, after) = split(rest)?;
+        let (value, after) = split(after)?;
+        fields.push((name, value));
+        rest = after;
+    }
+    Some(fields)
+}
+
+fn is_named(encoded: &[u8], name: &str) -> bool {
+    decode::<String>(encoded).is_ok_and(|found| found == name)
+}
+
+/// One field of a map, still encoded.
+pub fn field<'a>(map: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    fields(map)?.into_iter().find(|(found, _)| is_named(found, name)).map(|(_, value)| value)
+}
+
+/// The map with this value in one field, and all others as they are.
+pub fn with_field(map: &[u8], name: &str, value: &(impl Serialize + ?Sized)) -> Option<Vec<u8>> {
+    let mut others = fields(map)?;
+    others.retain(|(found, _)| !is_named(found, name));
+    let mut out = [&[0xde][..], &u16::try_from(others.len() + 1).ok()?.to_be_bytes()].concat();
+    for (name, value) in others {
+        out.extend_from_slice(name);
+        out.extend_from_slice(value);
+    }
+    append(&mut out, name);
+    append(&mut out, value);
+    Some(out)
+}
+
+/// A list of values that are encoded already.
+pub fn list(values: &[&[u8]]) -> Vec<u8> {
+    [&[0xdd][..], &(values.len() as u32).to_be_bytes(), &values.concat()].concat()
+}
+
 /// Writes a struct field by field. It has 15 at most.
 pub struct StructWriter(Vec<u8>);
 
@@ -225,6 +271,17 @@ impl<'de> Visitor<'de> for AnyValue {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+
+    #[test]
+    fn a_field_is_replaced_wherever_it_occurs_and_the_others_stay() {
+        let map = StructWriter::default().field("Token", "a").field("Key", &[1, 2]).field("Token", "b").finish();
+        let changed = with_field(&map, "Token", "").expect("a map");
+        assert_eq!(decode::<Value>(&changed).expect("valid"), serde_json::json!({"Key": [1, 2], "Token": ""}));
+        assert_eq!(field(&changed, "Token"), Some(&encode("")[..]));
+        for invalid in [&map[..map.len() - 1], &[], &[0x91, 0], &[0xdf, 255, 255, 255, 255]] {
+            assert_eq!(with_field(invalid, "Token", ""), None);
+        }
+    }
 
     use super::*;
 

@@ -55,6 +55,7 @@ pub(super) struct Inner {
     pub(super) certificates: Certificates,
     /// The members of the gossip pool, whose tags say which servers take TLS.
     members: OnceLock<watch::Receiver<Arc<Vec<MemberState>>>>,
+    wan_members: OnceLock<watch::Receiver<Arc<Vec<MemberState>>>>,
     pub(super) tasks: Tasks,
     slots: Mutex<HashMap<Key, Slot>>,
     /// The connections to HashiCorp's servers.
@@ -121,6 +122,7 @@ impl Pool {
             source,
             certificates,
             members: OnceLock::new(),
+            wan_members: OnceLock::new(),
             tasks: tasks.clone(),
             slots: Mutex::default(),
             consul: ConsulConnections::default(),
@@ -137,6 +139,7 @@ impl Pool {
             source: None,
             certificates: Certificates::default(),
             members: OnceLock::new(),
+            wan_members: OnceLock::new(),
             tasks: tasks.clone(),
             slots: Mutex::default(),
             consul: ConsulConnections::default(),
@@ -151,20 +154,33 @@ impl Pool {
         let _ = self.inner.members.set(members);
     }
 
+    /// The same for the servers of other datacenters.
+    pub fn follow_wan(&self, members: watch::Receiver<Arc<Vec<MemberState>>>) {
+        let _ = self.inner.wan_members.set(members);
+    }
+
     /// How to encrypt a new connection to this address. None: not at all.
     pub(super) fn tls(&self, address: SocketAddr) -> Option<RpcClient> {
-        let takes_tls = |member: &MemberState| {
-            ConsulServer::from_member(member)
-                .is_some_and(|server| server.tags.takes_tls && server.rpc_socket() == Some(address))
+        let find = |pool: &OnceLock<watch::Receiver<Arc<Vec<MemberState>>>>| {
+            let members = pool.get()?.borrow().clone();
+            let servers = members.iter().filter_map(ConsulServer::from_member);
+            // An address may have had another server before.
+            let server = servers
+                .filter(|it| it.rpc_socket() == Some(address))
+                .max_by_key(|it| (it.is_alive(), it.tags.takes_tls))?;
+            Some((server.tags.takes_tls, server.tags.datacenter.to_owned()))
         };
-        match self.inner.certificates.outgoing() {
-            Outgoing::Never => None,
-            Outgoing::Always(client) => Some(client),
-            Outgoing::IfAnnounced(client) => {
-                let members = self.inner.members.get()?;
-                members.borrow().iter().any(takes_tls).then_some(client)
-            }
-        }
+        let (client, is_always) = match self.inner.certificates.outgoing() {
+            Outgoing::Never => return None,
+            Outgoing::Always(client) => (client, true),
+            Outgoing::IfAnnounced(client) => (client, false),
+        };
+        let (takes_tls, client) = match (find(&self.inner.members), find(&self.inner.wan_members)) {
+            (Some((takes_tls, _)), _) => (takes_tls, client),
+            (None, Some((takes_tls, datacenter))) => (takes_tls, client.for_datacenter(&datacenter)),
+            (None, None) => (false, client),
+        };
+        (is_always || takes_tls).then_some(client)
     }
 
     /// Calls `service` at `address`, with a time limit of `within`.

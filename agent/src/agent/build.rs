@@ -37,7 +37,8 @@ use super::start_context::StartContext;
 use super::systemd::Systemd;
 use super::tags::tags;
 use super::{
-    auto_encrypt, auto_reload, certificates, coordinate_updates, local_wiring, protection, rpc_server, watch_api,
+    auto_encrypt, auto_reload, certificates, coordinate_updates, federation, local_wiring, protection, rpc_server,
+    watch_api,
 };
 
 /// Notices that wait for the event stream. Senders count those that are dropped when it is full.
@@ -104,12 +105,12 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     let workers = tasks.child();
     session_events::start(bus.clone(), session_notices, raft.as_ref(), &workers);
     let backend = backend(start, raft.as_ref(), watches, pool.clone(), &lan, &workers)?;
+    let backend = federation::start(config, backend, &pool, &lan, wan.as_ref(), &workers);
     auto_encrypt::start(start, &pool, &lan, &backend, &workers);
     let bootstrap = raft.as_ref().map(|raft| bootstrap_coordinator(start, raft, pool.clone(), &lan, &workers));
     relay(start, &bus, pool, &lan, &backend).start(&workers);
     let (server, handlers) = (tasks.child(), handlers(&backend, raft.as_ref(), bootstrap.as_ref(), &bus));
-    let rpc_connections =
-        rpc.map(|listener| rpc_server::serve(start, listener, handlers, &backend, &lan, wan.as_ref(), &server));
+    let rpc_connections = rpc.map(|listener| rpc_server::serve(start, listener, handlers, &backend, &lan, &server));
     let ((control, requests), edges) = (Control::new(), tasks.child());
     if config.auto_reload {
         auto_reload::start(start, control.clone(), &edges);
@@ -479,7 +480,6 @@ fn access_settings(config: &Config) -> Result<Option<AccessSettings>, StartError
         down_policy,
         ttl: config.acl.token_ttl.min(config.acl.policy_ttl),
         needs_list: config.acl.enable_key_list_policy,
-        is_secondary: config.primary_datacenter != config.datacenter,
     }))
 }
 

@@ -94,6 +94,7 @@ pub(super) fn start(
     control: Control,
 ) -> Result<Edges, StartError> {
     let config = &start.config;
+    let backend = &backend.clone().translating(config.translate_wan_addrs);
     let prepared_queries = prepared_queries(config, backend, lan);
     let dns_at = dns.iter().map(agent_dns::Sockets::local_addr).collect();
     let names = start_dns(start, dns, encrypted_dns, &recursors, &prepared_queries, edges);
@@ -175,6 +176,9 @@ fn start_http(
 fn response_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderValue)>, StartError> {
     let policy = HeaderValue::from_static(if config.acl.default_policy == "deny" { "deny" } else { "allow" });
     let mut headers = vec![(HeaderName::from_static(shared_api::query::DEFAULT_ACL_POLICY), policy)];
+    if config.translate_wan_addrs {
+        headers.push((HeaderName::from_static("x-consul-translate-addresses"), HeaderValue::from_static("true")));
+    }
     for (name, value) in &config.http.response_headers {
         let refused = || StartError::ResponseHeader { name: name.clone(), value: value.clone() };
         let name = HeaderName::try_from(name.as_str()).map_err(|_| refused())?;

@@ -12,6 +12,7 @@ mod copied_server;
 mod descriptors;
 mod edges;
 mod error;
+mod federation;
 mod last_seen;
 mod local_wiring;
 mod protection;

@@ -16,14 +16,12 @@ pub(super) fn serve(
     handlers: Handlers,
     backend: &Backend,
     lan: &Gossip,
-    wan: Option<&Gossip>,
     tasks: &Tasks,
 ) -> ConnectionLimit {
     let config = &start.config;
     let context = agent_consul_rpc::Context {
         backend: backend.clone(),
         lan: lan.clone(),
-        wan: wan.cloned(),
         datacenter: config.datacenter.clone(),
         no_mesh: super::build::no_mesh(config),
         certificates: start.certificates.clone(),

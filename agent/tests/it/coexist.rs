@@ -93,10 +93,12 @@ fn the_data_directory_of_a_hashicorp_client_is_taken_over() {
     assert_eq!(agent.get("/v1/agent/checks").json()["service:web 1:2"]["Output"], "fine");
 }
 
-/// Removes the HTTP check, which may have run on one side only.
+/// Removes the output of the HTTP check, which may have run on one side only, and the fields of later releases.
 fn without_outputs(mut all: Value) -> Value {
     for one in all.as_object_mut().into_iter().flat_map(|all| all.values_mut()) {
-        one.as_object_mut().expect("an object").retain(|name, _| name != "Output");
+        one.as_object_mut()
+            .expect("an object")
+            .retain(|name, _| !["Output", "Datacenter", "Interval", "Timeout"].contains(&&**name));
     }
     all
 }

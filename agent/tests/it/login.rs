@@ -10,7 +10,7 @@ use crate::support::real_consul::{RealConsul, program};
 use crate::support::{Agent, eventually, http_request_with, scratch};
 use crate::tls::succeeds;
 
-const ROOT: &str = "7ad0e208-d312-b39d-37b0-cb5a6d97cd16";
+pub(crate) const ROOT: &str = "7ad0e208-d312-b39d-37b0-cb5a6d97cd16";
 
 fn acl() -> String {
     format!(
@@ -18,7 +18,7 @@ fn acl() -> String {
     )
 }
 
-fn ask(address: &str, token: &str, line: &str, body: &Value) -> (u16, Value) {
+pub(crate) fn ask(address: &str, token: &str, line: &str, body: &Value) -> (u16, Value) {
     let (header, body) =
         (format!("X-Consul-Token: {token}\r\n"), if body.is_null() { String::new() } else { body.to_string() });
     let answer = http_request_with(address, line, &header, &body, Duration::from_secs(30)).unwrap();
@@ -26,13 +26,13 @@ fn ask(address: &str, token: &str, line: &str, body: &Value) -> (u16, Value) {
 }
 
 #[track_caller]
-fn as_root(address: &str, line: &str, body: &Value) -> Value {
+pub(crate) fn as_root(address: &str, line: &str, body: &Value) -> Value {
     let (status, answer) = ask(address, ROOT, line, body);
     assert_eq!(status, 200, "{line}: {answer}");
     answer
 }
 
-fn wait_for_access_control(address: &str) {
+pub(crate) fn wait_for_access_control(address: &str) {
     eventually("the first token", || ask(address, ROOT, "GET /v1/acl/token/self", &Value::Null), |it| it.0 == 200);
 }
 
@@ -75,7 +75,7 @@ fn log_in(address: &str, bearer: &str) -> (u16, Value) {
 }
 
 /// Sets a method up, logs in, uses the token and logs out. Returns the bearer token.
-fn whole_life(address: &str) -> String {
+pub(crate) fn whole_life(address: &str) -> String {
     let issuer = set_up(address);
     assert_eq!(as_root(address, "GET /v1/acl/auth-methods", &Value::Null)[0]["Type"], "jwt");
     assert_eq!(

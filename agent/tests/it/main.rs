@@ -22,6 +22,7 @@ mod dns_hostile;
 mod dns_recursors;
 mod docker_checks;
 mod events;
+mod federation;
 mod full_disk;
 mod hostile;
 mod identity;

@@ -178,6 +178,14 @@ pub struct RpcClient {
     pub is_waiting: bool,
 }
 
+impl RpcClient {
+    /// The same for the servers of another datacenter, whose certificates have its name.
+    pub fn for_datacenter(self, datacenter: &str) -> Self {
+        let domain = self.name.to_str().splitn(3, '.').nth(2).unwrap_or_default().to_owned();
+        Self { name: format!("server.{datacenter}.{domain}").try_into().unwrap_or(self.name), ..self }
+    }
+}
+
 impl Outgoing {
     pub(super) fn new(rpc: &Interface, server_name: &str, is_waiting: bool) -> Result<Self, LoadError> {
         if !rpc.rules.has_ca() {

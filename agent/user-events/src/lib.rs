@@ -96,11 +96,18 @@ impl UserEvents {
     }
 
     /// Sets the ID and the version of a valid event, and fires it.
-    pub async fn fire(&self, mut event: ConsulEvent) -> Result<ConsulEvent, Error> {
-        event.id = uuid::Uuid::new_v4().to_string();
-        event.version = payload::VERSION;
+    pub async fn fire(&self, event: ConsulEvent) -> Result<ConsulEvent, Error> {
+        let event = event.identified();
         self.pool.fire(payload::serf_name(&event.name), event.to_bytes()).await?;
         Ok(event)
+    }
+}
+
+impl ConsulEvent {
+    /// The event as it is fired, with a new ID.
+    #[must_use]
+    pub fn identified(self) -> Self {
+        Self { id: uuid::Uuid::new_v4().to_string(), version: payload::VERSION, ..self }
     }
 }
 

@@ -125,8 +125,8 @@ for host in "n2", "n3", "n4":
         host,
         "GET /v1/acl/policies",
         status=200,
-        see=lambda v: sorted([p["Name"], p["Hash"]] for p in v),
-        expect=lambda r: len(r.json) == 3,
+        see=lambda v: sorted([p["Name"], p["Hash"]] for p in v if not p["Name"].startswith("builtin/")),
+        expect=lambda r: len(r.json) >= 3,
     )
     ask(host, "GET /v1/acl/role/{apps}", status=200)
     ask(host, "GET /v1/acl/token/{early_id}", status=200)
@@ -275,10 +275,10 @@ WENT: dict[str, Any] = dict(status=200, see=lambda v: [v["Datacenter"], v["Failo
 ask("n1", "GET /v1/query/web/execute", token="{looker}", expect=lambda r: len(r.json["Nodes"]) == 1, **WENT)
 http("n1", "GET /v1/query/web/execute", expect=lambda r: r.json["Nodes"] == [], **WENT)
 http("n1", "GET /v1/query/lent/execute", expect=lambda r: len(r.json["Nodes"]) == 1, **WENT)
-dns("n1", "web.service.dc2.consul", status="NXDOMAIN")
-dns("n1", "lent.query.consul", status="NOERROR")
+dns("n1", "web.service.dc2.consul", contains="status: NXDOMAIN")
+dns("n1", "lent.query.consul", contains="status: NOERROR")
 ask("n1", "PUT /v1/agent/token/default", {"Token": "{looker}"}, status=200)
-dns("n1", "web.service.dc2.consul", status="NOERROR")
+dns("n1", "web.service.dc2.consul", contains="status: NOERROR")
 ask("n1", "PUT /v1/agent/token/default", {"Token": ""}, status=200)
 
 section("the primary is away")

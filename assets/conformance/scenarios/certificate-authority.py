@@ -1,6 +1,7 @@
 """The built-in CA: roots, certificates of services, its configuration, and a rotation."""
 
 from functools import partial
+from typing import Any
 
 from conformance import steps
 from conformance.steps import blocking, cli, client, one_server, section, shell, wait
@@ -46,11 +47,12 @@ shell(
 )
 
 section("configuration")
-for title, config in {
+INVALID: dict[str, dict[str, Any]] = {
     "a short lifetime": {"LeafCertTTL": "1m"},
     "a long lifetime": {"LeafCertTTL": "9000h"},
     "an unknown type of key": {"PrivateKeyType": "x", "PrivateKeyBits": 256},
-}.items():
+}
+for title, config in INVALID.items():
     http(
         "n2",
         "PUT /v1/connect/ca/configuration",

@@ -45,7 +45,7 @@ section("auth methods")
 # One index serves all tables of access control here.
 ask("GET /v1/acl/auth-methods", status=200, ignore_headers=["x-consul-index"])
 ask("GET /v1/acl/auth-method/ci", status=404, header_names=[])
-for title, change in {
+INVALID: dict[str, dict[str, Any]] = {
     "no name": {"Name": ""},
     "a bad name": {"Name": "a b"},
     "an unknown type": {"Type": "x"},
@@ -53,7 +53,8 @@ for title, change in {
     "a short lifetime": {"MaxTokenTTL": "1s"},
     "an unknown locality": {"TokenLocality": "x"},
     "an unknown algorithm": {"Config": CONFIG | {"JWTSupportedAlgs": ["none"]}},
-}.items():
+}
+for title, change in INVALID.items():
     ask("PUT /v1/acl/auth-method", METHOD | change, title=f"a method with {title}", status=500)
 http("n2", "PUT /v1/acl/auth-method", METHOD, status=403)
 ask("PUT /v1/acl/auth-method", METHOD, status=200)

@@ -11,7 +11,7 @@ use crate::observe::Target;
 use crate::options::Options;
 use crate::runtime::{self, Closed, Launch};
 use crate::tables::{self, Table};
-use crate::{completion, discover, doctor, impact, replay, report, restart, status, wait, why};
+use crate::{completion, datacenters, discover, doctor, impact, replay, report, restart, status, wait, why};
 
 /// A row of [`VERBS`].
 pub struct Verb {
@@ -72,6 +72,13 @@ pub const VERBS: &[Verb] = &[
             }
             restart::run(&target, options)
         },
+    },
+    Verb {
+        name: "datacenters",
+        arguments: "[SERVICE]",
+        help: "print leader, round trip and replication of each datacenter, and a service\n\
+               in each; exit code 0 if all are well, 2 if not, 1 on an error",
+        run: |options| Ok(print_report(datacenters::report(&target(options)?, &options.arguments, options.json)?)),
     },
     Verb {
         name: "why",

@@ -37,6 +37,10 @@ pub enum Job {
     EndSession {
         id: String,
     },
+    /// `service` may be empty.
+    Datacenters {
+        service: String,
+    },
     /// `question` names a permission, as in `key:write app/db`.
     ExplainToken {
         accessor: String,

@@ -11,6 +11,7 @@ pub mod clock;
 pub mod completion;
 pub mod configuration;
 pub mod connection;
+pub mod datacenters;
 pub mod discover;
 pub mod doctor;
 mod editor;

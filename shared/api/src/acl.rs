@@ -223,7 +223,7 @@ pub struct Role {
 
 /// The state of the replication from another datacenter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Replication {
     pub enabled: bool,
     pub running: bool,
@@ -232,6 +232,8 @@ pub struct Replication {
     pub replicated_index: u64,
     pub replicated_role_index: u64,
     pub replicated_token_index: u64,
-    pub last_success: String,
-    pub last_error: String,
+    pub last_success: Time,
+    pub last_error: Time,
+    /// Empty once it works again. HashiCorp's servers keep it.
+    pub last_error_message: String,
 }

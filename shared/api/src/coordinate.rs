@@ -49,5 +49,6 @@ pub struct DatacenterCoordinates {
     pub datacenter: String,
     #[serde(rename = "AreaID")]
     pub area_id: String,
+    #[serde(default, deserialize_with = "crate::encoding::null_as_default")]
     pub coordinates: Vec<CoordinateEntry>,
 }

@@ -45,6 +45,7 @@ pub enum Task {
     EndSession,
     /// Tells why a token has or lacks a permission.
     ExplainToken,
+    Datacenters,
 }
 
 impl OperationKind {
@@ -93,7 +94,9 @@ impl Confirmation {
             | OperationKind::Maintain
             | OperationKind::CreateKey
             | OperationKind::WriteKey
-            | OperationKind::Task(Task::Snapshot | Task::CopyKeys | Task::ExportKeys | Task::ExplainToken) => {
+            | OperationKind::Task(
+                Task::Snapshot | Task::CopyKeys | Task::ExportKeys | Task::ExplainToken | Task::Datacenters,
+            ) => {
                 return Self::Enter;
             }
             OperationKind::DeleteKey | OperationKind::Task(_) => return Self::Yes,

@@ -17,6 +17,7 @@ use crate::consul::{ReplyError, Server, reply, unsupported};
 use crate::incoming::{Answered, Incoming, MethodError};
 use crate::permission::Permission;
 use crate::route::AttemptError;
+use crate::secondary::Home;
 use crate::{Error, ReadOptions, Reply, id};
 
 calls!(
@@ -34,6 +35,13 @@ pub enum TokenRead {
 impl Read for TokenRead {
     type Reply = Option<AclTokenRow>;
     const METHOD: &'static str = "ACL.TokenRead";
+
+    fn home(&self) -> Home<'_> {
+        match self {
+            Self::Accessor(_) => Home::Tokens,
+            Self::Secret(secret) => Home::Secret(secret.as_str()),
+        }
+    }
 
     /// The secret of a token is enough to read it.
     fn permission(&self) -> Permission<'_> {
@@ -81,10 +89,13 @@ impl ConsulMethod for TokenRead {
             "secret" => Self::Secret(token_id),
             _ => Self::Accessor(id::parse(token_id.as_str(), "acl token")?),
         };
-        let (meta, token) = incoming.read(call).await?;
+        let is_foreign = matches!(&call, Self::Secret(secret) if incoming.backend.holder_of(secret.as_str()).is_some());
+        let (meta, mut token) = incoming.read(call).await?;
+        // A local token of the primary does not exist here.
+        token.take_if(|row| is_foreign && row.token.fields.is_local);
         // Consul: a token that does not exist is no error.
         let out = meta.write().field("Token", &token.as_ref().map(Token::from)).field("Redacted", &false);
-        let out = out.field("SourceDatacenter", &incoming.args.datacenter);
+        let out = out.field("SourceDatacenter", incoming.backend.datacenter());
         let Some(token) = token.filter(|_| expanded) else { return Ok(out.finish()) };
         let it = incoming.backend.expand(&token, incoming.args.without_blocking()).await?;
         let out = out.field("ExpandedPolicies", &it.expanded_policies).field("ExpandedRoles", &it.expanded_roles);
@@ -101,6 +112,9 @@ pub struct TokenList {
     /// Those of its logins instead.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
+    /// None: local and global ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_local: Option<bool>,
 }
 
 impl TokenList {
@@ -109,13 +123,22 @@ impl TokenList {
         if [policy, role, auth_method].iter().filter(|filter| !filter.is_empty()).count() > 1 {
             return Err(MethodError::SeveralTokenFilters);
         }
-        Ok(Self { policy: id::filter(policy), role: id::filter(role), auth_method: auth_method.to_owned() })
+        Ok(Self {
+            policy: id::filter(policy),
+            role: id::filter(role),
+            auth_method: auth_method.to_owned(),
+            is_local: None,
+        })
     }
 }
 
 impl Read for TokenList {
     type Reply = Vec<AclTokenRow>;
     const METHOD: &'static str = "ACL.TokenList";
+
+    fn home(&self) -> Home<'_> {
+        Home::Tokens
+    }
 
     fn permission(&self) -> Permission<'_> {
         Permission::Acl
@@ -126,10 +149,11 @@ impl Read for TokenList {
     }
 
     fn run(&self, store: &Store) -> Self::Reply {
-        match &*self.auth_method {
+        let all = match &*self.auth_method {
             "" => store.acl_tokens(self.policy, self.role),
             method => store.login_tokens(method),
-        }
+        };
+        super::retained(all, |row| self.is_local.is_none_or(|is_local| is_local == row.token.fields.is_local))
     }
 
     fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
@@ -143,7 +167,9 @@ impl Read for TokenList {
 
 impl ConsulMethod for TokenList {
     fn arguments(&self, out: StructWriter) -> StructWriter {
-        let out = out.field("IncludeLocal", &true).field("IncludeGlobal", &true);
+        let out = out
+            .field("IncludeLocal", &(self.is_local != Some(false)))
+            .field("IncludeGlobal", &(self.is_local != Some(true)));
         out.field("Policy", &text(self.policy)).field("Role", &text(self.role)).field("AuthMethod", &self.auth_method)
     }
 
@@ -152,8 +178,10 @@ impl ConsulMethod for TokenList {
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { policy, role, auth_method, .. } = incoming.take_arguments()?;
-        let (meta, tokens) = incoming.read(Self::with_filters(&policy, &role, &auth_method)?).await?;
+        let AclArgs { policy, role, auth_method, include_local, include_global, .. } = incoming.take_arguments()?;
+        let is_local = (include_local != include_global).then_some(include_local);
+        let (meta, tokens) =
+            incoming.read_current(Self { is_local, ..Self::with_filters(&policy, &role, &auth_method)? }).await?;
         // A list has no secrets.
         let stub = |row: &AclTokenRow| Token { secret_id: None, ..row.into() };
         Ok(meta.with("Tokens", &tokens.iter().map(stub).collect::<Vec<_>>()))
@@ -204,6 +232,10 @@ pub struct ResolveToken {
 impl Read for ResolveToken {
     type Reply = Option<Arc<AclIdentity>>;
     const METHOD: &'static str = "Quorate.ResolveToken";
+
+    fn home(&self) -> Home<'_> {
+        Home::Secret(self.secret.as_str())
+    }
 
     fn permission(&self) -> Permission<'_> {
         Permission::Public
@@ -322,7 +354,7 @@ impl ConsulMethod for PolicyList {
     }
 
     async fn serve(incoming: Incoming) -> Answered {
-        let (meta, policies) = incoming.read(Self).await?;
+        let (meta, policies) = incoming.read_current(Self).await?;
         let stub = |policy: &Arc<AclPolicy>| PolicyStub::from(Policy::from(&**policy));
         Ok(meta.with("Policies", &policies.iter().map(stub).collect::<Vec<_>>()))
     }
@@ -420,7 +452,7 @@ impl ConsulMethod for RoleList {
 
     async fn serve(mut incoming: Incoming) -> Answered {
         let AclArgs { policy, .. } = incoming.take_arguments()?;
-        let (meta, roles) = incoming.read(Self { policy: id::filter(&policy) }).await?;
+        let (meta, roles) = incoming.read_current(Self { policy: id::filter(&policy) }).await?;
         Ok(meta.with("Roles", &roles.iter().map(Role::from).collect::<Vec<_>>()))
     }
 }
@@ -444,6 +476,10 @@ pub struct AclArgs {
     role_name: String,
     #[serde(rename = "RoleIDs")]
     pub role_ids: Option<Vec<String>>,
+    #[serde(rename = "AccessorIDs")]
+    pub(super) accessor_ids: Option<Vec<String>>,
+    include_local: bool,
+    include_global: bool,
     pub auth_method_name: String,
     #[serde(rename = "BindingRuleID")]
     pub binding_rule_id: String,
@@ -459,7 +495,7 @@ fn text(id: Option<Uuid>) -> String {
     id.map(|id| id.to_string()).unwrap_or_default()
 }
 
-fn without_secret(mut row: AclTokenRow) -> AclTokenRow {
+pub(super) fn without_secret(mut row: AclTokenRow) -> AclTokenRow {
     Arc::make_mut(&mut row.token).fields.secret = Secret::HIDDEN.into();
     row
 }

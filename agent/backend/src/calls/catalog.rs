@@ -17,7 +17,7 @@ use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
 use crate::consul::{ReplyError, Server, reply};
 use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
 use crate::permission::{Permission, reads_node, reads_service};
-use crate::{Error, ReadOptions, Reply};
+use crate::{Error, ReadOptions, Reply, translation};
 
 calls!(methods: [ListNodes, ListServices, CatalogNode, ServiceNodes, NodeInfo, NodeDump], composed: [AtAddress, MatchingServices]);
 
@@ -33,6 +33,10 @@ pub struct ListNodes {
 impl Read for ListNodes {
     type Reply = Vec<Arc<Node>>;
     const METHOD: &'static str = "Catalog.ListNodes";
+
+    fn translate(reply: &mut Self::Reply) {
+        reply.iter_mut().for_each(translation::node);
+    }
 
     fn permission(&self) -> Permission<'_> {
         Permission::Rows(&[Resource::Node])
@@ -185,6 +189,13 @@ impl Read for CatalogNode {
     type Reply = Option<NodeServices>;
     const METHOD: &'static str = "Catalog.NodeServices";
 
+    fn translate(reply: &mut Self::Reply) {
+        if let Some(found) = reply {
+            translation::node(&mut found.node);
+            found.services.iter_mut().for_each(translation::service);
+        }
+    }
+
     fn permission(&self) -> Permission<'_> {
         Permission::CATALOG
     }
@@ -288,6 +299,13 @@ pub struct ServiceNodes {
 impl Read for ServiceNodes {
     type Reply = Vec<(Arc<Node>, Arc<Service>)>;
     const METHOD: &'static str = "Catalog.ServiceNodes";
+
+    fn translate(reply: &mut Self::Reply) {
+        for (node, service) in reply {
+            translation::node(node);
+            translation::service(service);
+        }
+    }
 
     fn permission(&self) -> Permission<'_> {
         Permission::CATALOG

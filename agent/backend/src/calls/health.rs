@@ -17,7 +17,7 @@ use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
 use crate::consul::{ReplyError, Server, reply};
 use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
 use crate::permission::{Permission, reads_node, reads_service};
-use crate::{Error, ReadOptions, Reply, query_rules};
+use crate::{Error, ReadOptions, Reply, query_rules, translation};
 
 calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: [ConnectHealth]);
 
@@ -220,6 +220,10 @@ impl Read for ServiceHealth {
     type Reply = Vec<InstanceHealth>;
     const METHOD: &'static str = "Health.ServiceNodes";
 
+    fn translate(reply: &mut Self::Reply) {
+        translation::instances(reply);
+    }
+
     fn permission(&self) -> Permission<'_> {
         Permission::Instances(&self.service)
     }
@@ -289,6 +293,10 @@ pub struct ConnectHealth {
 impl Read for ConnectHealth {
     type Reply = Vec<InstanceHealth>;
     const METHOD: &'static str = "Quorate.ConnectHealth";
+
+    fn translate(reply: &mut Self::Reply) {
+        translation::instances(reply);
+    }
 
     fn permission(&self) -> Permission<'_> {
         Permission::CATALOG

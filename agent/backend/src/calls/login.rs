@@ -14,6 +14,7 @@ use super::{ConsulMethod, Read, calls};
 use crate::consul::{ReplyError, reply};
 use crate::incoming::{Answered, Incoming};
 use crate::permission::Permission;
+use crate::secondary::Home;
 use crate::{Error, Reply, id};
 
 calls!(methods: [MethodRead, MethodList, RuleRead, RuleList], composed: []);
@@ -25,6 +26,10 @@ pub struct MethodRead(pub String);
 impl Read for MethodRead {
     type Reply = Option<Arc<AuthMethod>>;
     const METHOD: &'static str = "ACL.AuthMethodRead";
+
+    fn home(&self) -> Home<'_> {
+        Home::Logins
+    }
 
     fn permission(&self) -> Permission<'_> {
         Permission::Acl
@@ -72,6 +77,10 @@ impl Read for MethodList {
     type Reply = Vec<AuthMethod>;
     const METHOD: &'static str = "ACL.AuthMethodList";
 
+    fn home(&self) -> Home<'_> {
+        Home::Logins
+    }
+
     fn permission(&self) -> Permission<'_> {
         Permission::Acl
     }
@@ -111,6 +120,10 @@ pub struct RuleRead(pub Uuid);
 impl Read for RuleRead {
     type Reply = Option<Arc<BindingRule>>;
     const METHOD: &'static str = "ACL.BindingRuleRead";
+
+    fn home(&self) -> Home<'_> {
+        Home::Logins
+    }
 
     fn permission(&self) -> Permission<'_> {
         Permission::Acl
@@ -152,6 +165,10 @@ pub struct RuleList(pub String);
 impl Read for RuleList {
     type Reply = Vec<Arc<BindingRule>>;
     const METHOD: &'static str = "ACL.BindingRuleList";
+
+    fn home(&self) -> Home<'_> {
+        Home::Logins
+    }
 
     fn permission(&self) -> Permission<'_> {
         Permission::Acl

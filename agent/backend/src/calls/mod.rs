@@ -16,6 +16,7 @@ pub(crate) mod list;
 pub mod login;
 pub mod operator;
 pub mod prepared_query;
+pub mod replication;
 pub mod session;
 #[cfg(test)]
 mod tests;
@@ -39,10 +40,11 @@ use crate::exchange::Reading;
 use crate::incoming::{Answered, Incoming};
 use crate::permission::Permission;
 use crate::route::{AttemptError, Origin};
+use crate::secondary::Home;
 use crate::wire::Response;
 use crate::{Backend, Error, LazyAnswer, ReadOptions, Reply};
 
-static FAMILIES: [&[Row]; 11] = [
+static FAMILIES: [&[Row]; 12] = [
     acl::ROWS,
     ca::ROWS,
     catalog::ROWS,
@@ -52,6 +54,7 @@ static FAMILIES: [&[Row]; 11] = [
     login::ROWS,
     operator::ROWS,
     prepared_query::ROWS,
+    replication::ROWS,
     session::ROWS,
     txn::ROWS,
 ];
@@ -91,6 +94,14 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
 
     /// Removes the rows that have expired. The leader deletes them a little later.
     fn drop_expired(&self, _reply: &mut Self::Reply, _now: WallTime) {}
+
+    /// Who answers it in a secondary datacenter.
+    fn home(&self) -> Home<'_> {
+        Home::Here
+    }
+
+    /// Replaces the addresses of nodes and services by their WAN addresses.
+    fn translate(_reply: &mut Self::Reply) {}
 
     /// Keeps the rows that a prepared query selects. Required with [`Permission::Instances`].
     fn select(_reply: &mut Self::Reply, _query: &ServiceQuery) {}

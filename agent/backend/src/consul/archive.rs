@@ -76,8 +76,9 @@ impl Server<'_> {
     }
 
     /// Replaces the state by that of an archive. The server verifies it first.
-    pub(crate) async fn restore(&self, mut archive: File) -> Result<(), AttemptError> {
+    pub(crate) async fn restore(&self, archive: &File) -> Result<(), AttemptError> {
         let unsent = |error: std::io::Error| AttemptError::NotApplied(failed(error));
+        let mut archive = archive.try_clone().map_err(unsent)?;
         archive.rewind().map_err(unsent)?;
         let mut archive = tokio::fs::File::from_std(archive);
         let mut stream = self.open(RESTORE, false).await?;

@@ -30,14 +30,26 @@ struct Executed {
     dns: QueryDns,
     nodes: Option<Vec<ServiceEntry>>,
     #[serde(default)]
+    datacenter: String,
+    #[serde(default)]
+    failovers: u64,
+    #[serde(default)]
     known_leader: bool,
     /// Nanoseconds.
     #[serde(default)]
     last_contact: i64,
 }
 
-pub(super) fn decode_reply(body: &[u8]) -> Result<ExecutedQuery, ReplyError> {
-    let Executed { service, dns, nodes, known_leader, last_contact } = decode(body)?;
+pub(crate) fn decode_reply(body: &[u8]) -> Result<ExecutedQuery, ReplyError> {
+    let Executed { service, dns, nodes, datacenter, failovers, known_leader, last_contact } = decode(body)?;
     let instances = nodes.into_iter().flatten().map(TryInto::try_into).collect::<Result<_, _>>()?;
-    Ok(ExecutedQuery { service, dns_ttl: dns.ttl, instances, known_leader, last_contact_ms: to_millis(last_contact) })
+    Ok(ExecutedQuery {
+        service,
+        dns_ttl: dns.ttl,
+        instances,
+        datacenter,
+        failovers,
+        known_leader,
+        last_contact_ms: to_millis(last_contact),
+    })
 }

@@ -12,6 +12,8 @@ use crate::ReadOptions;
 /// A token while its roles and policies are read.
 pub(super) struct Identity {
     identity: AclIdentity,
+    /// It counts only in the datacenter that has it.
+    pub(super) is_local: bool,
     roles: Vec<String>,
     policies: BTreeSet<String>,
     services: Vec<ServiceIdentity>,
@@ -32,6 +34,7 @@ impl Identity {
                 expires_at: fields.expires_at,
                 ..AclIdentity::default()
             },
+            is_local: fields.is_local,
             roles: fields.roles.iter().map(Uuid::to_string).collect(),
             // The converted token also has the policy that an old type of token implies.
             policies: fields.grants.policies.iter().map(Uuid::to_string).collect(),

@@ -4,7 +4,7 @@
 //! `operator`, `execution` and `identity`. [`Server`] sends them; a few requests need several.
 
 mod archive;
-mod execution;
+pub(crate) mod execution;
 mod identity;
 mod operator;
 pub(crate) mod reply;
@@ -78,7 +78,8 @@ impl MethodCall {
 
 /// The error of a request for which Consul's RPC has no method.
 pub(crate) fn unsupported(what: &str) -> Error {
-    Error::Refused(format!("{what} needs servers of Quorate, and those of this datacenter run HashiCorp's Consul"))
+    let reason = "those of this datacenter run HashiCorp's Consul, or the request is for another one";
+    Error::Refused(format!("{what} needs servers of Quorate, and {reason}"))
 }
 
 /// Whether the server at `address` answers within this time.
@@ -170,6 +171,9 @@ impl Server<'_> {
         let Some(mut identity) = self.ask(TokenRead::METHOD, arguments, identity::Identity::new).await? else {
             return Ok(None);
         };
+        if identity.is_local && datacenter != self.caller.datacenter {
+            return Ok(None);
+        }
         if let Some(call) = identity.roles_call(caller, options) {
             identity.add_roles(&self.call(call).await?).map_err(garbage)?;
         }
@@ -191,7 +195,11 @@ impl Server<'_> {
 
     /// Returns the body of the reply.
     async fn call(&self, call: MethodCall) -> Result<Bytes, AttemptError> {
-        let answer = self.connections.call_consul(self.address, call.method, call.arguments, self.within).await;
+        self.send(call.method, call.arguments).await
+    }
+
+    pub(crate) async fn send(&self, method: &str, arguments: Vec<u8>) -> Result<Bytes, AttemptError> {
+        let answer = self.connections.call_consul(self.address, method, arguments, self.within).await;
         let answer = answer.map_err(classify_rpc_error)?;
         if answer.error.is_empty() { Ok(answer.body) } else { Err(classify_consul_error(&answer.error)) }
     }

@@ -21,6 +21,7 @@ pub(super) fn call(caller: Caller<'_>, request: &Request) -> Result<MethodCall, 
         Request::RemovePeer(PeerSelector::Address(address)) => {
             ("Operator.RaftRemovePeerByAddress", out.field("Address", address))
         }
+        Request::Replication => ("ACL.ReplicationStatus", out),
         Request::Login(login) => (LOGIN, out.field("Auth", login)),
         Request::Ca(CaRequest::Configure(config)) => ("ConnectCA.ConfigurationSet", out.field("Config", config)),
         Request::Ca(CaRequest::Sign(request)) => ("ConnectCA.Sign", out.field("CSR", request)),
@@ -32,7 +33,7 @@ pub(super) fn call(caller: Caller<'_>, request: &Request) -> Result<MethodCall, 
         Request::Read { .. }
         | Request::Call { .. }
         | Request::Write(_)
-        | Request::Ca(CaRequest::Create)
+        | Request::Ca(CaRequest::Create | CaRequest::SignIntermediate(_))
         | Request::RenewSession(_)
         | Request::ExecuteQuery { .. }
         | Request::WithToken { .. } => return Err(unsupported("this request")),
@@ -59,6 +60,7 @@ pub(super) fn response(request: &Request, message: &[u8]) -> Result<Response, Re
             }))
         }
         Request::Health => Ok(Response::Health(decode::<RpcHealth>(message)?.into())),
+        Request::Replication => Ok(Response::Replication(decode(message)?)),
         Request::Login(_) => {
             let token = AclOutcome::Token(decode::<Token>(message)?.try_into()?);
             Ok(Response::Written { index: 0, outcome: Outcome::Acl(Box::new(token)) })

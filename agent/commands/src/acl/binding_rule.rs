@@ -43,7 +43,8 @@ const CREATE: Command = Command {
     arguments: "-method NAME [options]",
     description: "  Creates a binding rule:\n\n      \
             $ {program} acl binding-rule create -method nomad \\\n          \
-            -selector '\"nomad_service\" in value' -bind-name '${value.nomad_service}'",
+            -selector '\"nomad_service\" in value' \\\n          \
+            -bind-name '${value.nomad_service}'",
     flags: &[BIND_NAME, BIND_TYPE, BIND_VARS, DESCRIPTION, FORMAT, META, METHOD, SELECTOR],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(create(call).await) }),

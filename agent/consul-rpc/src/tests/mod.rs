@@ -33,11 +33,10 @@ struct Fixture {
 }
 
 fn copy(context: &Context) -> Context {
-    let Context { backend, lan, wan, datacenter, no_mesh, certificates } = context;
+    let Context { backend, lan, datacenter, no_mesh, certificates } = context;
     Context {
         backend: backend.clone(),
         lan: lan.clone(),
-        wan: wan.clone(),
         datacenter: datacenter.clone(),
         no_mesh: *no_mesh,
         certificates: certificates.clone(),
@@ -67,7 +66,6 @@ impl Fixture {
         let context = Context {
             backend: server.backend.clone(),
             lan,
-            wan: None,
             datacenter: "dc1".to_owned(),
             no_mesh: Default::default(),
             certificates: Default::default(),
@@ -81,7 +79,6 @@ impl Fixture {
             down_policy: DownPolicy::ExtendCache,
             ttl: Duration::from_secs(30),
             needs_list: false,
-            is_secondary: false,
         };
         let (server, tokens) = (&self.server, AgentTokens::new(&AclTokens::default()));
         self.context.backend = Backend::server(
@@ -362,7 +359,6 @@ async fn refusals_have_the_texts_that_clients_look_for() {
     let fixture = Fixture::new().await;
     for (method, arguments, text) in [
         ("Nonsense.Method", json!({}), "rpc: can't find method Nonsense.Method"),
-        ("Catalog.ListNodes", json!({"Datacenter": ""}), "No path to datacenter"),
         ("ConnectCA.Roots", json!({}), "Connect must be enabled in order to use this endpoint"),
         ("ACL.TokenRead", json!({}), "ACL support disabled"),
         ("PreparedQuery.Execute", json!({"QueryIDOrName": "none"}), "Query not found"),

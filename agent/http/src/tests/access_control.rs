@@ -219,7 +219,6 @@ fn access_control(tasks: &agent_runtime::tasks::Tasks) -> AccessControl {
         down_policy: DownPolicy::Deny,
         ttl: Duration::ZERO,
         needs_list: false,
-        is_secondary: false,
     };
     AccessControl::new(Some(settings), AgentTokens::new(&AclTokens::default()), "one", "dc1", tasks)
 }

@@ -207,6 +207,8 @@ impl TestServer {
         )
         .with_authority(agent_tls::authority::initial_configuration("consul", Default::default()));
         backend.write(own_registration().into()).await.expect("registered");
+        let wan = pool("one.dc1", Pool::Wan, mpsc::channel(1).0, &tasks).await;
+        let backend = backend.with_federation(wan.clone());
         let (serf_events, from_pool) = mpsc::channel(64);
         let lan = pool("one", Pool::Lan, serf_events, &tasks).await;
         let settings = agent_user_events::Settings {
@@ -230,7 +232,7 @@ impl TestServer {
             checks,
             lan,
             user_events,
-            wan: Some(pool("one.dc1", Pool::Wan, mpsc::channel(1).0, &tasks).await),
+            wan: Some(wan),
             logs: Logs::detached(Level::Info),
             events: Bus::new("one", "b00"),
             telemetry: Telemetry::default(),

@@ -8,6 +8,7 @@ mod identity;
 mod login;
 mod policies;
 mod query;
+mod replication;
 mod roles;
 mod tokens;
 mod validate;
@@ -77,6 +78,7 @@ impl Acl {
             AclCommand::AddBuiltin(builtin) => self.add_builtin(at, builtin),
             AclCommand::Adopt(adopted) => Ok(self.adopt(adopted)),
             AclCommand::Login(command) => self.apply_login(at, command),
+            AclCommand::Replicate(rows) => Ok(self.replicate(at.index, rows)),
         };
         let outcome = match result {
             Ok(Change::None) => return Outcome::Done,
@@ -165,6 +167,7 @@ impl Store {
 enum Change {
     /// Nothing to do.
     None,
+    /// A change without a row to return.
     Removed,
     Stored(AclOutcome),
     /// The entry is as requested already, or the request came too late.

@@ -79,7 +79,7 @@ impl Acl {
         self.policies.insert(id, policy);
     }
 
-    fn remove_policy(&mut self, id: &Uuid) -> Option<Arc<AclPolicy>> {
+    pub(super) fn remove_policy(&mut self, id: &Uuid) -> Option<Arc<AclPolicy>> {
         let policy = self.policies.remove(id)?;
         self.policy_names.remove(&*fold(&policy.fields.name));
         Some(policy)

@@ -8,7 +8,10 @@ use shared_api::acl::{NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use shared_api::login::{AuthMethod, BindingRule};
 use uuid::Uuid;
 
-use crate::record::{AclPolicy, AclPolicyFields, AclRole, AclRoleRow, AclToken, AclTokenRow, Secret, spell};
+use crate::record::{
+    AclPolicy, AclPolicyFields, AclRole, AclRoleFields, AclRoleRow, AclToken, AclTokenFields, AclTokenRow, Secret,
+    spell,
+};
 
 /// The policy that grants everything.
 pub const MANAGEMENT_POLICY: Uuid = Uuid::from_u128(1);
@@ -52,6 +55,19 @@ pub enum AclCommand {
     /// Proposed by a new leader, once.
     Adopt(AdoptedAcl),
     Login(LoginCommand),
+    /// Proposed by the leader of a secondary datacenter.
+    Replicate(Replicated),
+}
+
+/// Rows of the primary datacenter, which are taken as they are, or the IDs of those that it has deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Replicated {
+    Policies(Vec<AclPolicyFields>),
+    Roles(Vec<AclRoleFields>),
+    Tokens(Vec<AclTokenFields>),
+    RemovedPolicies(Vec<Uuid>),
+    RemovedRoles(Vec<Uuid>),
+    RemovedTokens(Vec<Uuid>),
 }
 
 /// Changes auth methods, binding rules and the tokens of logins. The leader has validated what depends on the type of

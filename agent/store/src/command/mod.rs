@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 pub use self::acl::{
     ANONYMOUS_TOKEN, AclBuiltin, AclCommand, AclDraft, AclOutcome, AclReference, AclRoleDraft, AclTokenDraft,
-    AdoptedAcl, LoginCommand, MANAGEMENT_POLICY, READ_ONLY_POLICY,
+    AdoptedAcl, LoginCommand, MANAGEMENT_POLICY, READ_ONLY_POLICY, Replicated,
 };
 pub use self::txn::{TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult};
 pub use super::record::{
@@ -51,7 +51,7 @@ pub enum Command {
 /// 3. Tokens, policies and roles.
 /// 4. Tagged pieces of a restore, accessors in upper case, tokens dated by the wall clock, `get-or-empty`, the
 ///    timing of a check; the named ports, socket, locality and unknown fields of a service; logins, templated
-///    policies, the read-only policy and the CA.
+///    policies, the read-only policy, the CA, and the replication of ACLs.
 pub const FORMAT: u32 = 4;
 
 impl Command {
@@ -104,7 +104,7 @@ fn of_acl(command: &AclCommand) -> u32 {
             }) || adopted.roles.iter().any(|role| !role.fields.grants.templated_policies.is_empty())
                 || !(adopted.auth_methods.is_empty() && adopted.binding_rules.is_empty())
         }
-        AclCommand::AddBuiltin(AclBuiltin::ReadOnlyPolicy) | AclCommand::Login(_) => true,
+        AclCommand::AddBuiltin(AclBuiltin::ReadOnlyPolicy) | AclCommand::Login(_) | AclCommand::Replicate(_) => true,
         _ => false,
     };
     if is_later { 4 } else { 3 }

@@ -299,3 +299,23 @@ pub(super) fn reads() -> Vec<Read> {
     reads.extend((1..4).map(identity));
     reads
 }
+
+#[test]
+fn replicated_policies_may_swap_their_names() {
+    let mut replica = cluster();
+    let mut replicate = |number, name| {
+        let rows = super::super::command::Replicated::Policies(vec![policy(number, name)]);
+        !replica.apply(AclCommand::Replicate(rows).into()).1.is_empty()
+    };
+    assert_eq!([replicate(1, "one"), replicate(1, "two"), replicate(2, "one")], [false, true, true]);
+    let named = |name| replica.store.acl_policy_named(name).map(|policy| policy.fields.id);
+    assert_eq!([named("one"), named("two")], [Some(id(2)), Some(id(1))]);
+}
+
+#[test]
+fn a_datacenter_with_replicated_tokens_is_bootstrapped() {
+    let fields = cluster().store.acl_token(id(1)).expect("a token").token.fields.clone();
+    let mut replica = Replica::at(2);
+    replica.apply(AclCommand::Replicate(super::super::command::Replicated::Tokens(vec![fields])).into());
+    assert_eq!(replica.store.acl_bootstrap_index(), 2);
+}

@@ -98,7 +98,6 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
         agent_consul_rpc::Context {
             backend,
             lan,
-            wan: None,
             datacenter: "dc1".to_owned(),
             no_mesh: Default::default(),
             certificates: Default::default(),

@@ -176,6 +176,28 @@ impl Signer {
         })
     }
 
+    /// Signs the CA of a secondary datacenter, which may sign only leaves.
+    pub fn sign_intermediate(&self, text: &str, now: WallTime) -> Result<String, Error> {
+        const LIFETIME: std::time::Duration = std::time::Duration::from_secs(8_760 * 3_600);
+        let der = CertificateSigningRequestDer::from_pem_slice(text.as_bytes()).map_err(|_| Error::Request)?;
+        let SigningRequest { signed, public_key, algorithm, signature, names } =
+            SigningRequest::parse(&der).ok_or(Error::Request)?;
+        let uri = format!("spiffe://{}", self.trust_domain);
+        if names != [(URI, uri.as_bytes())] {
+            return Err(Error::SpiffeId);
+        }
+        if !is_signed_by(public_key, algorithm, signed, signature) {
+            return Err(Error::RequestSignature);
+        }
+        let name = format!("sec-{:08x}.consul.ca.{:.8}.consul", uuid::Uuid::new_v4().as_fields().0, self.trust_domain);
+        let mut params = draft(&name, public_key, backdated(now), LIFETIME);
+        params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Constrained(0));
+        params.key_usages =
+            vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        params.subject_alt_names.push(SanType::URI(uri.try_into()?));
+        Ok(pem("CERTIFICATE", &self.issue(params, None, public_key)?))
+    }
+
     pub(super) fn issue(
         &self,
         mut params: CertificateParams,

@@ -13,6 +13,7 @@ mod backoff;
 mod blocking_query;
 mod check_policies;
 mod compare;
+pub mod datacenters;
 mod detect;
 mod discovery;
 mod event_stream;

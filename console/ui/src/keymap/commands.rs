@@ -247,9 +247,11 @@ fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
         (Task::Restart, t!("restart or upgrade the servers one by one")),
         (Task::Snapshot, t!("save a snapshot and verify it")),
         (Task::RotateKey, t!("rotate the gossip key, step by step")),
+        (Task::Datacenters, t!("show all datacenters, and find a service in them")),
     ];
-    let works =
-        |(task, _): &(Task, &str)| model.moment.is_none() && (*task == Task::Snapshot || !model.setup.read_only);
+    let works = |(task, _): &(Task, &str)| {
+        model.moment.is_none() && (matches!(task, Task::Snapshot | Task::Datacenters) || !model.setup.read_only)
+    };
     tasks.into_iter().filter(works).map(|(task, help)| {
         let action = Action::OpenDialog(OperationKind::Task(task));
         let (name, help) = (name(action), help.to_owned());

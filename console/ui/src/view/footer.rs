@@ -66,7 +66,7 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
     if let Some(last) = model
         .task
         .as_ref()
-        .filter(|run| run.task != Task::ExplainToken)
+        .filter(|run| !matches!(run.task, Task::ExplainToken | Task::Datacenters))
         .and_then(|run| run.steps.last())
         .filter(|last| is_fresh(last.at, ENDED_US))
         && model.operations.newest().is_none_or(|operation| operation.started < last.at)

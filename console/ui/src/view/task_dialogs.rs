@@ -52,6 +52,9 @@ impl DialogView<'_> {
                 t!("The key gets back what it had before your last change, unless somebody has changed it since."),
             ),
             Task::EndSession => note(Mark::Warning, t!("Its program loses its locks, maybe without noticing.")),
+            Task::Datacenters => {
+                note(Mark::Good, t!("Asks each datacenter, and changes nothing. The service is optional."))
+            }
             Task::ExplainToken => note(Mark::Good, t!("Reads the policies of the token, and changes nothing.")),
         }
     }

@@ -104,6 +104,8 @@ pub struct Survey {
     pub keyring: Option<Keyring>,
     pub tokens: Vec<ExpiringToken>,
     pub logins: Logins,
+    /// Empty without a federation.
+    pub datacenters: Vec<super::Datacenter>,
     pub values: Vec<ValueSize>,
     pub conflicts: Vec<NameConflict>,
 }

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod facts;
+mod federation;
 mod gossip;
 mod hosts;
 mod quorum;
@@ -17,6 +18,7 @@ pub use facts::{
     AgentFacts, Binding, CatalogNode, CheckReport, Culprit, Disk, ExpiringToken, Facts, Keyring, Logins, MemberReport,
     NameConflict, Registrations, Survey, ValueSize,
 };
+pub use federation::{Acls, Datacenter};
 use serde::Serialize;
 use shared_text::t;
 use shared_time::WallTime;
@@ -150,6 +152,9 @@ pub const RULES: &[Rule] = &[
     lasting("certificate-expiring", security::certificates),
     lasting("token-expiring", security::tokens),
     lasting("binding-rule-binds-nothing", security::binding_rules),
+    lasting("datacenter-unreachable", federation::unreachable),
+    lasting("two-primaries", federation::primaries),
+    lasting("replication-stalled", federation::stalled),
     lasting("script-checks-open", security::script_checks),
     lasting("unprotected", security::unprotected),
     lasting("large-value", catalog::large_values),

@@ -552,6 +552,27 @@ fn a_binding_rule_needs_a_role_or_policy_that_it_can_name() {
 }
 
 #[test]
+fn datacenters_that_are_cut_off_independent_or_behind_are_named() {
+    let plant = |it: &mut Cluster| {
+        let named = |name: &str, acls| Datacenter { name: name.into(), acls, ..Datacenter::default() };
+        let failing =
+            |name, alive| Datacenter { error: "timed out".into(), servers_alive: Some(alive), ..named(name, None) };
+        let stalled = Acls::Stalled { primary: "a".into(), cause: "ACL not found".into() };
+        let primary = Some(Acls::Primary);
+        it.survey.datacenters = vec![
+            named("a", primary.clone()),
+            named("b", primary),
+            named("c", Some(stalled)),
+            failing("d", 0),
+            failing("e", 3),
+        ];
+    };
+    check("datacenter-unreachable", plant, &[(Warning, "d: all of its servers"), (Warning, "e: requests to it fail")]);
+    check("two-primaries", plant, &[(Warning, "a, b: each has")]);
+    check("replication-stalled", plant, &[(Critical, "c: tokens that a has revoked")]);
+}
+
+#[test]
 fn what_is_open_is_said_once_and_weighed_by_the_network() {
     let open = |address: &'static str| {
         move |it: &mut Cluster| {

@@ -16,6 +16,7 @@ use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
 use super::agent_self::parse_identity;
+use super::datacenters;
 use super::request_error::{classify, summary};
 use crate::job::{InstanceAt, Job, Outcome};
 use crate::platform::secret_file;
@@ -80,6 +81,9 @@ pub async fn run(settings: &Settings, job: Job, new_key: &NewKey) -> Outcome {
             Job::EndSession { id } => {
                 client.put(&format!("/v1/session/destroy/{id}")).send().await?;
                 good(t!("the session has ended").to_owned())
+            }
+            Job::Datacenters { service } => {
+                datacenters::lines(&datacenters::read(&client, &service, crate::datacenters::REQUEST_LIMIT).await?)
             }
             Job::ExplainToken { accessor, question } => explain::run(&client, &accessor, &question).await?,
         })

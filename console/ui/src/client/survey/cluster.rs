@@ -3,7 +3,7 @@
 use shared_api::acl::{Link, Token};
 use shared_api::login::BindingRule;
 use shared_api::operator::KeyringResponse;
-use shared_cluster::diagnosis::{Binding, ExpiringToken, Keyring, Logins, Survey};
+use shared_cluster::diagnosis::{Binding, Datacenter, ExpiringToken, Keyring, Logins, Survey};
 use shared_time::WallTime;
 
 use super::agent::Contact;
@@ -14,8 +14,14 @@ const READ_ALL: [&str; 2] = ["global-management", "builtin/global-read-only"];
 
 pub(super) async fn examine(here: &Contact<'_>, survey: &mut Survey) {
     if here.asked.run.depth == Depth::Whole {
-        (survey.keyring, survey.tokens, survey.logins, survey.values, ()) =
-            tokio::join!(keyring(here), tokens(here), logins(here), values::sizes(&here.asked), hidden_rows(here));
+        (survey.keyring, survey.tokens, survey.logins, survey.datacenters, survey.values, ()) = tokio::join!(
+            keyring(here),
+            tokens(here),
+            logins(here),
+            federation(here),
+            values::sizes(&here.asked),
+            hidden_rows(here)
+        );
     }
 }
 
@@ -91,4 +97,14 @@ async fn logins(Contact { asked, itself, .. }: &Contact<'_>) -> Logins {
         })
     };
     asked.or_gap("binding rules", "acl:read", all.await).unwrap_or_default()
+}
+
+/// The own datacenter has rules of its own, so alone it is left out.
+async fn federation(Contact { asked, .. }: &Contact<'_>) -> Vec<Datacenter> {
+    let names = asked.get("/v1/catalog/datacenters").json::<Vec<String>>().await;
+    if names.map_or(true, |names| names.len() < 2) {
+        return Vec::new();
+    }
+    let all = crate::client::datacenters::read(&asked.client, "", super::REQUEST_LIMIT).await;
+    asked.or_gap("datacenters", "no permission", all).unwrap_or_default()
 }

@@ -27,6 +27,7 @@ pub fn words(task: Task) -> (&'static str, Option<&'static str>, &'static str) {
         Task::Undo => (t!("Undo"), None, t!("Undo")),
         Task::EndSession => (t!("End the session"), None, t!("End")),
         Task::ExplainToken => (t!("Why is it refused?"), Some(t!("Permission")), t!("Explain")),
+        Task::Datacenters => (t!("Datacenters"), Some(t!("Service")), t!("Ask")),
     }
 }
 
@@ -38,7 +39,7 @@ pub fn subject(model: &Model, task: Task) -> Result<(String, String), &'static s
     Ok(match task {
         Task::Restart => (String::new(), model.setup.preferences.restart_command.clone().unwrap_or_default()),
         Task::Snapshot => (String::new(), format!("snapshot-{time}Z.snap")),
-        Task::RotateKey => Default::default(),
+        Task::RotateKey | Task::Datacenters => Default::default(),
         Task::Deregister if instances(model).is_empty() => {
             return Err(t!("no instance is selected: press tab for the instances"));
         }
@@ -115,6 +116,7 @@ pub fn first_job(model: &Model, dialog: &Dialog, task: Task) -> Option<Job> {
         Task::Undo => Job::Undo(model.keys.undo.clone()?),
         Task::EndSession => Job::EndSession { id: from },
         Task::ExplainToken => Job::ExplainToken { accessor: from, question: text },
+        Task::Datacenters => Job::Datacenters { service: text },
     })
 }
 
@@ -128,6 +130,7 @@ pub fn shell(task: Task, program: &str, subject: &str, text: &str) -> Option<Str
         Task::RotateKey => format!("{program} keyring -install NEW, -use NEW, -remove OLD"),
         Task::Deregister => format!("{program} services deregister -id=ID"),
         Task::ExportKeys => format!("{program} kv export {subject} >{text}"),
+        Task::Datacenters => format!("console datacenters {text}").replace(" ''", ""),
         Task::ExplainToken => format!("console why {subject} {text}"),
         Task::CopyKeys | Task::MoveKeys | Task::Undo | Task::EndSession => return None,
     })

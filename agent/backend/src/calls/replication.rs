@@ -1,0 +1,160 @@
+//! The reads with which a secondary datacenter copies from its primary.
+
+use std::sync::Arc;
+
+use agent_rpc::msgpack::StructWriter;
+use agent_store::command::Secret;
+use agent_store::query::{AclPolicy, AclTokenRow};
+use agent_store::{Store, Topic};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use shared_acl::ReadFilter;
+use shared_api::acl::{Policy, Token};
+use uuid::Uuid;
+
+use super::acl::{AclArgs, without_secret};
+use super::{Attempt, Composed, ConsulMethod, Read, calls};
+use crate::consul::{ReplyError, Server, reply, unsupported};
+use crate::incoming::{Answered, Incoming};
+use crate::permission::Permission;
+use crate::route::AttemptError;
+use crate::{Error, ReadOptions, Reply};
+
+calls!(methods: [PolicyBatch, TokenBatch], composed: [MeshRecords]);
+
+fn texts(ids: &[Uuid]) -> Vec<String> {
+    ids.iter().map(Uuid::to_string).collect()
+}
+
+/// What is no UUID names nothing.
+fn ids(texts: Option<Vec<String>>) -> Vec<Uuid> {
+    let mut ids: Vec<_> = texts.iter().flatten().filter_map(|text| Uuid::try_parse(text).ok()).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    ids
+}
+
+/// Those of these policies that exist.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PolicyBatch(pub Vec<Uuid>);
+
+impl Read for PolicyBatch {
+    type Reply = Vec<Arc<AclPolicy>>;
+    const METHOD: &'static str = "ACL.PolicyBatchRead";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        self.0.iter().filter_map(|id| store.acl_policy(*id)).collect()
+    }
+
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(self.run(store))
+    }
+}
+
+impl ConsulMethod for PolicyBatch {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("PolicyIDs", &texts(&self.0))
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::rows(body, "Policies", |policy: Policy| policy.try_into().map(Arc::new))
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let AclArgs { policy_ids, .. } = incoming.take_arguments()?;
+        let (meta, policies) = incoming.read_current(Self(ids(policy_ids))).await?;
+        Ok(meta.with("Policies", &policies.iter().map(|it| Policy::from(&**it)).collect::<Vec<_>>()))
+    }
+}
+
+/// Those of these tokens that exist.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TokenBatch(pub Vec<Uuid>);
+
+impl Read for TokenBatch {
+    type Reply = Vec<AclTokenRow>;
+    const METHOD: &'static str = "ACL.TokenBatchRead";
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Acl
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        self.0.iter().filter_map(|id| store.acl_token(*id)).collect()
+    }
+
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(self.run(store).into_iter().map(without_secret).collect())
+    }
+}
+
+impl ConsulMethod for TokenBatch {
+    fn arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("AccessorIDs", &texts(&self.0))
+    }
+
+    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
+        reply::rows::<Token, _>(body, "Tokens", AclTokenRow::try_from)
+    }
+
+    async fn serve(mut incoming: Incoming) -> Answered {
+        let AclArgs { accessor_ids, .. } = incoming.take_arguments()?;
+        let (meta, tokens) = incoming.read_current(Self(ids(accessor_ids))).await?;
+        let is_redacted = tokens.iter().any(|row| row.token.fields.secret.as_str() == Secret::HIDDEN);
+        let out = meta.write().field("Tokens", &tokens.iter().map(Token::from).collect::<Vec<_>>());
+        Ok(out.field("Redacted", &is_redacted).finish())
+    }
+}
+
+/// The records of the service mesh in the last restored archive, as they are there.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum MeshRecords {
+    Intentions = 12,
+    ConfigEntries = 22,
+    FederationStates = 30,
+}
+
+impl Read for MeshRecords {
+    type Reply = Vec<Bytes>;
+    const METHOD: &'static str = "Quorate.MeshRecords";
+
+    /// A list that was filtered instead would delete the rest in the secondary.
+    fn permission(&self) -> Permission<'_> {
+        Permission::Acl
+    }
+
+    /// A restore touches every topic.
+    fn topic(&self) -> Topic {
+        Topic::Ca
+    }
+
+    fn index(&self, store: &Store) -> u64 {
+        store.restore_index().max(1)
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.unused_records().filter(|(kind, _)| *kind == *self as u8).map(|(_, value)| value.clone()).collect()
+    }
+
+    fn filter(&self, store: &Store, _: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(self.run(store))
+    }
+}
+
+impl Composed for MeshRecords {
+    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+        Err(AttemptError::Permanent(unsupported("the list of unused records")))
+    }
+}

@@ -1,0 +1,66 @@
+//! Takes over the rows of the primary datacenter. Their indexes are this one's.
+
+use std::sync::Arc;
+
+use super::{Acl, Change, hash};
+use crate::command::Replicated;
+use crate::name::fold;
+use crate::record::{AclPolicy, AclRole, AclToken};
+
+impl Acl {
+    /// A row that has the name or the secret of a new one is removed: the primary has changed or deleted it too.
+    pub(super) fn replicate(&mut self, index: u64, rows: Replicated) -> Change {
+        let mut is_changed = false;
+        match rows {
+            Replicated::Policies(rows) => {
+                for fields in rows {
+                    let old = self.policies.get(&fields.id).cloned();
+                    if old.as_ref().is_none_or(|old| old.fields != fields) {
+                        if let Some(id) = self.policy_names.get(&*fold(&fields.name)).copied() {
+                            self.remove_policy(&id);
+                        }
+                        let create_index = old.map_or(index, |old| old.create_index);
+                        self.insert_policy(Arc::new(AclPolicy { fields, create_index, modify_index: index }));
+                        is_changed = true;
+                    }
+                }
+            }
+            Replicated::Roles(rows) => {
+                for fields in rows {
+                    let old = self.roles.get(&fields.id).cloned();
+                    if old.as_ref().is_none_or(|old| old.fields != fields) {
+                        if let Some(id) = self.role_names.get(&*fold(&fields.name)).copied() {
+                            self.remove_role(&id);
+                        }
+                        let create_index = old.map_or(index, |old| old.create_index);
+                        self.insert_role(Arc::new(AclRole { fields, create_index, modify_index: index }));
+                        is_changed = true;
+                    }
+                }
+            }
+            Replicated::Tokens(rows) => {
+                for fields in rows {
+                    let old = self.tokens.get(&fields.accessor).cloned();
+                    if old.as_ref().is_none_or(|old| old.fields != fields) {
+                        if let Some(id) = self.by_secret.get(&hash(&fields.secret)).copied() {
+                            self.remove_token(&id);
+                        }
+                        let create_index = old.map_or(index, |old| old.create_index);
+                        // Otherwise anybody could bootstrap this datacenter once it becomes the primary.
+                        self.bootstrap_index = if self.bootstrap_index == 0 { index } else { self.bootstrap_index };
+                        self.insert_token(Arc::new(AclToken { fields, create_index, modify_index: index }));
+                        is_changed = true;
+                    }
+                }
+            }
+            Replicated::RemovedPolicies(ids) => {
+                is_changed = ids.iter().filter_map(|id| self.remove_policy(id)).count() > 0
+            }
+            Replicated::RemovedRoles(ids) => is_changed = ids.iter().filter_map(|id| self.remove_role(id)).count() > 0,
+            Replicated::RemovedTokens(ids) => {
+                is_changed = ids.iter().filter_map(|id| self.remove_token(id)).count() > 0
+            }
+        }
+        if is_changed { Change::Removed } else { Change::None }
+    }
+}

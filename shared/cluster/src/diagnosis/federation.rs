@@ -1,0 +1,78 @@
+//! Rules about the datacenters of a federation.
+
+use serde::Serialize;
+use shared_text::t;
+
+use super::Severity::{Critical, Warning};
+use super::{Facts, Finding};
+
+/// A datacenter, as the agent in use reaches it.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Datacenter {
+    pub name: String,
+    /// The Raft address of its leader; empty without one.
+    pub leader: String,
+    /// Why it did not answer; empty if it did.
+    pub error: String,
+    pub round_trip_us: Option<u64>,
+    /// How many more of its servers may fail.
+    pub failure_tolerance: Option<u64>,
+    /// Its living servers in the WAN pool. Only servers know them.
+    pub servers_alive: Option<usize>,
+    pub acls: Option<Acls>,
+    /// Of the service that was asked for: the passing instances, and all.
+    pub instances: Option<(usize, usize)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Acls {
+    Primary,
+    Replicated { primary: String },
+    Stalled { primary: String, cause: String },
+}
+
+pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |it: &Datacenter| {
+        let (evidence, fix) = match it.servers_alive {
+            Some(0) => (
+                t!("all of its servers have failed in the WAN pool").to_owned(),
+                t!(
+                    "if it is gone for good, for each: `{program} force-leave -wan -prune NODE.{name}`",
+                    program = facts.program(),
+                    name = it.name
+                ),
+            ),
+            _ => (
+                t!("requests to it fail: {error}", error = it.error),
+                t!(
+                    "open port 8300 of its servers to those here; gossip on 8302 works without it, and in one direction"
+                )
+                .to_owned(),
+            ),
+        };
+        Finding::new(Warning, &it.name, evidence, fix)
+    };
+    facts.survey.datacenters.iter().filter(|it| !it.error.is_empty()).map(finding).collect()
+}
+
+pub(super) fn primaries(facts: &Facts<'_>) -> Vec<Finding> {
+    let primaries = facts.survey.datacenters.iter().filter(|it| it.acls == Some(Acls::Primary));
+    let names: Vec<_> = primaries.map(|it| it.name.as_str()).collect();
+    let evidence = t!("each has ACLs of its own, so that the tokens of one are unknown in the others");
+    let fix = t!("give all agents the same `primary_datacenter`");
+    (names.len() > 1).then(|| Finding::new(Warning, &names.join(", "), evidence.to_owned(), fix)).into_iter().collect()
+}
+
+pub(super) fn stalled(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |it: &Datacenter| {
+        let Some(Acls::Stalled { primary, cause }) = &it.acls else { return None };
+        let evidence = t!("tokens that {primary} has revoked may stay valid there: {cause}", primary, cause);
+        let fix = t!(
+            "its servers need a path to the primary, and a token with acl:write: `{program} acl set-agent-token replication TOKEN`",
+            program = facts.program()
+        );
+        Some(Finding::new(Critical, &it.name, evidence, fix))
+    };
+    facts.survey.datacenters.iter().filter_map(finding).collect()
+}
