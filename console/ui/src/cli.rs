@@ -309,13 +309,15 @@ fn context_name<'a>(options: &'a Options, configuration: &'a Configuration) -> O
 
 /// The agents of a context, or of flags and environment; and whether it is read-only.
 fn cluster(options: &Options, configuration: &Configuration, context: Option<&str>) -> Result<(Vec<Settings>, bool)> {
-    let Some(name) = context else { return Ok((options.agents(Settings::from_environment()), false)) };
+    let Some(name) = context else {
+        return Ok((datacenters::agents(options, options.agents(Settings::from_environment()))?, false));
+    };
     if !options.addresses.is_empty() {
         bail!("--addr and --context cannot be used together");
     }
     let context = configuration.context(name)?;
     let of_context = Options { addresses: context.addresses.clone(), ..options.clone() };
-    Ok((of_context.agents(context.settings()), context.read_only))
+    Ok((datacenters::agents(options, of_context.agents(context.settings()))?, context.read_only))
 }
 
 fn run_screen(options: &Options) -> Result<ExitCode> {

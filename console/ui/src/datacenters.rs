@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use shared_client::Client;
+use shared_client::{Client, Settings};
 use shared_cluster::mark::Mark;
 
 use crate::client::datacenters;
 use crate::observe::Target;
+use crate::options::Options;
 use crate::status::Report;
 
 /// Far above the round trip to another continent.
@@ -27,4 +28,19 @@ pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Re
         false => lines.iter().map(|(mark, text)| format!("{} {text}\n", mark.glyph())).collect(),
     };
     Ok(Report { text, code: if lines.iter().all(|(mark, _)| *mark == Mark::Good) { 0 } else { 2 } })
+}
+
+/// The agents to connect to: the given ones, or the servers that they name for `--datacenter`.
+pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
+    let (Some(name), Some(agent)) = (&options.datacenter, given.first()) else { return Ok(given) };
+    if !options.send_token && (agent.token.is_some() || agent.token_file.is_some() || agent.basic_auth.is_some()) {
+        bail!("--datacenter connects to the servers of {name}; add --send-token to let them have the token");
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+    let servers = runtime.block_on(datacenters::servers(agent, name, REQUEST_LIMIT));
+    let servers = servers.wrap_err_with(|| format!("ask {} for the servers of {name}", agent.address))?;
+    if servers.is_empty() {
+        bail!("{name} lists no servers: the token needs service:read on consul, and node:read");
+    }
+    Ok(servers)
 }

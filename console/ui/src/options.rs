@@ -35,6 +35,8 @@ pub struct Options {
     /// The token may go to servers that the member list names.
     pub send_token: bool,
     pub no_discover: bool,
+    /// Its servers are connected to, instead of the given agents.
+    pub datacenter: Option<String>,
     /// Directory of the recording to write, or to step into.
     pub recording: Option<String>,
     pub keep: Option<String>,
@@ -167,6 +169,10 @@ pub const FLAGS: &[Flag] = &[
     }),
     flag("config", "FILE", "the configuration file  [~/.config/quorate/console.toml]", |options, value| {
         options.config = Some(value.into());
+        Ok(())
+    }),
+    flag("datacenter", "NAME", "connect to the servers of this datacenter, which the agent names", |options, value| {
+        options.datacenter = Some(value.to_owned());
         Ok(())
     }),
     switch("send-token", "also send the token to the servers that the member list names", sets!(send_token)),

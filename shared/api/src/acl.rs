@@ -237,3 +237,11 @@ pub struct Replication {
     /// Empty once it works again. HashiCorp's servers keep it.
     pub last_error_message: String,
 }
+
+impl Replication {
+    /// Whether a secondary has no copy yet, or its last try has failed.
+    pub fn is_stalled(&self) -> bool {
+        let lacks_tokens = self.replication_type == "tokens" && self.replicated_token_index == 0;
+        self.replicated_index == 0 || lacks_tokens || self.last_error.micros() > self.last_success.micros()
+    }
+}

@@ -20,6 +20,7 @@ const PAGES: &[&str] = &[
     "dc1/kv/a/b/edit",
     "dc1/kv/a/b/delete",
     "dc1/sessions",
+    "dc1/datacenters?service=web",
     "dc1/locks",
     "dc1/elections",
     "dc1/events",

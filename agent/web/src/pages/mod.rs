@@ -7,6 +7,7 @@
 //! 2. Add a row to [`PAGES`]: key, title, path below the datacenter, handler.
 
 mod acls;
+mod datacenters;
 mod elections;
 mod events;
 mod join;
@@ -54,6 +55,7 @@ pub(super) static PAGES: &[Entry] = pages![
     "7" t!("Sessions"),  "sessions"  => sessions,
     ""  t!("Locks"),     "locks"     => sessions::locks,
     "8" t!("Access"),    "acls"      => acls::page,
+    "9" t!("Datacenters"), "datacenters" => datacenters::page,
     ""  t!("Sign in"),   "sign-in"   => sign_in::page,
     ""  t!("Join"),      "join"      => join::page,
 ];

@@ -5,12 +5,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::Value;
 use shared_api::acl::Replication;
-use shared_client::{Client, Error};
+use shared_client::{Client, Error, Settings};
 use shared_cluster::diagnosis::{Acls, Datacenter};
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_text::format;
 use tokio::time::Instant;
 
+use super::discovery::at_host;
 use super::request_error::classify;
 
 /// The own one first, then by distance. `service` may be empty. `limit` is for each request.
@@ -59,44 +60,24 @@ fn reason(error: &Error) -> String {
 }
 
 fn acls(status: Replication) -> Acls {
-    let lacks_tokens = status.replication_type == "tokens" && status.replicated_token_index == 0;
-    let is_behind =
-        status.replicated_index == 0 || lacks_tokens || status.last_error.micros() > status.last_success.micros();
-    let (primary, cause) = (status.source_datacenter, status.last_error_message);
-    match (status.enabled, is_behind) {
-        (false, _) => Acls::Primary,
-        (true, false) => Acls::Replicated { primary },
-        (true, true) if cause.is_empty() => {
-            Acls::Stalled { primary, cause: t!("the log of its leader has the cause").to_owned() }
-        }
-        (true, true) => Acls::Stalled { primary, cause },
-    }
+    Acls::new(status.is_stalled(), status.source_datacenter, status.last_error_message)
 }
 
 /// One line for each datacenter.
 pub fn lines(all: &[Datacenter]) -> Vec<(Mark, String)> {
     let width = all.iter().map(|it| it.name.len()).max().unwrap_or(0);
     let line = |it: &Datacenter| {
-        let (mut mark, verdict) = match () {
-            () if !it.error.is_empty() => (Mark::Warning, it.error.clone()),
-            () if it.leader.is_empty() => (Mark::Warning, t!("no leader").to_owned()),
-            () => (Mark::Good, t!("leader {address}", address = it.leader)),
-        };
-        let acls = it.acls.as_ref().map(|acls| match acls {
-            Acls::Primary => t!("primary").to_owned(),
-            Acls::Replicated { primary } => t!("replicates {primary}", primary),
-            Acls::Stalled { cause, .. } => {
-                mark = Mark::Warning;
-                t!("replication stalled: {cause}", cause)
-            }
-        });
-        let instances = it.instances.map(|(passing, all)| t!("{passing} of {all} instances pass", passing, all));
-        let tolerance = it.failure_tolerance.map(|count| t!("tolerates {count}", count));
-        let parts: Vec<_> = [instances, Some(verdict), it.round_trip_us.map(format::rtt), tolerance, acls]
-            .into_iter()
-            .flatten()
-            .collect();
-        (mark, format!("{:width$}  {}", it.name, format::clean(&parts.join(" · "))))
+        let (mark, summary) = it.summary();
+        (mark, format!("{:width$}  {}", format::clean(&it.name), format::clean(&summary)))
     };
     all.iter().map(line).collect()
+}
+
+/// The servers of a datacenter, at the port of the agent with these settings.
+pub async fn servers(agent: &Settings, name: &str, limit: Duration) -> Result<Vec<Settings>, Error> {
+    let client = Client::new(agent)?;
+    let rows: Vec<Value> =
+        client.get("/v1/catalog/service/consul").query("dc", name).query("stale", "").within(limit).json().await?;
+    let hosts = rows.iter().filter_map(|row| row["TaggedAddresses"]["wan"].as_str().or(row["Address"].as_str()));
+    Ok(hosts.map(|host| Settings { address: at_host(&agent.address, host), ..agent.clone() }).collect())
 }

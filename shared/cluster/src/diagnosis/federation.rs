@@ -1,10 +1,11 @@
 //! Rules about the datacenters of a federation.
 
 use serde::Serialize;
-use shared_text::t;
+use shared_text::{format, t};
 
 use super::Severity::{Critical, Warning};
 use super::{Facts, Finding};
+use crate::mark::Mark;
 
 /// A datacenter, as the agent in use reaches it.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -30,6 +31,43 @@ pub enum Acls {
     Primary,
     Replicated { primary: String },
     Stalled { primary: String, cause: String },
+}
+
+impl Acls {
+    /// `primary` is empty in the primary itself.
+    pub fn new(is_stalled: bool, primary: String, cause: String) -> Self {
+        match is_stalled {
+            _ if primary.is_empty() => Self::Primary,
+            false => Self::Replicated { primary },
+            true if cause.is_empty() => {
+                Self::Stalled { primary, cause: t!("the log of its leader has the cause").to_owned() }
+            }
+            true => Self::Stalled { primary, cause },
+        }
+    }
+}
+
+impl Datacenter {
+    /// All that is known of it, in one line.
+    pub fn summary(&self) -> (Mark, String) {
+        let (mut mark, verdict) = match () {
+            () if !self.error.is_empty() => (Mark::Warning, self.error.clone()),
+            () if self.leader.is_empty() => (Mark::Warning, t!("no leader").to_owned()),
+            () => (Mark::Good, t!("leader {address}", address = self.leader)),
+        };
+        let acls = self.acls.as_ref().map(|acls| match acls {
+            Acls::Primary => t!("primary").to_owned(),
+            Acls::Replicated { primary } => t!("replicates {primary}", primary),
+            Acls::Stalled { cause, .. } => {
+                mark = Mark::Warning;
+                t!("replication stalled: {cause}", cause)
+            }
+        });
+        let instances = self.instances.map(|(passing, all)| t!("{passing} of {all} instances pass", passing, all));
+        let tolerance = self.failure_tolerance.map(|count| t!("tolerates {count}", count));
+        let parts = [instances, Some(verdict), self.round_trip_us.map(format::rtt), tolerance, acls];
+        (mark, parts.into_iter().flatten().collect::<Vec<_>>().join(" · "))
+    }
 }
 
 pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {

@@ -1,0 +1,72 @@
+//! All datacenters of the federation at a glance, and a service in each.
+
+use std::time::Duration;
+
+use agent_backend::calls::health::ServiceHealth;
+use agent_backend::{Backend, Consistency, ReadOptions};
+use agent_runtime::clock;
+use agent_store::command::CheckStatus;
+use agent_store::query::InstanceHealth;
+use futures_util::future::join_all;
+use maud::html;
+use shared_cluster::diagnosis::{Acls, Datacenter};
+use shared_text::t;
+use tokio::time::timeout;
+
+use crate::elements::{marked, text};
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
+
+/// A silent datacenter holds the page up for this long.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+
+pub(super) async fn page(request: PageRequest) -> PageResult {
+    let service = request.query.iter().find(|(name, _)| name == "service").map(|(_, value)| value.trim().to_owned());
+    let (backend, service) = (&request.reader.backend, service.unwrap_or_default());
+    let names = backend.datacenters().await?;
+    let all = join_all(names.iter().map(|name| ask(backend.clone().in_datacenter(name), &service))).await;
+    let draw = move |_: &Scene<'_>| {
+        let content = html! {
+            h1 { (t!("Datacenters")) }
+            form .dialog method="get" {
+                div .field { label for="service" { (t!("Service")) } input #service name="service" value=(service) autocomplete="off"; }
+                div .actions { button { (t!("Ask")) } }
+            }
+            dl .facts {
+                @for one in &all {
+                    @let (mark, summary) = one.summary();
+                    dt { (text(&one.name)) } dd { (marked(mark, &text(&summary))) }
+                }
+            }
+        };
+        Drawn { title: t!("Datacenters").to_owned(), content }
+    };
+    View::new("", draw).reply()
+}
+
+async fn ask(backend: Backend, service: &str) -> Datacenter {
+    let mut found = Datacenter { name: backend.datacenter().to_owned(), ..Datacenter::default() };
+    let start = clock::now();
+    match timeout(ANSWER_TIME_MAX, backend.raft_peers(Consistency::Stale)).await {
+        Ok(Ok(raft)) => found.leader = raft.leader,
+        Ok(Err(error)) => return Datacenter { error: error.origin().to_string(), ..found },
+        Err(elapsed) => return Datacenter { error: elapsed.to_string(), ..found },
+    }
+    found.round_trip_us = clock::now().since(start).as_micros().try_into().ok();
+    // What has not arrived in time stays unknown.
+    let details = async {
+        if !service.is_empty()
+            && let Ok(reply) = backend.call(ServiceHealth::of(service), ReadOptions::STALE).await
+        {
+            let is_passing = |it: &&InstanceHealth| it.checks.iter().all(|it| it.fields.status == CheckStatus::Passing);
+            found.instances = Some((reply.answer.iter().filter(is_passing).count(), reply.answer.len()));
+        }
+        if backend.has_access_control()
+            && let Ok(it) = backend.replication().await
+        {
+            found.acls = Some(Acls::new(it.is_stalled(), it.source_datacenter, it.last_error_message));
+        }
+        found.failure_tolerance = backend.health().await.ok().map(|it| it.failure_tolerance);
+    };
+    let _ = timeout(ANSWER_TIME_MAX, details).await;
+    found
+}
