@@ -39,9 +39,6 @@ const ATTEMPTS_MAX: usize = 3;
 /// While no server answers, one request in this time asks again. The others do not wait.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// How long a token counts that the copy in a secondary does not have yet.
-const UNCOPIED_TTL: Duration = Duration::from_secs(1);
-
 /// As many as there can be event streams. Beyond it, the oldest one is forgotten.
 pub const READER_TOKENS_MAX: usize = 256;
 
@@ -264,7 +261,7 @@ impl AccessControl {
             Some(known) if known.valid == valid => return known.authorizer(now).map(Some),
             other => other.cloned(),
         };
-        if self.primary().is_some_and(|primary| !primary.is_held(view, secret)) {
+        if self.primary().is_some_and(|primary| !primary.is_copied(view)) {
             return Err(Error::AclNotFound);
         }
         let found = self.call(secret, &self.0.datacenter).run(view);
@@ -277,18 +274,9 @@ impl AccessControl {
         authorizer.map(Some)
     }
 
-    /// Resolves a token on a client, or on a server that has to ask its primary. `is_copied`: its state has the tokens,
-    /// so that it only asks for one that is too new for the copy.
-    pub(super) async fn resolve_by_servers(
-        &self,
-        backend: &Backend,
-        secret: &str,
-        is_copied: bool,
-    ) -> Result<Arc<Authorizer>, Error> {
-        let Some(mut settings) = self.settings().copied() else { return Ok(self.unrestricted()) };
-        if is_copied {
-            (settings.ttl, settings.down_policy) = (settings.ttl.min(UNCOPIED_TTL), DownPolicy::Deny);
-        }
+    /// Resolves a token on a client, or on a server that has to ask its primary.
+    pub(super) async fn resolve_by_servers(&self, backend: &Backend, secret: &str) -> Result<Arc<Authorizer>, Error> {
+        let Some(settings) = self.settings().copied() else { return Ok(self.unrestricted()) };
         let key = digest(secret);
         let known = self.0.remembered.lock().tokens.get(&key).cloned();
         if let Some(known) = &known {
@@ -367,8 +355,8 @@ impl AccessControl {
 /// Asks one server after the other. [`Error::NoServers`]: none can answer now.
 async fn ask_each(backend: &Backend, call: &ResolveToken) -> Result<Option<Arc<AclIdentity>>, Error> {
     let Backend { servers, options, access, .. } = backend;
-    if let Some(primary) = access.primary() {
-        let reply = backend.clone().in_datacenter(&primary.name).call(call.clone(), ReadOptions::STALE).await;
+    if access.primary().is_some() {
+        let reply = backend.in_primary()?.call(call.clone(), ReadOptions::STALE).await;
         return reply.map(|reply| reply.answer).map_err(|error| match error {
             Error::Remote(_) if !matches!(error.origin(), Error::NoLeader | Error::Unreachable(_)) => error,
             Error::RateExceeded => error,

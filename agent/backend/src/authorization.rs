@@ -6,6 +6,7 @@
 use agent_store::Store;
 use agent_store::command::{AclCommand, Command, LoginCommand, Outcome};
 use shared_acl::{Access, Authorizer, Denial, Scope};
+use shared_api::login::AuthMethod;
 
 use super::authority::CaRequest;
 use super::wire::Request;
@@ -51,9 +52,16 @@ pub(super) fn is_bootstrap(request: &Request) -> bool {
     matches!(request, Request::Write(Command::Acl(command)) if matches!(**command, AclCommand::Bootstrap { .. }))
 }
 
-pub(super) fn makes_global_logins(request: &Request) -> bool {
-    let Request::Write(Command::Acl(command)) = request else { return false };
-    matches!(&**command, AclCommand::Login(LoginCommand::SetMethod(method)) if method.token_locality == "global")
+/// Whether it is a login for a global token, or sets an auth method that makes them.
+pub(super) fn makes_global_logins(request: &Request, view: &Store) -> bool {
+    let is_global = |method: &AuthMethod| method.token_locality == "global";
+    match request {
+        Request::Login(login) => view.auth_method(&login.auth_method).is_some_and(|method| is_global(&method)),
+        Request::Write(Command::Acl(command)) => {
+            matches!(&**command, AclCommand::Login(LoginCommand::SetMethod(method)) if is_global(method))
+        }
+        _ => false,
+    }
 }
 
 /// Decides about every request but reads.

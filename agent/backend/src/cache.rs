@@ -136,18 +136,24 @@ impl Backend {
     }
 
     async fn refresh<C: Call<Reply: Sync>>(&self, call: C, key: &Key, states: &watch::Sender<State<C::Reply>>) {
+        // Only its answers tell that another datacenter still takes the token.
+        let token_ttl = self.access.settings().filter(|_| self.is_far()).map(|it| it.ttl.max(FAILURE_PAUSE));
+        let wait = token_ttl.unwrap_or_default();
         loop {
             let min_index = {
                 let state = states.borrow();
                 // After a failure only an answer tells that the entry is current.
                 if state.failing_since.is_some() { 0 } else { state.reply.index }
             };
-            let pause = match self.call(call.clone(), ReadOptions { min_index, ..ReadOptions::STALE }).await {
+            let pause = match self.call(call.clone(), ReadOptions { min_index, wait, ..ReadOptions::STALE }).await {
                 Ok(reply) => {
                     states.send_replace(State { reply, failing_since: None });
                     RETRY_PAUSE
                 }
-                Err(error) if matches!(error.origin(), Error::AclNotFound | Error::PermissionDenied(_)) => {
+                Err(error)
+                    if token_ttl.is_some()
+                        || matches!(error.origin(), Error::AclNotFound | Error::PermissionDenied(_)) =>
+                {
                     return self.cache.drop_if(key, |_| true);
                 }
                 Err(_) => {

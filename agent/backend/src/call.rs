@@ -171,7 +171,13 @@ impl Backend {
                 (_, _) => self.servers.send_to_any(&exchange, Some(self.credentials()), &self.options).boxed().await,
             };
             match attempt {
-                Ok(output) => return Ok(output),
+                Ok(output) => {
+                    if resolved.own.is_some() && exchange.wait().is_some() {
+                        // The primary may have deleted the token during the wait.
+                        self.resolve_at_primary().boxed().await?;
+                    }
+                    return Ok(output);
+                }
                 Err(AttemptError::Permanent(error)) if error.is_throttled_by_one() && self.local.is_none() => {
                     // Each server is asked once.
                     throttled += 1;

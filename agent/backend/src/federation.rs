@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use agent_gossip::Gossip;
-use agent_rpc::msgpack::{StructWriter, with_field};
+use agent_rpc::msgpack::{StructWriter, decode, field, with_field};
 use agent_runtime::clock;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -18,11 +18,14 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, MemberStatus};
+use shared_time::Moment;
 use tokio::sync::Semaphore;
 
+use crate::access_control::or_anonymous;
 use crate::consul::{Caller, Server};
 use crate::exchange::Exchange;
 use crate::route::{AttemptError, RequestKind};
+use crate::secondary::Home;
 use crate::server_pool::response_time_max;
 use crate::{Backend, Error, Options, ReadOptions, calls};
 
@@ -31,6 +34,8 @@ const BLOCKING_MAX: usize = 4_096;
 const CALLS_MAX: usize = 1_024;
 /// Consul's text.
 const UNREACHABLE: &str = "Remote DC has no server currently reachable";
+/// A server that has not answered within this time is passed over next time.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// A blocking query whose server was lost returns what another one has.
 const RETRY_WAIT: Duration = Duration::from_millis(1);
 
@@ -56,6 +61,13 @@ impl Federation {
         Ok(known.filter(ConsulServer::is_alive).filter_map(|server| server.rpc_socket()).collect())
     }
 
+    /// The value of a tag, if all living servers of the datacenter have the tag.
+    pub(crate) fn common_tag(&self, datacenter: &str, name: &str) -> Option<String> {
+        let members = self.wan.members().borrow().clone();
+        let values = servers_of(&members, datacenter).filter(ConsulServer::is_alive).map(|it| it.member.tags.get(name));
+        values.collect::<Option<Vec<_>>>()?.pop().cloned()
+    }
+
     fn link(&self, datacenter: &str) -> Arc<Link> {
         let mut links = self.links.lock();
         if !links.contains_key(datacenter) {
@@ -78,6 +90,21 @@ fn servers_of<'a>(members: &'a [MemberState], datacenter: &'a str) -> impl Itera
         .iter()
         .filter(move |it| it.status != MemberStatus::Left && it.tags.get("dc").is_some_and(|dc| dc == datacenter));
     present.filter_map(ConsulServer::from_member)
+}
+
+/// Gives the next server its turn if a caller with a time limit of its own gives up on a silent one.
+struct Watchdog<'a> {
+    link: Option<&'a Link>,
+    next: usize,
+    silent_at: Moment,
+}
+
+impl Drop for Watchdog<'_> {
+    fn drop(&mut self) {
+        if let Some(link) = self.link.filter(|_| clock::now() >= self.silent_at) {
+            link.turn.store(self.next, Ordering::Relaxed);
+        }
+    }
 }
 
 /// One request on its way to a datacenter.
@@ -126,6 +153,8 @@ impl Trip<'_> {
             metrics::counter!("consul.rpc.cross-dc").increment(1);
             let caller = Caller { datacenter, token: &self.token };
             let server = Server { connections: backend.servers.connections(), address, caller, within };
+            let (next, silent_at) = (turn + number + 1, clock::now() + SILENCE_MAX);
+            let _watchdog = Watchdog { link: link.as_deref().filter(|_| wait.is_none()), next, silent_at };
             let failure = tokio::select! {
                 result = attempt(server, number > 0) => match result {
                     Ok(output) => return Ok(output),
@@ -137,14 +166,15 @@ impl Trip<'_> {
             last = failure.error().clone();
             tracing::error!(target: "agent.server.rpc", server = %address, datacenter, error = %last, "RPC failed to server in DC");
             if let Some(link) = &link {
-                link.turn.store(turn + number + 1, Ordering::Relaxed);
+                link.turn.store(next, Ordering::Relaxed);
             }
             let is_answer = matches!(last, Error::Remote(_));
             if is_write && matches!(failure, AttemptError::MaybeApplied(_)) {
                 return Err(if is_answer { last } else { Error::OutcomeUnknown(last.to_string()) });
             }
             // A server that answers has tried the others itself.
-            if is_answer && link.is_none() || clock::now() >= until && (wait.is_none() || number > 0) {
+            let gets_second_try = number == 0 && (wait.is_some() || !(is_write || is_answer));
+            if is_answer && link.is_none() || clock::now() >= until && !gets_second_try {
                 break;
             }
         }
@@ -197,8 +227,12 @@ impl Backend {
     /// The secret of a local token never leaves its datacenter.
     pub(crate) fn travelling_secret(&self) -> Arc<str> {
         let secret = self.secret();
-        let token = self.local.as_ref().and_then(|server| server.store().acl_token_with_secret(&(*secret).into()));
-        if token.is_some_and(|row| row.token.fields.is_local) { "".into() } else { secret }
+        if self.is_local_token(&secret) { "".into() } else { secret }
+    }
+
+    fn is_local_token(&self, secret: &str) -> bool {
+        let token = self.local.as_ref().and_then(|server| server.store().acl_token_with_secret(&secret.into()));
+        token.is_some_and(|row| row.token.fields.is_local)
     }
 
     pub(crate) async fn execute_far<E: Exchange>(
@@ -206,6 +240,9 @@ impl Backend {
         datacenter: &str,
         exchange: &mut E,
     ) -> Result<E::Output, Error> {
+        if matches!(exchange.home(), Home::Secret(secret) if self.is_local_token(secret)) {
+            return Err(Error::AclNotFound);
+        }
         let wait = exchange.wait().map(|wait| self.options.wait(*wait));
         let (trip, exchange) = (self.trip(datacenter, exchange.kind() == RequestKind::Write, wait), &*exchange);
         let at_once = Options { default_query_time: RETRY_WAIT, max_query_time: RETRY_WAIT, ..self.options };
@@ -228,7 +265,14 @@ impl Backend {
         let is_read = wait.is_some() || calls::find(method).is_some() || READS.contains(&method);
         let trip = self.trip(self.datacenter(), !is_read, wait);
         let invalid = || Error::Refused(format!("the arguments of {method} are no map"));
-        let arguments = with_field(arguments, "Datacenter", self.datacenter()).ok_or_else(invalid)?;
+        let mut arguments = with_field(arguments, "Datacenter", self.datacenter()).ok_or_else(invalid)?;
+        // Clients read a token by its secret.
+        if field(&arguments, "TokenID")
+            .and_then(|id| decode::<String>(id).ok())
+            .is_some_and(|id| self.is_local_token(&id))
+        {
+            arguments = with_field(&arguments, "TokenID", or_anonymous("")).ok_or_else(invalid)?;
+        }
         let arguments = &with_field(&arguments, "Token", &*trip.token).ok_or_else(invalid)?;
         let timed = |is_retry: bool| {
             let wait = wait.map(|wait| if is_retry { RETRY_WAIT } else { wait }.as_nanos() as u64);

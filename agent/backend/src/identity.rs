@@ -221,7 +221,7 @@ impl Backend {
 
     /// Boxed for the same reason as a [`Call`](crate::calls::Call).
     fn resolve_by_servers<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<Arc<Authorizer>, Error>> {
-        self.access.resolve_by_servers(self, secret, false).boxed()
+        self.access.resolve_by_servers(self, secret).boxed()
     }
 
     /// Rights are judged where the data are.

@@ -90,7 +90,7 @@ pub use self::query_execution::{ExecutedQuery, QueryExecution};
 pub use self::rate_limit::RateLimit;
 pub use self::request_limits::{RequestLimits, Throttled};
 use self::route::Origin;
-pub use self::secondary::Primary;
+pub use self::secondary::{PRIMARY_TAG, Primary};
 pub use self::server_pool::ServerPool;
 pub use self::session_timers::{ActiveTimers, SessionTimers};
 pub use self::snapshot::{RestoreError, SnapshotReader};

@@ -120,7 +120,7 @@ impl LocalServer {
             // Consul: the text.
             return Err(refused(MethodError::AclDisabled));
         }
-        if permissions.is_secondary() && authorization::makes_global_logins(request) {
+        if permissions.is_secondary() && authorization::makes_global_logins(request, &self.store()) {
             return Err(refused(
                 "Invalid Auth Method: TokenLocality 'global' can only be used in the primary datacenter",
             ));

@@ -12,7 +12,7 @@ use agent_store::query::AclTokenRow;
 use shared_api::acl::Replication;
 use shared_api::encoding::Time;
 use shared_time::backoff;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use crate::access_control::or_anonymous;
@@ -26,6 +26,8 @@ use crate::{Backend, Error, Primary, ReadOptions, Reply};
 const WAIT: Duration = Duration::from_secs(60);
 /// Between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
+/// How long tokens and roles wait for the other loops.
+const LINKS_TIME_MAX: Duration = Duration::from_secs(10);
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// In the leader's data directory. Permits to replace the copy by the ACLs of another origin.
@@ -41,6 +43,8 @@ enum Failure {
     Redacted,
     #[error("the primary has not initialized its ACLs")]
     Uninitialized,
+    #[error("a token or role has a policy or role that is not copied yet")]
+    Unlinked,
     #[error(
         "the primary has other ACLs than this datacenter, as after an empty start: restore its snapshot, or create \
          {RESET_FILE} in the data directory of this leader to replace the ACLs here"
@@ -245,7 +249,7 @@ impl Replicator<'_> {
         if secret.is_empty() {
             return Err(Failure::NoToken);
         }
-        let primary = &self.backend.with_sent_token(secret).in_datacenter(&self.primary.name);
+        let primary = &self.backend.with_sent_token(secret).in_primary()?;
         let list = table
             .list(primary, ReadOptions { min_index: progress.index, wait: WAIT, ..ReadOptions::default() })
             .await?;
@@ -257,7 +261,9 @@ impl Replicator<'_> {
         }
         let removed: Vec<Uuid> = copied.iter().filter(|id| !list.answer.contains_key(id)).copied().collect();
         let is_changed = |(id, index): &(&Uuid, &u64)| !copied.contains(id) || progress.listed.get(id) != Some(index);
-        let changed: Vec<Uuid> = list.answer.iter().filter(is_changed).map(|(id, _)| *id).collect();
+        let mut changed: Vec<Uuid> = list.answer.iter().filter(is_changed).map(|(id, _)| *id).collect();
+        // It marks the first copy as complete.
+        changed.sort_by_key(|id| *id == ANONYMOUS_TOKEN);
         if !(removed.is_empty() && changed.is_empty()) {
             self.check_origin(primary).await?;
         }
@@ -265,10 +271,29 @@ impl Replicator<'_> {
             self.write(table.removal(ids.to_vec())).await?;
         }
         for ids in changed.chunks(table.batch_size()) {
-            self.write(table.fetch(primary, ids).await?).await?;
+            let rows = table.fetch(primary, ids).await?;
+            timeout(LINKS_TIME_MAX, self.until_linked(&rows)).await.map_err(|_| Failure::Unlinked)?;
+            self.write(rows).await?;
         }
         *progress = Progress { index: list.index, listed: list.answer, restore };
         Ok(())
+    }
+
+    /// Returns once the policies and roles of the rows are here. Without one that denies, a token could do too much.
+    async fn until_linked(&self, rows: &Replicated) {
+        let is_linked = |view: &Store| {
+            let has = |policies: &[Uuid]| policies.iter().all(|id| view.acl_policy(*id).is_some());
+            match rows {
+                Replicated::Roles(all) => all.iter().all(|it| has(&it.grants.policies)),
+                Replicated::Tokens(all) => all
+                    .iter()
+                    .all(|it| has(&it.grants.policies) && it.roles.iter().all(|id| view.acl_role(*id).is_some())),
+                _ => true,
+            }
+        };
+        while !is_linked(&self.server.store()) {
+            sleep(crate::call::RETRY_PAUSE).await;
+        }
     }
 
     /// Refuses a primary that was started empty, whose lists would delete everything here. The anonymous token is created
@@ -283,6 +308,9 @@ impl Replicator<'_> {
             }
             let file = self.server.reset_file.get().ok_or(Failure::OtherOrigin)?.with_file_name(RESET_FILE);
             tokio::fs::remove_file(file).await.map_err(|_| Failure::OtherOrigin)?;
+        } else if self.primary.replicates_tokens {
+            // It comes with the tokens.
+            return Ok(());
         }
         theirs.secret = or_anonymous("").into();
         self.write(Replicated::Tokens(vec![theirs])).await

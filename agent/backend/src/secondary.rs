@@ -1,23 +1,21 @@
 //! Access control in a secondary datacenter: which requests its servers answer, and which the primary does.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use agent_store::Store;
-use agent_store::command::{ANONYMOUS_TOKEN, AclCommand, Command};
+use agent_store::command::{ANONYMOUS_TOKEN, AclCommand, Command, LoginCommand};
+use agent_store::query::AclTokenRow;
 use futures_util::FutureExt;
 use shared_acl::Authorizer;
-use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::access_control::or_anonymous;
 use crate::exchange::Exchange;
 use crate::identity::Identity;
 use crate::wire::Request;
 use crate::{Backend, Error};
 
-/// How long a datacenter with a copy of the tokens waits for the primary to tell of one that is not copied yet.
-const NEWER_TIME_MAX: Duration = Duration::from_secs(1);
+/// In the WAN pool, on the servers of a secondary. It has the name of the primary.
+pub const PRIMARY_TAG: &str = "primary";
 
 /// The datacenter that has the policies, the roles and the global tokens.
 #[derive(Clone, Debug)]
@@ -28,14 +26,9 @@ pub struct Primary {
 }
 
 impl Primary {
-    /// Whether this state has the tokens. Only the replication brings the anonymous one into a secondary.
+    /// Whether this state decides about all tokens. The first copy ends with the anonymous one.
     pub(crate) fn is_copied(&self, view: &Store) -> bool {
         self.replicates_tokens && view.acl_token(ANONYMOUS_TOKEN).is_some()
-    }
-
-    /// Whether this state decides what the token may do.
-    pub(crate) fn is_held(&self, view: &Store, secret: &str) -> bool {
-        self.replicates_tokens && view.acl_token_with_secret(&or_anonymous(secret).into()).is_some()
     }
 }
 
@@ -46,10 +39,12 @@ pub enum Home<'a> {
     Primary,
     /// Here once the tokens are copied, and the primary before.
     Tokens,
-    /// Whoever has the token with this secret.
+    /// The same, for the read of the token with this secret.
     Secret(&'a str),
     /// Here if the token with this accessor is local.
     Accessor(Uuid),
+    /// The same for the token with this secret.
+    Logout(&'a str),
     /// Here, once the tokens are copied.
     LocalToken,
     /// Here, if tokens are replicated.
@@ -57,7 +52,7 @@ pub enum Home<'a> {
 }
 
 impl Request {
-    pub(crate) fn home(&self) -> Home<'static> {
+    pub(crate) fn home(&self) -> Home<'_> {
         let command = match self {
             Self::Write(Command::Acl(command)) => &**command,
             Self::Login(_) => return Home::Logins,
@@ -74,6 +69,7 @@ impl Request {
             | AclCommand::CreateRole(_)
             | AclCommand::UpdateRole(_)
             | AclCommand::DeleteRole { .. } => Home::Primary,
+            AclCommand::Login(LoginCommand::Logout { secret }) => Home::Logout(secret.as_str()),
             AclCommand::Login(_) => Home::Logins,
             AclCommand::Bootstrap { .. }
             | AclCommand::ExpireTokens { .. }
@@ -106,30 +102,38 @@ impl Backend {
         self.access.primary().is_some()
     }
 
-    /// The backend for the primary, if this server has to ask it for the token with this secret.
-    pub fn holder_of(&self, secret: &str) -> Option<Self> {
-        let (primary, server) = (self.access.primary()?, self.local.as_ref()?);
-        (!primary.is_held(&server.store(), secret)).then(|| self.clone().in_datacenter(&primary.name))
+    /// Whether this server has to ask its primary what a token may do.
+    pub fn lacks_tokens(&self) -> bool {
+        self.access
+            .primary()
+            .zip(self.local.as_ref())
+            .is_some_and(|(primary, server)| !primary.is_copied(&server.store()))
+    }
+
+    /// The same backend for the primary. Refuses one that is a secondary itself, which could send the request back.
+    pub fn in_primary(&self) -> Result<Self, Error> {
+        let name = self.access.primary().map_or(self.datacenter(), |primary| &primary.name);
+        match self.federation().and_then(|federation| federation.common_tag(name, PRIMARY_TAG)) {
+            Some(other) => Err(Error::Refused(format!("{name} is not the primary datacenter: it names {other}"))),
+            None => Ok(self.clone().in_datacenter(name)),
+        }
     }
 
     /// The primary's answer. None: the request is executed in this datacenter.
     pub(crate) async fn execute_at_primary<E: Exchange>(&self, exchange: &mut E) -> Result<Option<E::Output>, Error> {
         let (Some(primary), Some(server)) = (self.access.primary(), &self.local) else { return Ok(None) };
         let view = server.store();
-        let (is_copied, mut is_optional) = (primary.is_copied(&view), false);
+        let is_copied = primary.is_copied(&view);
+        // A follower may lag behind the leader that has just created the token.
+        let has = |token: Option<AclTokenRow>| {
+            is_copied && token.map_or_else(|| !self.is_leader(), |it| it.token.fields.is_local)
+        };
         let is_here = match exchange.home() {
             Home::Here => true,
             Home::Primary => false,
-            Home::Tokens => is_copied,
-            Home::Secret(secret) => {
-                is_optional = is_copied;
-                primary.is_held(&view, secret)
-            }
-            Home::Accessor(id) => {
-                // A follower may lag behind the leader that has just created it.
-                let is_local = view.acl_token(id).map(|row| row.token.fields.is_local);
-                is_copied && is_local.unwrap_or_else(|| !self.is_leader())
-            }
+            Home::Tokens | Home::Secret(_) => is_copied,
+            Home::Accessor(id) => has(view.acl_token(id)),
+            Home::Logout(secret) => has(view.acl_token_with_secret(&secret.into())),
             Home::LocalToken if !is_copied => return Err(Error::Refused("Local tokens are disabled".to_owned())),
             Home::Logins if !primary.replicates_tokens => {
                 return Err(Error::Refused("Token replication is required for auth methods to function".to_owned()));
@@ -140,11 +144,7 @@ impl Backend {
         if is_here {
             return Ok(None);
         }
-        let asking = self.execute_far(&primary.name, exchange);
-        match is_optional {
-            true => Ok(timeout(NEWER_TIME_MAX, asking).await.ok().and_then(Result::ok)),
-            false => asking.await.map(Some),
-        }
+        self.in_primary()?.execute_far(&primary.name, exchange).await.map(Some)
     }
 
     /// Asks the primary for the tokens of a request that this server does not have.
@@ -162,14 +162,9 @@ impl Backend {
 
     /// None: this server's state decides.
     pub(crate) async fn permissions_at_primary(&self, secret: &str) -> Result<Option<Arc<Authorizer>>, Error> {
-        let (Some(primary), Some(server)) = (self.access.primary(), &self.local) else { return Ok(None) };
-        if primary.is_held(&server.store(), secret) {
-            return Ok(None);
-        }
-        let is_copied = primary.is_copied(&server.store());
-        match self.access.resolve_by_servers(self, secret, is_copied).boxed().await {
-            Err(_) if is_copied => Err(Error::AclNotFound),
-            resolved => resolved.map(Some),
+        match self.lacks_tokens() {
+            true => self.access.resolve_by_servers(self, secret).boxed().await.map(Some),
+            false => Ok(None),
         }
     }
 }

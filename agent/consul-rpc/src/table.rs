@@ -105,10 +105,8 @@ pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Answered
         if incoming.backend.is_far() {
             return incoming.forward(&incoming.backend, method).await;
         }
-        if ["ACL.PolicyResolve", "ACL.RoleResolve"].contains(&method)
-            && let Some(primary) = incoming.backend.holder_of(incoming.args.token.as_str())
-        {
-            return incoming.forward(&primary, method).await;
+        if ["ACL.PolicyResolve", "ACL.RoleResolve"].contains(&method) && incoming.backend.lacks_tokens() {
+            return incoming.forward(&incoming.backend.in_primary()?, method).await;
         }
         if method.starts_with("ACL.") && !context.backend.has_access_control() {
             return Err(MethodError::AclDisabled);

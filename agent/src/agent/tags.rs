@@ -30,6 +30,9 @@ pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<
         if let Some(address) = config.listen.serf_wan_advertise.filter(|_| !wan) {
             tags.insert("wan_join_port", address.port().to_string());
         }
+        if wan && config.acl.enabled && config.primary_datacenter != config.datacenter {
+            tags.insert(agent_backend::PRIMARY_TAG, config.primary_datacenter.clone());
+        }
         if config.bootstrap {
             tags.insert("bootstrap", "1".to_owned());
         }

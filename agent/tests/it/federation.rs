@@ -5,7 +5,7 @@ use std::path::Path;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::login::{ROOT, as_root, ask, wait_for_access_control, whole_life};
+use crate::login::{ROOT, as_root, ask, bearer, log_in, set_up, wait_for_access_control, whole_life};
 use crate::support::real_consul::{RealConsul, program};
 use crate::support::{Agent, eventually, scratch};
 use crate::tls::{STRICT, settings, succeeds};
@@ -29,7 +29,8 @@ fn ours(dir: &Path, datacenter: &str, primary: Option<&str>) -> Agent {
     let (home, mut more) = (dir.join(datacenter), arguments(dir, datacenter, primary));
     std::fs::create_dir(&home).unwrap();
     more.extend(
-        ["-server", "-bootstrap", "-node=one", &format!("-data-dir={}", home.join("data").display())].map(String::from),
+        ["-server", "-ui", "-bootstrap", "-node=one", &format!("-data-dir={}", home.join("data").display())]
+            .map(String::from),
     );
     let server = Agent::start(&home, &more.iter().map(String::as_str).collect::<Vec<_>>());
     wait_for_access_control(&server.http());
@@ -77,7 +78,9 @@ fn share_tokens(primary: &str, secondary: &str) {
     as_root(primary, &format!("DELETE /v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), NONE);
     eventually("the revocation", || write(secondary, &token, ""), |status| *status == 403);
     assert_eq!(write(secondary, &local, ""), 200);
-    assert!(as_root(secondary, "GET /v1/agent/connect/ca/leaf/web", NONE)["CertPEM"].is_string());
+    // One of HashiCorp's secondaries gets its intermediate certificate some time after the join.
+    let leaf = || ask(secondary, ROOT, "GET /v1/agent/connect/ca/leaf/web", NONE).1;
+    eventually("a certificate", leaf, |leaf| leaf["CertPEM"].is_string());
 }
 
 #[test]
@@ -87,6 +90,8 @@ fn a_secondary_shares_the_tokens_of_its_primary_and_has_logins() {
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));
     share_tokens(&primary.http(), &secondary.http());
     whole_life(&secondary.http());
+    let page = secondary.get("/ui/dc2/datacenters").body;
+    assert!(page.contains("replicates dc1") && page.contains(&format!("leader {}:8300", primary.address)), "{page}");
 }
 
 #[test]
@@ -123,7 +128,39 @@ fn a_secondary_serves_without_its_primary_and_is_not_emptied_by_an_empty_one() {
     as_root(&address, &format!("PUT /v1/agent/join/{}?wan=1", primary.address), NONE);
     let cause = || as_root(&address, "GET /v1/acl/replication", NONE)["LastErrorMessage"].to_string();
     eventually("the refusal of the empty primary", cause, |cause| cause.contains("acl-replication-reset"));
-    assert_eq!(write(&address, &token, ""), 200);
+    let of_empty = as_root(&primary.http(), "PUT /v1/acl/token", &json!({"Policies": [{"Name": "global-management"}]}));
+    assert_eq!([write(&address, &token, ""), write(&address, &of_empty, "")], [200, 403]);
     std::fs::write(dir.path().join("dc2/data/acl-replication-reset"), "").unwrap();
     eventually("the ACLs of the new primary", || write(&address, &token, ""), |status| *status == 403);
+}
+
+#[test]
+fn a_logout_in_a_secondary_ends_a_global_token_everywhere() {
+    let dir = scratch();
+    let primary = ours(dir.path(), "dc1", None);
+    let secondary = ours(dir.path(), "dc2", Some(&primary.address));
+    let issuer = set_up(&primary.http());
+    let mut method = as_root(&primary.http(), "GET /v1/acl/auth-method/ci", NONE);
+    method["TokenLocality"] = "global".into();
+    as_root(&primary.http(), "PUT /v1/acl/auth-method/ci", &method);
+    let (_, token) = log_in(&primary.http(), &bearer(&issuer, "a"));
+    let status = |agent: &Agent, line| ask(&agent.http(), token["SecretID"].as_str().unwrap(), line, NONE).0;
+    writer(&secondary.http());
+    assert_eq!(status(&secondary, "POST /v1/acl/logout"), 200);
+    assert_eq!(status(&primary, "GET /v1/acl/token/self"), 403);
+}
+
+#[test]
+fn two_datacenters_that_name_each_other_as_primary_refuse_changes() {
+    let dir = scratch();
+    let start = |own: &str, other: &str, more: &str| {
+        let (home, acl) =
+            (dir.path().join(own), format!(r#"-hcl=primary_datacenter = "{other}" acl {{ enabled = true }}"#));
+        std::fs::create_dir(&home).unwrap();
+        Agent::start(&home, &["-dev", &format!("-datacenter={own}"), &acl, more])
+    };
+    let one = start("dc1", "dc2", "-node=one");
+    let _two = start("dc2", "dc1", &format!("-retry-join-wan={}", one.address));
+    let refusal = || one.put("/v1/acl/policy", r#"{"Name":"p"}"#).body;
+    eventually("the cause", refusal, |text| text.contains("dc2 is not the primary datacenter: it names dc1"));
 }

@@ -48,7 +48,7 @@ fn start_server(dir: &Path) -> Agent {
 }
 
 /// Creates the method `ci`, which makes the claim `app` of the team `a` a service identity.
-fn set_up(address: &str) -> Issuer {
+pub(crate) fn set_up(address: &str) -> Issuer {
     wait_for_access_control(address);
     let issuer = Issuer::new("first");
     let config = json!({
@@ -66,11 +66,11 @@ fn set_up(address: &str) -> Issuer {
     issuer
 }
 
-fn bearer(issuer: &Issuer, team: &str) -> String {
+pub(crate) fn bearer(issuer: &Issuer, team: &str) -> String {
     issuer.sign(json!({"aud": "consul.io", "sub": "job", "app": "web", "team": team}))
 }
 
-fn log_in(address: &str, bearer: &str) -> (u16, Value) {
+pub(crate) fn log_in(address: &str, bearer: &str) -> (u16, Value) {
     ask(address, "", "POST /v1/acl/login", &json!({"AuthMethod": "ci", "BearerToken": bearer, "Meta": {"job": "7"}}))
 }
 

@@ -89,7 +89,7 @@ impl ConsulMethod for TokenRead {
             "secret" => Self::Secret(token_id),
             _ => Self::Accessor(id::parse(token_id.as_str(), "acl token")?),
         };
-        let is_foreign = matches!(&call, Self::Secret(secret) if incoming.backend.holder_of(secret.as_str()).is_some());
+        let is_foreign = matches!(call, Self::Secret(_)) && incoming.backend.lacks_tokens();
         let (meta, mut token) = incoming.read(call).await?;
         // A local token of the primary does not exist here.
         token.take_if(|row| is_foreign && row.token.fields.is_local);
