@@ -65,11 +65,28 @@ def has_matching(was: list[Any], now: list[Any]) -> bool:
     return all(place(item, set()) for item in was)
 
 
+def stored(request: str, answer: Any) -> Any:
+    """Returns an answer without what a running cluster adds to its data."""
+    if answer and request.endswith("/v1/acl/policies"):
+        return [policy for policy in answer if policy["Name"] != "builtin/global-read-only"]
+    if answer and request.endswith("/v1/operator/keyring"):
+        # The values count members, and the servers of the releases did not join each other's WAN pools.
+        return [
+            pool | {name: sorted(pool[name]) for name in ("Keys", "PrimaryKeys")} if pool["WAN"] else pool
+            for pool in answer
+        ]
+    return answer
+
+
 def differences(before: dict[str, Any], after: dict[str, Any]) -> Iterator[str | None]:
     """Yields a difference or None for each request."""
     for request, was in before.items():
         old, new = (json.dumps(value, ensure_ascii=False)[:600] for value in (was, after.get(request)))
-        yield None if is_kept(was, after.get(request)) else f"{request}\n    was {old}\n    now {new}"
+        yield (
+            None
+            if is_kept(stored(request, was), stored(request, after.get(request)))
+            else f"{request}\n    was {old}\n    now {new}"
+        )
 
 
 def check(agent: str, release: Path) -> Iterator[str | None]:

@@ -90,6 +90,8 @@ def bootstrap(hosts: int) -> None:
 
     section("members, peers and catalog")
     wait(http("n1", "GET /v1/catalog/nodes"), until=lambda r: len(r.json) == hosts, timeout=20)
+    # Consul's new leader may overwrite what a server has just synced, until the next sync a minute later.
+    http("n1", "GET /v1/catalog/nodes", see=len, expect=lambda r: all(node["Meta"] for node in r.json))
     for h in hosted:
         wait(cli(h, f"members -http-addr={{{h}}}:8500"), until=lambda r: r.text.count("alive") == hosts, timeout=10)
         cli(h, f"members -http-addr={{{h}}}:8500", exit=0, sort=True)
