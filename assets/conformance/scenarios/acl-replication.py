@@ -126,7 +126,7 @@ for host in "n2", "n3", "n4":
         "GET /v1/acl/policies",
         status=200,
         see=lambda v: sorted([p["Name"], p["Hash"]] for p in v if not p["Name"].startswith("builtin/")),
-        expect=lambda r: len(r.json) >= 3,
+        expect=lambda r: len([p for p in r.json if p["Name"] != "builtin/global-read-only"]) == 3,
     )
     ask(host, "GET /v1/acl/role/{apps}", status=200)
     ask(host, "GET /v1/acl/token/{early_id}", status=200)
