@@ -113,7 +113,7 @@ pub(crate) struct Trip<'a> {
     datacenter: &'a str,
     token: Arc<str>,
     is_write: bool,
-    /// Of a blocking query.
+    /// The wait of a blocking query.
     wait: Option<Duration>,
 }
 

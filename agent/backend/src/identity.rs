@@ -224,7 +224,7 @@ impl Backend {
         self.access.resolve_by_servers(self, secret).boxed()
     }
 
-    /// Rights are judged where the data are.
+    /// Resolves the permissions of the token in the datacenter that has the data.
     fn resolve_far(&self) -> BoxFuture<'_, Result<Arc<Authorizer>, Error>> {
         Box::pin(async move {
             let call = self.access.call(&self.travelling_secret(), self.datacenter());

@@ -134,7 +134,7 @@ fn is_global(row: &&AclTokenRow) -> bool {
 /// How far a loop is.
 #[derive(Default)]
 struct Progress {
-    /// Of the primary's last list.
+    /// The index of the primary's last list.
     index: u64,
     listed: HashMap<Uuid, u64>,
     /// The last restore in this datacenter.

@@ -32,7 +32,7 @@ impl Primary {
     }
 }
 
-/// Who executes a request that is made in a secondary datacenter.
+/// The datacenter that executes a request made in a secondary.
 #[derive(Clone, Copy, Debug)]
 pub enum Home<'a> {
     Here,
@@ -80,11 +80,11 @@ impl Request {
     }
 }
 
-/// What the primary said of the tokens of a request that this state does not have.
+/// The permissions of a request's tokens, as the primary resolved them.
 #[derive(Default)]
 pub(crate) struct Resolved {
     pub(crate) own: Option<Arc<Authorizer>>,
-    /// Of the prepared query that is executed.
+    /// The permissions of the executed prepared query's token.
     pub(crate) lent: Option<Arc<Authorizer>>,
 }
 

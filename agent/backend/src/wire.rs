@@ -117,7 +117,7 @@ pub(super) enum Response {
     Failed {
         hops: u8,
         error: WireError,
-        /// Of a denial.
+        /// The cause of a denial.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         cause: String,
     },

@@ -1,5 +1,5 @@
-//! What HashiCorp's secondaries copy of the service mesh. They delete what these lists lack, so the records of a restored
-//! snapshot are served as they were.
+//! The service mesh lists that HashiCorp's secondaries replicate. They delete what these lack, so the records of a
+//! restored snapshot are served as they were.
 
 use agent_backend::calls::replication::MeshRecords;
 use agent_backend::incoming::{Answered, Incoming, MethodError};

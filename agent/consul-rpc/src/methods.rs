@@ -178,7 +178,7 @@ struct QueryExecution {
     limit: i64,
     /// Only instances of the service mesh are wanted, and there is none.
     connect: bool,
-    /// Of a failover.
+    /// The query that has failed over.
     query: ConsulQuery,
     /// The agent that asks.
     agent: Source,

@@ -6,7 +6,7 @@ use shared_api::login::BindingRule;
 
 use super::{Claims, Kind, LoginError, Validator, jwt, kubernetes};
 
-/// What a rule grants, by its name.
+/// The grant of a binding rule, by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Binding {
     Service(String),
@@ -52,7 +52,7 @@ impl Validator {
         binding.is_valid().then_some(()).ok_or(RuleError::BindName)
     }
 
-    /// What a rule grants for these claims. None if its selector does not match.
+    /// The grant of a rule for these claims. None if its selector does not match.
     pub fn bind(&self, rule: &BindingRule, claims: &Claims) -> Result<Option<Binding>, LoginError> {
         if !self.selector(rule).is_ok_and(|selector| selector.is_none_or(|selector| selector.matches(&claims.0))) {
             return Ok(None);

@@ -30,7 +30,7 @@ enum Kind {
     Kubernetes(Kubernetes),
 }
 
-/// What a bearer token proves, as selectors and names see it.
+/// The verified claims of a bearer token, as selectors and names see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claims(Value);
 

@@ -56,7 +56,7 @@ fn rotate(server: &str) -> Value {
     new
 }
 
-/// What our client has saved: the root of its certificate, and the serial number.
+/// The root and the serial number of the certificate that our client has saved.
 fn saved(dir: &Path) -> (Value, Value) {
     let mut saved: Value =
         serde_json::from_slice(&std::fs::read(dir.join("ours/data/auto-encrypt.json")).unwrap()).unwrap();

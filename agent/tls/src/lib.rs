@@ -71,7 +71,7 @@ pub struct Certificates {
     changing: Arc<parking_lot::Mutex<()>>,
 }
 
-/// What a set is made of.
+/// The inputs of a set.
 #[derive(Clone)]
 struct Sources {
     settings: Tls,
@@ -80,7 +80,7 @@ struct Sources {
     automatic: Automatic,
 }
 
-/// What `auto_encrypt` adds to the files.
+/// The certificates that `auto_encrypt` adds to those of the files.
 #[derive(Clone, Default)]
 struct Automatic {
     /// On a server: the roots of the built-in CA.
@@ -166,7 +166,7 @@ impl Certificates {
         Ok(())
     }
 
-    /// What a client of `auto_encrypt` gets beside its certificate. None unless this server signs for them.
+    /// The settings that an `auto_encrypt` client gets beside its certificate. None unless this server signs for them.
     pub fn for_clients(&self) -> Option<SignedResponse> {
         let set = self.current.load();
         let rpc = &set.sources.as_ref().filter(|sources| sources.settings.auto_encrypt.allow_tls)?.rpc;

@@ -90,7 +90,7 @@ pub struct PolicyTemplate {
     pub description: String,
 }
 
-/// What `?expanded` adds to a token.
+/// The fields that `?expanded` adds to a token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Expansion {

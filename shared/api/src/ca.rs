@@ -19,7 +19,7 @@ pub const HIDDEN: &str = "hidden";
 pub struct Authority {
     pub config: Configuration,
     pub roots: Vec<Root>,
-    /// Of the active root. Empty if another provider has it.
+    /// The key of the active root. Empty if another provider has it.
     pub key: PrivateKey,
 }
 
@@ -67,7 +67,7 @@ pub struct Configuration {
     pub provider: String,
     #[serde(deserialize_with = "null_as_default")]
     pub config: Options,
-    /// Of other providers.
+    /// The state of other providers.
     pub state: Option<BTreeMap<String, String>>,
     pub force_without_cross_signing: bool,
     pub create_index: u64,

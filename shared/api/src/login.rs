@@ -45,7 +45,7 @@ pub struct BindingRule {
     pub selector: String,
     pub bind_type: String,
     pub bind_name: String,
-    /// Of a templated policy.
+    /// The variables of a templated policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bind_vars: Option<TemplateVariables>,
     pub create_index: u64,
@@ -53,7 +53,7 @@ pub struct BindingRule {
 }
 
 impl BindingRule {
-    /// What it grants, such as `role:ops` or `templated-policy:builtin/service:${value.app}`.
+    /// Its grant, such as `role:ops` or `templated-policy:builtin/service:${value.app}`.
     pub fn target(&self) -> String {
         let variable = self.bind_vars.iter().map(|it| it.name.as_str()).filter(|name| !name.is_empty());
         [self.bind_type.as_str(), &self.bind_name].into_iter().chain(variable).collect::<Vec<_>>().join(":")

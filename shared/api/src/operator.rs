@@ -36,7 +36,7 @@ pub struct ServiceUsage {
     /// By the kind of the service, and `connect-native`.
     #[serde(deserialize_with = "crate::encoding::null_as_default")]
     pub connect_service_instances: BTreeMap<String, usize>,
-    /// Those that are neither proxies, gateways nor the servers themselves.
+    /// Instances that are neither proxies, gateways nor the servers themselves.
     pub billable_service_instances: usize,
     pub nodes: usize,
 }

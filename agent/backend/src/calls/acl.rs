@@ -109,7 +109,7 @@ impl ConsulMethod for TokenRead {
 pub struct TokenList {
     pub policy: Option<Uuid>,
     pub role: Option<Uuid>,
-    /// Those of its logins instead.
+    /// A non-empty name selects the tokens of that auth method instead.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
     /// None: local and global ones.

@@ -95,7 +95,7 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
     /// Removes the rows that have expired. The leader deletes them a little later.
     fn drop_expired(&self, _reply: &mut Self::Reply, _now: WallTime) {}
 
-    /// Who answers it in a secondary datacenter.
+    /// The datacenter that answers it when a secondary is asked.
     fn home(&self) -> Home<'_> {
         Home::Here
     }

@@ -26,7 +26,7 @@ fn texts(ids: &[Uuid]) -> Vec<String> {
     ids.iter().map(Uuid::to_string).collect()
 }
 
-/// What is no UUID names nothing.
+/// Texts that are not UUIDs are skipped.
 fn ids(texts: Option<Vec<String>>) -> Vec<Uuid> {
     let mut ids: Vec<_> = texts.iter().flatten().filter_map(|text| Uuid::try_parse(text).ok()).collect();
     ids.sort_unstable();
@@ -34,7 +34,7 @@ fn ids(texts: Option<Vec<String>>) -> Vec<Uuid> {
     ids
 }
 
-/// Those of these policies that exist.
+/// The policies with these IDs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PolicyBatch(pub Vec<Uuid>);
 
@@ -75,7 +75,7 @@ impl ConsulMethod for PolicyBatch {
     }
 }
 
-/// Those of these tokens that exist.
+/// The tokens with these accessors.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TokenBatch(pub Vec<Uuid>);
 

@@ -14,7 +14,7 @@ use crate::command::{AclOutcome, LoginCommand};
 use crate::log_position::LogPosition;
 use crate::name::{fold, is_same};
 
-/// Of one auth method. Nomad logs in for each instance of a service, and a large cluster has 170,000.
+/// The limit per auth method. Nomad logs in for each instance of a service, and a large cluster has 170,000.
 pub(super) const LOGIN_TOKENS_MAX: usize = if cfg!(test) { 3 } else { 500_000 };
 
 impl Acl {

@@ -108,7 +108,7 @@ pub struct AclTokenFields {
     pub create_time: i64,
     /// In microseconds.
     pub expires_at: Option<i64>,
-    /// Of the login that created it.
+    /// The auth method of the login that created it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub auth_method: String,
 }

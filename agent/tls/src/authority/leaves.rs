@@ -27,7 +27,7 @@ const REQUEST_BYTES_MAX: usize = 32 << 10;
 pub struct Subject {
     pub trust_domain: String,
     pub datacenter: String,
-    /// Of a node, or else of a service.
+    /// The name of a node if `is_agent`, and otherwise of a service.
     pub name: String,
     pub is_agent: bool,
 }

@@ -21,7 +21,7 @@ pub struct Datacenter {
     /// Its living servers in the WAN pool. Only servers know them.
     pub servers_alive: Option<usize>,
     pub acls: Option<Acls>,
-    /// Of the service that was asked for: the passing instances, and all.
+    /// The numbers of passing and of all instances of the service that was asked for.
     pub instances: Option<(usize, usize)>,
 }
 
