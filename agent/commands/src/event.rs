@@ -57,7 +57,7 @@ pub(super) fn check_filters(call: &Call) -> Result<(), Output> {
 /// Fires an event for the nodes that the flags select.
 pub(super) async fn fire(call: &Call, client: &Client, name: &str, payload: String) -> Result<UserEvent, Error> {
     let filter = |flag: &str| Some(call.flags.text(flag)).filter(|text| !text.is_empty());
-    let request = client.put(&format!("/v1/event/fire/{name}"));
+    let request = call.scoped_to_datacenter(client.put(&format!("/v1/event/fire/{name}")));
     let request = request.query_some("node", filter("node")).query_some("service", filter("service"));
     request.query_some("tag", filter("tag")).body(payload).json().await
 }

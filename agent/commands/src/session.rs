@@ -30,10 +30,19 @@ pub(super) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    /// `deletes_keys`: the keys of the session vanish with it.
-    pub(super) async fn create(requests: &'a Requests<'a>, name: &str, deletes_keys: bool) -> Result<Self, Error> {
+    /// `deletes_keys`: the keys of the session vanish with it. With a `node`, only the TTL ends it; otherwise it belongs
+    /// to the agent's node.
+    pub(super) async fn create(
+        requests: &'a Requests<'a>,
+        name: &str,
+        deletes_keys: bool,
+        node: Option<&str>,
+    ) -> Result<Self, Error> {
         let behavior = if deletes_keys { "delete" } else { "release" };
-        let body = json!({ "Name": name, "TTL": shared_go::duration::format(TTL), "Behavior": behavior });
+        let mut body = json!({ "Name": name, "TTL": shared_go::duration::format(TTL), "Behavior": behavior });
+        if let Some(node) = node {
+            (body["Node"], body["Checks"], body["NodeChecks"]) = (node.into(), json!([]), json!([]));
+        }
         let renewed = Cell::new(clock::now());
         let created: Created = requests.put("/v1/session/create").json_body(&body).json().await?;
         Ok(Self { requests, id: created.id, renewed })

@@ -56,10 +56,13 @@ async fn exec(call: &Call) -> Result<Output, Output> {
     let job = job(call)?;
     check_filters(call)?;
     let client = call.client()?;
-    let _: Value = client.get("/v1/agent/self").json().await.map_err(failure("Error querying Consul agent"))?;
+    let agent: Value = client.get("/v1/agent/self").json().await.map_err(failure("Error querying Consul agent"))?;
     let mut signals = Signals::listen()?;
     let requests = Requests { call, client: &client };
-    let session = Session::create(&requests, "Remote Exec", true).await.map_err(failure("Failed to create session"))?;
+    let node = far_server(&requests, &agent).await?;
+    let session = Session::create(&requests, "Remote Exec", true, node.as_deref())
+        .await
+        .map_err(failure("Failed to create session"))?;
     say(call, &format!("Created remote execution session: {}", session.id));
     let result = tokio::select! {
         result = run(call, &requests, &session, &job) => result,
@@ -71,6 +74,18 @@ async fn exec(call: &Call) -> Result<Output, Output> {
     session.destroy().await;
     let _ = requests.delete(&keys).query("recurse", "").send().await;
     result
+}
+
+/// In another datacenter, where the agent is no node, the session belongs to a server.
+async fn far_server(requests: &Requests<'_>, agent: &Value) -> Result<Option<String>, Output> {
+    const NOT_FOUND: &str = "Failed to find Consul server in remote datacenter";
+    let datacenter = requests.call.flags.text("datacenter");
+    if datacenter.is_empty() || agent["Config"]["Datacenter"] == datacenter {
+        return Ok(None);
+    }
+    let servers = requests.get("/v1/health/service/consul").query("passing", "").json::<Value>();
+    let node = servers.await.map_err(failure(NOT_FOUND))?[0]["Node"]["Node"].as_str().map(str::to_owned);
+    node.map(Some).ok_or_else(|| Output::failure(NOT_FOUND))
 }
 
 fn say(call: &Call, text: &str) {

@@ -219,7 +219,7 @@ async fn acquire<'a>(
         }
     });
     loop {
-        let creation = Session::create(requests, &options.session_name, matches!(lock, Lock::Semaphore(_)));
+        let creation = Session::create(requests, &options.session_name, matches!(lock, Lock::Semaphore(_)), None);
         let session = tokio::select! {
             created = creation => created.map_err(LockError::request("create session")).map_err(failed)?,
             () = &mut stop => return Err(stopped()),
