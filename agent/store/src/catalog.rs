@@ -12,6 +12,7 @@ use super::changes::{Changes, Topic};
 use super::command::{CheckFields, CheckStatus, Deregistration, NodeFields, Registration, ServiceFields};
 use super::modify_index::{NodeIndexes, ServiceIndexes, TableIndexes};
 use super::name::{Name, fold, is_same};
+use super::node_checks::NodeChecks;
 use super::record::{Check, Node, Service};
 use super::refusal::{Refusal, ReservedName};
 use super::status_changes::StatusChanges;
@@ -25,7 +26,7 @@ pub const SERVER_SERVICE: &str = "consul";
 pub(super) struct NodeRow {
     pub(super) node: Arc<Node>,
     pub(super) services: OrdMap<Name, Arc<Service>>,
-    pub(super) checks: OrdMap<Name, Arc<Check>>,
+    pub(super) checks: NodeChecks,
     pub(super) indexes: NodeIndexes,
 }
 
@@ -121,7 +122,7 @@ impl Catalog {
             return Ok(());
         }
         let is_alive =
-            row.checks.get(&*fold(SERF_HEALTH)).is_some_and(|check| check.fields.status != CheckStatus::Critical);
+            row.checks.get(&fold(SERF_HEALTH)).is_some_and(|check| check.fields.status != CheckStatus::Critical);
         // Consul: a node without an ID may get one, unless the ID belongs to another node.
         let is_rename = self.node_ids.contains_key(&*fold(&node.id));
         if !is_alive || (holder.id.is_empty() && !is_rename) {
@@ -176,7 +177,7 @@ impl WriteTxn<'_> {
             None => {
                 // Its checks keep the index that they had while the node was absent.
                 let indexes = NodeIndexes { checks: self.catalog.indexes.checks, ..NodeIndexes::default() };
-                let row = NodeRow { node, services: OrdMap::new(), checks: OrdMap::new(), indexes };
+                let row = NodeRow { node, services: OrdMap::new(), checks: NodeChecks::default(), indexes };
                 self.catalog.nodes.insert(Arc::clone(name), Arc::new(row));
             }
         }
@@ -227,7 +228,7 @@ impl WriteTxn<'_> {
     /// Updates the service name in the checks of a renamed service. Consul: the tags in them are not updated.
     fn rename_checks(&mut self, node: &Name, service_id: &str) {
         let Some(row) = self.catalog.nodes.get(&**node) else { return };
-        let checks: Vec<_> = row.checks.values().filter(|check| check.is_of(service_id)).cloned().collect();
+        let checks: Vec<_> = row.checks.of(service_id).cloned().collect();
         for check in checks {
             self.put_check(node, check.fields.clone());
         }
@@ -245,7 +246,7 @@ impl WriteTxn<'_> {
             modify_index: self.index,
             fields,
         };
-        let old = row.checks.get(&*id).cloned();
+        let old = row.checks.get(&id).cloned();
         let check = match &old {
             Some(old) if old.is_same(&check) => return,
             Some(old) => Check { create_index: old.create_index, ..check },
@@ -291,7 +292,7 @@ impl WriteTxn<'_> {
         if !row.services.contains_key(id) {
             return;
         }
-        let checks: Vec<Name> = row.checks.iter().filter(|(_, c)| c.is_of(id)).map(|(id, _)| Arc::clone(id)).collect();
+        let checks: Vec<Name> = row.checks.of(id).map(|check| fold(&check.fields.id).into()).collect();
         for check in checks {
             self.remove_check(node, &check);
         }

@@ -94,10 +94,7 @@ impl Store {
 
     pub fn service_checks(&self, service: &str, meta: &NodeMeta) -> Vec<Arc<Check>> {
         let instances = self.catalog.instances(service, None).filter(|(row, _)| row.has_meta(meta));
-        instances
-            .flat_map(|(row, service)| row.checks.values().filter(|check| check.is_of(&service.fields.id)))
-            .cloned()
-            .collect()
+        instances.flat_map(|(row, service)| row.checks.of(&service.fields.id)).cloned().collect()
     }
 
     /// None: in any state.
@@ -163,15 +160,8 @@ impl Catalog {
 
 pub(super) fn instance_health(row: &NodeRow, service: &Arc<Service>) -> InstanceHealth {
     // The node's checks come before the service's.
-    let (mut checks, mut of_service) = (Vec::new(), Vec::new());
-    for check in row.checks.values() {
-        if check.fields.service_id.is_empty() {
-            checks.push(Arc::clone(check));
-        } else if check.is_of(&service.fields.id) {
-            of_service.push(Arc::clone(check));
-        }
-    }
-    checks.append(&mut of_service);
+    let of_service = row.checks.of(&service.fields.id).filter(|check| !check.fields.service_id.is_empty());
+    let checks = row.checks.of("").chain(of_service).cloned().collect();
     InstanceHealth { node: Arc::clone(&row.node), service: Arc::clone(service), checks }
 }
 

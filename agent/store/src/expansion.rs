@@ -88,8 +88,7 @@ impl Store {
         let renamed =
             services.iter().filter(|(node, new)| stored(node, &new.id).is_some_and(|old| old.name != new.name));
         let renamed = renamed.map(|(node, service)| {
-            let checks =
-                row(node).map_or(0, |row| row.checks.values().filter(|check| check.is_of(&service.id)).count());
+            let checks = row(node).map_or(0, |row| row.checks.of(&service.id).count());
             service.bytes().saturating_mul(checks)
         });
         let room = new.chain(renamed).try_fold(COPIES_BYTES_MAX, usize::checked_sub);

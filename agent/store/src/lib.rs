@@ -21,6 +21,7 @@ mod locks;
 mod log_position;
 mod modify_index;
 mod name;
+mod node_checks;
 pub mod notice;
 mod prepared_queries;
 pub mod query;
@@ -166,7 +167,7 @@ impl Store {
 
     /// The name of the service that a check belongs to; empty for a check of the node.
     pub fn service_of_check(&self, node: &str, id: &str) -> Option<&str> {
-        Some(&self.catalog.nodes.get(&*name::fold(node))?.checks.get(&*name::fold(id))?.service_name)
+        Some(&self.catalog.nodes.get(&*name::fold(node))?.checks.get(&name::fold(id))?.service_name)
     }
 
     /// The records of a restored archive that this version does not use.

@@ -110,7 +110,7 @@ impl Store {
             return Err(Refusal::MissingNode);
         };
         for id in fields.check_ids() {
-            match node.checks.get(&*fold(id)) {
+            match node.checks.get(&fold(id)) {
                 None => return Err(Refusal::MissingCheck(id.to_owned())),
                 Some(check) if check.fields.status == CheckStatus::Critical => {
                     return Err(Refusal::CriticalCheck(id.to_owned()));

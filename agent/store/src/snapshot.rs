@@ -17,6 +17,7 @@ use super::catalog::{Catalog, NodeRow, ServiceRow};
 use super::kv::{Kv, Tombstone};
 use super::modify_index::{NodeIndexes, ServiceIndexes, TableIndexes};
 use super::name::{Name, fold};
+use super::node_checks::NodeChecks;
 use super::record::{
     AclPolicy, AclRole, AclToken, AutopilotEntry, Check, KvEntry, Node, PreparedQuery, Service, Session,
 };
@@ -353,7 +354,7 @@ impl Catalog {
             self.node_ids.insert(fold(&node.fields.id).into(), Arc::clone(&name));
         }
         self.addresses.move_node(&name, None, node.ip());
-        let row = NodeRow { node: Arc::new(node), services: OrdMap::new(), checks: OrdMap::new(), indexes };
+        let row = NodeRow { node: Arc::new(node), services: OrdMap::new(), checks: NodeChecks::default(), indexes };
         self.nodes.insert(name, Arc::new(row));
     }
 

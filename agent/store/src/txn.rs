@@ -188,7 +188,7 @@ impl Store {
                 TxnResult::Service(Arc::clone(found))
             }
             TxnRead::Check { node, id } => {
-                let found = self.catalog.nodes.get(&*fold(node)).and_then(|row| row.checks.get(&*fold(id)));
+                let found = self.catalog.nodes.get(&*fold(node)).and_then(|row| row.checks.get(&fold(id)));
                 let found =
                     found.ok_or_else(|| OpError::Missing(Subject::Check { node: node.clone(), id: id.clone() }))?;
                 TxnResult::Check(Arc::clone(found))
@@ -241,7 +241,7 @@ impl Store {
     ) -> Results {
         let name: Name = fold(node).into();
         let row = self.catalog.nodes.get(&*name).ok_or(Refusal::MissingNode)?;
-        let current = row.checks.get(&*fold(&check.id)).map_or(0, |check| check.modify_index);
+        let current = row.checks.get(&fold(&check.id)).map_or(0, |check| check.modify_index);
         if index.is_some_and(|index| index != current) {
             return Err(OpError::StaleSet(Subject::Check { node: node.to_owned(), id: check.id }));
         }
@@ -277,7 +277,7 @@ impl Store {
                     )
                 }
                 Deregistration::Check { node, check_id: id } => {
-                    let check = row(node).and_then(|row| row.checks.get(&*fold(id)));
+                    let check = row(node).and_then(|row| row.checks.get(&fold(id)));
                     (check.map(|check| check.modify_index), Subject::Check { node: node.clone(), id: id.clone() })
                 }
             };

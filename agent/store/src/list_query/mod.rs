@@ -113,7 +113,7 @@ fn node_field(node: &Node, field: &str, test: &dyn Fn(&str) -> bool) -> Option<b
 /// Calls `see` for each instance of a node, in the order of the IDs.
 fn instances_of<'a>(row: &'a NodeRow, mut see: impl FnMut(Instance<'a>)) {
     let worst = |service: &str| {
-        let checks = row.checks.values().filter(|check| check.is_of(service));
+        let checks = row.checks.of(service);
         checks.map(|check| check.fields.status).max().unwrap_or(CheckStatus::Passing)
     };
     let of_node = worst("");

@@ -49,7 +49,7 @@ fn node_row<'a>(row: &'a NodeRow, member: Option<&'a ListedMember>, build: &'a s
     let mut checks = HealthCounts::default();
     row.checks.values().for_each(|check| checks.add(check.fields.status));
     // Only nodes with an agent have this check.
-    let has_agent = row.checks.contains_key(&*fold(SERF_HEALTH));
+    let has_agent = row.checks.contains_key(&fold(SERF_HEALTH));
     Row {
         name: &row.node.fields.name,
         address: &row.node.fields.address,

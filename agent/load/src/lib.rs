@@ -1,0 +1,207 @@
+//! Plays many of HashiCorp's clients against servers of either program, each with a loopback address and a connection
+//! of its own. `assets/bench/record.py` drives it.
+//!
+//! A client registers its node with checked instances, compares them with the catalog, and sends coordinates. It watches
+//! two services: a small one that all clients watch, and one of a hundred instances.
+
+mod client;
+mod connection;
+
+use std::collections::HashMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::clock;
+use parking_lot::Mutex;
+use shared_time::Moment;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use self::client::{Client, Order};
+use self::connection::{Calls, with_connection};
+
+pub const INSTANCES_PER_NODE: u32 = 20;
+const INSTANCES_PER_SERVICE: u32 = 100;
+/// The service that all clients watch, and its instances.
+const COMMON: &str = "database";
+const COMMON_INSTANCES: u32 = 3;
+const STEP_TIME_MAX: Duration = Duration::from_secs(240);
+const POLL: Duration = Duration::from_millis(100);
+/// No more replies are due after this silence.
+const QUIET: Duration = Duration::from_secs(1);
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{0}")]
+    Call(#[from] io::Error),
+    #[error("{got} of {wanted} {what} within {STEP_TIME_MAX:?}; the last failure: {failure}")]
+    Incomplete { what: &'static str, got: usize, wanted: usize, failure: String },
+}
+
+struct Shared {
+    count: u32,
+    servers: Vec<SocketAddr>,
+    is_watching: watch::Sender<bool>,
+    seen: Mutex<Seen>,
+}
+
+/// By client, and whether it concerns the service that all watch.
+type Moments = HashMap<(u32, bool), Moment>;
+
+/// Since the last step began.
+#[derive(Default)]
+struct Seen {
+    /// When each client had all its records acknowledged.
+    syncs: Moments,
+    /// When each watcher last got a new state.
+    arrivals: Moments,
+    failures: usize,
+    last_failure: String,
+}
+
+impl Shared {
+    fn server(&self, turn: u32) -> SocketAddr {
+        self.servers[turn as usize % self.servers.len()]
+    }
+
+    fn synced(&self, client: u32) {
+        self.seen.lock().syncs.insert((client, false), clock::now());
+    }
+
+    fn arrived(&self, client: u32, is_common: bool) {
+        self.seen.lock().arrivals.insert((client, is_common), clock::now());
+    }
+
+    fn failed(&self, client: u32, result: io::Result<()>) {
+        let mut seen = self.seen.lock();
+        seen.arrivals.remove(&(client, false));
+        seen.arrivals.remove(&(client, true));
+        seen.failures += 1;
+        seen.last_failure = result.err().map(|error| error.to_string()).unwrap_or_default();
+    }
+}
+
+/// The times from the beginning of a step until half of the clients, and all, had their replies.
+#[derive(Clone, Copy, Debug)]
+pub struct Took {
+    pub median: Duration,
+    pub last: Duration,
+    /// Connections that failed, and were opened again.
+    pub failures: usize,
+}
+
+/// The clients, which end with it. Must be used in a tokio runtime.
+pub struct Swarm {
+    shared: Arc<Shared>,
+    tasks: JoinSet<()>,
+    orders: Vec<mpsc::Sender<Order>>,
+    began: Moment,
+    is_failing: bool,
+}
+
+impl Swarm {
+    /// `servers` is not empty.
+    pub fn new(count: u32, servers: Vec<SocketAddr>) -> Self {
+        let shared = Shared { count, servers, is_watching: watch::Sender::new(false), seen: Mutex::default() };
+        Self {
+            shared: Arc::new(shared),
+            tasks: JoinSet::new(),
+            orders: Vec::new(),
+            began: clock::now(),
+            is_failing: false,
+        }
+    }
+
+    /// All clients connect and register at once.
+    pub async fn register(&mut self) -> Result<Took, Error> {
+        for number in 0..COMMON_INSTANCES {
+            self.write(number, COMMON, "passing").await?;
+        }
+        self.begin();
+        for number in 0..self.shared.count {
+            let (sender, orders) = mpsc::channel(1);
+            self.orders.push(sender);
+            self.tasks.spawn(Client::new(number, &self.shared).run(orders));
+        }
+        self.until("clients in sync", self.shared.count, |seen| &seen.syncs).await
+    }
+
+    /// All clients begin to watch.
+    pub async fn watch(&mut self) -> Result<Took, Error> {
+        self.begin();
+        self.shared.is_watching.send_replace(true);
+        self.until_watching().await
+    }
+
+    /// Instead of all that, each client subscribes to one service of a hundred instances.
+    pub async fn subscribe(&mut self) -> Result<Took, Error> {
+        self.begin();
+        for number in 0..self.shared.count {
+            self.tasks.spawn(Client::new(number, &self.shared).stream());
+        }
+        self.until("snapshots", self.shared.count, |seen| &seen.arrivals).await
+    }
+
+    /// Changes an instance of the service that all clients watch, or subscribe to.
+    pub async fn change(&mut self) -> Result<Took, Error> {
+        self.is_failing = !self.is_failing;
+        let service = if self.orders.is_empty() { "service-0-1" } else { COMMON };
+        self.begin();
+        self.write(0, service, if self.is_failing { "warning" } else { "passing" }).await?;
+        self.until("watchers", self.shared.count, |seen| &seen.arrivals).await
+    }
+
+    /// Up to a thousand clients set the status of an instance within a second. Waits for the writes and the watchers.
+    pub async fn flap(&mut self, status: &'static str) -> Result<Took, Error> {
+        let count = self.shared.count.min(1_000);
+        self.begin();
+        for (number, orders) in (0..count).zip(self.orders.iter().step_by((self.shared.count / count) as usize)) {
+            sleep((self.began + Duration::from_secs(1) * number / count).since(clock::now())).await;
+            let _ = orders.try_send(status);
+        }
+        self.until("writes", count, |seen| &seen.syncs).await?;
+        // Of each 19 clients, the last one watches the service of that instance.
+        self.until("watchers", self.shared.count / (INSTANCES_PER_NODE - 1), |seen| &seen.arrivals).await
+    }
+
+    /// Forgets what was seen so far, as before a restart of the servers.
+    pub fn begin(&mut self) {
+        (*self.shared.seen.lock(), self.began) = (Seen::default(), clock::now());
+    }
+
+    /// Waits until each client has the first replies to both of its queries.
+    pub async fn until_watching(&self) -> Result<Took, Error> {
+        self.until("first replies", 2 * self.shared.count, |seen| &seen.arrivals).await
+    }
+
+    async fn write(&self, number: u32, service: &str, status: &str) -> io::Result<u64> {
+        let client = Client::new(number, &self.shared);
+        let call = client.registration(Some((service, status)));
+        let work = async |control| Calls::open(&control).await?.call("Catalog.Register", &call).await;
+        with_connection(client.address(), self.shared.server(0), work).await
+    }
+
+    /// Waits for this many moments, and then until no more follow.
+    async fn until(&self, what: &'static str, wanted: u32, of: fn(&Seen) -> &Moments) -> Result<Took, Error> {
+        loop {
+            sleep(POLL).await;
+            let seen = self.shared.seen.lock();
+            let (moments, wanted) = (of(&seen), wanted as usize);
+            if moments.len() >= wanted && moments.values().max().is_some_and(|last| clock::now().since(*last) > QUIET) {
+                let mut times: Vec<_> = moments.values().map(|at| at.since(self.began)).collect();
+                times.sort_unstable();
+                return Ok(Took {
+                    median: times[times.len() / 2],
+                    last: times[times.len() - 1],
+                    failures: seen.failures,
+                });
+            }
+            if clock::now().since(self.began) > STEP_TIME_MAX {
+                return Err(Error::Incomplete { what, got: moments.len(), wanted, failure: seen.last_failure.clone() });
+            }
+        }
+    }
+}

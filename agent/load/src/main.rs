@@ -1,0 +1,43 @@
+//! `agent-load COUNT SERVER:PORT…` reads the name of a step from each line of its input, and answers with a line of JSON.
+
+use std::io::{self, Write};
+
+use agent_load::{Swarm, Took};
+use serde_json::json;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> io::Result<()> {
+    let mut arguments = std::env::args().skip(1);
+    let count = arguments.next().and_then(|count| count.parse().ok()).filter(|count| (3..=60_000).contains(count));
+    let servers: Option<Vec<_>> = arguments.map(|server| server.parse().ok()).collect();
+    let (Some(count), Some(servers)) = (count, servers.filter(|all| !all.is_empty())) else {
+        return Err(io::Error::other("usage: agent-load COUNT SERVER:PORT…, for 3 to 60,000 clients"));
+    };
+    let mut swarm = Swarm::new(count, servers);
+    while let Some(step) = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await?.transpose()? {
+        let result = match step.as_str() {
+            "register" => swarm.register().await,
+            "watch" => swarm.watch().await,
+            "subscribe" => swarm.subscribe().await,
+            "change" => swarm.change().await,
+            "fail" => swarm.flap("critical").await,
+            "pass" => swarm.flap("passing").await,
+            "reconnect" => {
+                swarm.begin();
+                swarm.until_watching().await
+            }
+            other => return Err(io::Error::other(format!("unknown step {other:?}"))),
+        };
+        let reply = match result {
+            Ok(Took { median, last, failures }) => {
+                json!({"median_s": median.as_secs_f64(), "last_s": last.as_secs_f64(), "failures": failures})
+            }
+            Err(error) => json!({"error": error.to_string()}),
+        };
+        writeln!(io::stdout(), "{reply}")?;
+    }
+    Ok(())
+}
