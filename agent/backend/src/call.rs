@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_time::Moment;
+use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
 use crate::calls::{self, Call, Read};
@@ -132,25 +133,23 @@ impl Backend {
                 resolved = self.resolve_at_primary().boxed().await?;
             }
         }
-        let kind = exchange.kind();
-        if let Some(server) = self.local.as_ref().filter(|_| !self.is_agent() && exchange.is_limited()) {
-            server.limiter.take(kind == RequestKind::Write, clock::now, || self.is_leader())?;
-        }
-        if self.local.is_none() && self.servers.count() == 0 {
-            // Boxed, so that other requests take no memory for this.
-            self.servers.first_known().boxed().await;
-        }
+        let (kind, is_limited) = (exchange.kind(), !self.is_agent() && exchange.is_limited());
+        let takes_turns = is_limited && kind == RequestKind::Write && origin == Origin::Client;
+        self.admit(kind, is_limited).await?;
         let start = clock::now();
         let mut hold_until = start + self.options.rpc_hold_timeout;
-        let mut last: Option<AttemptError> = None;
+        let (mut last, mut throttled): (Option<AttemptError>, _) = (None, 0);
         // Every request gets one attempt, even when `rpc_hold_timeout` is 0.
         let mut is_first = true;
-        let mut throttled = 0;
         loop {
             let role = self.role();
             let now = clock::now();
             let is_time_up = !std::mem::take(&mut is_first) && now >= hold_until;
             let route = route::route(&role, kind, origin, last.as_ref(), is_time_up);
+            let turn = self.turn(&route, takes_turns, hold_until).await?;
+            if turn.is_some() && self.role() != role {
+                continue;
+            }
             let attempt = match (route, &self.local) {
                 (Route::Fail(error), _) => return Err(error),
                 (Route::Local, Some(server)) => {
@@ -170,6 +169,7 @@ impl Backend {
                 // A client agent is routed nowhere else.
                 (_, _) => self.servers.send_to_any(&exchange, Some(self.credentials()), &self.options).boxed().await,
             };
+            drop(turn);
             match attempt {
                 Ok(output) => {
                     if resolved.own.is_some() && exchange.wait().is_some() {
@@ -195,6 +195,33 @@ impl Backend {
                 // The server that held the blocking query is gone: the time limit for finding a leader starts again.
                 hold_until = hold_until.max(clock::now() + self.options.rpc_hold_timeout.min(remaining));
             }
+        }
+    }
+
+    /// A server applies its rate limits; a client waits until it knows a server.
+    async fn admit(&self, kind: RequestKind, is_limited: bool) -> Result<(), Error> {
+        match &self.local {
+            Some(server) if is_limited => {
+                server.limiter.take(kind == RequestKind::Write, clock::now, || self.is_leader())?
+            }
+            // Boxed, so that other requests take no memory for this.
+            None if self.servers.count() == 0 => self.servers.first_known().boxed().await,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn turn(
+        &self,
+        route: &Route,
+        takes_turns: bool,
+        until: Moment,
+    ) -> Result<Option<SemaphorePermit<'_>>, Error> {
+        match (route, &self.local) {
+            (Route::Local | Route::ToLeader(_), Some(server)) if takes_turns => {
+                server.write_turn(until).await.map(Some)
+            }
+            _ => Ok(None),
         }
     }
 

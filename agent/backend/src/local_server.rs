@@ -23,7 +23,7 @@ use shared_api::operator::OperatorHealth;
 use shared_events::{RaftPeer, RaftState, Role};
 use shared_go::duration;
 use shared_time::{Moment, WallTime};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -38,7 +38,8 @@ use super::latencies::Latencies;
 use super::logins::Logins;
 use super::permission::Permission;
 use super::replication::Report;
-use super::request_limits::Limiter;
+use super::reply_cache::ReplyCache;
+use super::request_limits::{Limiter, Throttled};
 use super::route::{AttemptError, LocalRole};
 use super::session_timers::SessionTimers;
 use super::snapshot_export::Exports;
@@ -52,6 +53,8 @@ use super::{
 
 /// Consul gives an append 30 seconds. Later its outcome is unknown here.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
+/// Writes of clients that one server has in progress. Thousands at once would keep Raft from its heartbeats.
+const WRITES_MAX: usize = 256;
 
 #[derive(Clone)]
 pub(super) struct LocalServer {
@@ -67,8 +70,10 @@ pub(super) struct LocalServer {
     health: Arc<watch::Sender<Option<(u64, OperatorHealth)>>>,
     latencies: Latencies,
     exports: Exports,
+    write_turns: Arc<Semaphore>,
     pub(super) limiter: Limiter,
     pub(super) logins: Arc<Logins>,
+    pub(super) replies: Arc<ReplyCache>,
     pub(super) signing: Arc<Signing>,
     pub(super) federation: OnceLock<Arc<Federation>>,
     pub(super) replication: Arc<Mutex<Report>>,
@@ -95,13 +100,31 @@ impl LocalServer {
             health: Arc::new(health),
             latencies: Latencies::new(),
             exports: Exports::default(),
+            write_turns: Arc::new(Semaphore::new(WRITES_MAX)),
             limiter: Limiter::default(),
             logins: Arc::default(),
+            replies: Arc::default(),
             signing: Arc::default(),
             federation: OnceLock::new(),
             replication: Arc::default(),
             reset_file: OnceLock::new(),
         }
+    }
+
+    /// Waits until a client's write may begin, and refuses it at `hold_until`.
+    pub(super) async fn write_turn(&self, hold_until: Moment) -> Result<SemaphorePermit<'_>, Error> {
+        let turn = match self.write_turns.try_acquire() {
+            Ok(turn) => Some(turn),
+            Err(_) => timeout(hold_until.since(clock::now()), self.write_turns.acquire())
+                .boxed()
+                .await
+                .ok()
+                .and_then(Result::ok),
+        };
+        turn.ok_or_else(|| {
+            metrics::counter!("quorate.rpc.writes_refused").increment(1);
+            Throttled::Elsewhere.into()
+        })
     }
 
     /// Executes a write or the request of an operator, if its sender has the permission. `hold_until` is the deadline for

@@ -127,15 +127,13 @@ async fn stream(request: Request<RecvStream>, out: &mut SendStream<Bytes>, conte
     let request = request.ok_or(Status::InvalidArgument("the request is incomplete, compressed or too large"))?;
     let mut subscription = Subscription::new(&context.backend, request)?;
     loop {
-        let events = tokio::select! {
-            events = subscription.next() => events?,
+        let frames = tokio::select! {
+            frames = subscription.next() => frames?,
             _ = poll_fn(|context| out.poll_reset(context)) => return Ok(()),
         };
-        for event in events {
-            if send(out, frame(&event)).await.is_none() {
-                out.send_reset(Reason::CANCEL);
-                return Ok(());
-            }
+        if send(out, frames).await.is_none() {
+            out.send_reset(Reason::CANCEL);
+            return Ok(());
         }
     }
 }

@@ -1,19 +1,23 @@
 //! A subscription to the health of a service: all instances first, then what differs after each blocking query.
 //!
-//! There is no buffer of past events, so a client that resumes gets a new snapshot.
+//! There is no buffer of past events, so a client that resumes gets a new snapshot. The subscribers of a service share its
+//! state, and the encoded events of each change.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use agent_backend::calls::Call;
 use agent_backend::calls::health::{ConnectHealth, ServiceHealth};
-use agent_backend::{Backend, ReadOptions};
+use agent_backend::{Backend, ReadOptions, Rendering, SharedRow};
 use agent_store::query::InstanceHealth;
+use bytes::Bytes;
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use prost::Message;
 use shared_api::health::ServiceEntry;
 
-use super::grpc::Status;
+use super::grpc::{Status, frame};
 use super::protobuf::{Batch, Event, Instance, Payload, SubscribeRequest, Update};
 
 const SERVICE_HEALTH: i32 = 1;
@@ -23,8 +27,25 @@ const WAIT: Duration = Duration::from_secs(30);
 /// Below the 4 MiB that gRPC's clients take by default.
 const BATCH_BYTES_MAX: usize = 3 << 20;
 
-/// By node and ID of the instance.
-type Instances = BTreeMap<(String, String), InstanceHealth>;
+/// The memory for an instance in a [`State`], with its event.
+const INSTANCE_BYTES: usize = 512;
+
+/// The instances of a service at an index.
+struct State {
+    index: u64,
+    /// By node and ID of the instance.
+    instances: BTreeMap<(String, String), InstanceHealth>,
+    /// The frames of its snapshot, once a subscriber has needed them.
+    snapshot: Mutex<Option<Bytes>>,
+    /// The frame that leads here from the state that a subscriber came from last.
+    change: Mutex<(Weak<Self>, Bytes)>,
+}
+
+impl Rendering for State {
+    fn weight(&self) -> usize {
+        self.instances.len() * INSTANCE_BYTES
+    }
+}
 
 pub(super) struct Subscription {
     /// Has the client's token.
@@ -34,8 +55,7 @@ pub(super) struct Subscription {
     is_connect: bool,
     /// The client has instances from an earlier subscription.
     resumes: bool,
-    /// The index and the instances that were sent last.
-    sent: Option<(u64, Instances)>,
+    sent: Option<Arc<State>>,
 }
 
 impl Subscription {
@@ -67,63 +87,82 @@ impl Subscription {
         })
     }
 
-    /// Waits for the next events, which may be none.
-    pub(super) async fn next(&mut self) -> Result<Vec<Event>, Status> {
-        let min_index = self.sent.as_ref().map_or(0, |(index, _)| *index);
-        let options = ReadOptions { min_index, wait: WAIT, ..ReadOptions::STALE };
+    /// Waits for the frames of the next events, which may be none.
+    pub(super) async fn next(&mut self) -> Result<Bytes, Status> {
         let service = self.service.clone();
-        let reply = match self.is_connect {
-            true => self.backend.call(ConnectHealth { service, ..ConnectHealth::default() }, options).boxed().await?,
-            false => self.backend.call(ServiceHealth::of(service), options).boxed().await?,
+        let now = match self.is_connect {
+            true => self.read(ConnectHealth { service, ..ConnectHealth::default() }).boxed().await?,
+            false => self.read(ServiceHealth::of(service)).boxed().await?,
         };
+        match self.sent.replace(Arc::clone(&now)) {
+            Some(before) => now.change_from(&before),
+            None if self.resumes => {
+                Ok([frame(&now.event(Payload::NewSnapshotToFollow(true))), now.snapshot()?].concat().into())
+            }
+            None => now.snapshot(),
+        }
+    }
+
+    async fn read<C: Call<Reply = Vec<InstanceHealth>>>(&self, call: C) -> Result<Arc<State>, Status> {
+        let min_index = self.sent.as_ref().map_or(0, |sent| sent.index);
+        let reply =
+            self.backend.call_lazy(&call, ReadOptions { min_index, wait: WAIT, ..ReadOptions::STALE }, None).await?;
         let index = reply.index.max(1);
-        let keyed = |it: InstanceHealth| ((it.node.fields.name.clone(), it.service.fields.id.clone()), it);
-        let now: Instances = reply.answer.into_iter().map(keyed).collect();
-        let event = |payload| Event { index, payload: Some(payload) };
-        let update = |is_gone: bool, instance: &InstanceHealth| {
-            let instance = Some(Instance::of(&ServiceEntry::from(instance))?);
-            Ok::<_, Status>(event(Payload::ServiceHealth(Box::new(Update { op: is_gone.into(), instance }))))
+        let render = |instances: Vec<InstanceHealth>, _: Option<&State>| {
+            let keyed = |it: InstanceHealth| ((it.node.fields.name.clone(), it.service.fields.id.clone()), it);
+            let instances = instances.into_iter().map(keyed).collect();
+            Ok(State { index, instances, snapshot: Mutex::default(), change: Mutex::default() })
         };
-        let events = match self.sent.take() {
-            None => {
-                let reset = self.resumes.then(|| event(Payload::NewSnapshotToFollow(true)));
-                let all = now.values().map(|it| update(false, it));
-                reset
-                    .into_iter()
-                    .map(Ok)
-                    .chain(all)
-                    .chain([Ok(event(Payload::EndOfSnapshot(true)))])
-                    .collect::<Result<_, _>>()?
-            }
-            Some((seen, before)) => {
-                let gone = before.iter().filter(|(key, _)| !now.contains_key(*key)).map(|(_, it)| update(true, it));
-                let changed = now.iter().filter(|(key, it)| before.get(*key).is_none_or(|old| !is_same(old, it)));
-                let updates: Vec<Event> =
-                    gone.chain(changed.map(|(_, it)| update(false, it))).collect::<Result<_, _>>()?;
-                if updates.is_empty() {
-                    Vec::new()
-                } else {
-                    // A client wakes its readers once for each index, so a change is one batch with a higher one.
-                    let batch = event(Payload::Batch(Batch { events: updates }));
-                    if index <= seen || batch.encoded_len() > BATCH_BYTES_MAX {
-                        return Err(Status::Aborted);
-                    }
-                    vec![batch]
-                }
-            }
-        };
-        self.sent = Some((index, now));
-        Ok(events)
+        self.backend.render(&format!("stream {call:?}"), reply, render).await
     }
 }
 
-/// Rows that have not changed are shared, so this seldom compares their contents.
-fn is_same(a: &InstanceHealth, b: &InstanceHealth) -> bool {
-    fn same<T: PartialEq>(a: &Arc<T>, b: &Arc<T>) -> bool {
-        Arc::ptr_eq(a, b) || a == b
+impl State {
+    fn event(&self, payload: Payload) -> Event {
+        Event { index: self.index, payload: Some(payload) }
     }
-    same(&a.node, &b.node)
-        && same(&a.service, &b.service)
-        && a.checks.len() == b.checks.len()
-        && a.checks.iter().zip(&b.checks).all(|(a, b)| same(a, b))
+
+    fn update(&self, is_gone: bool, instance: &InstanceHealth) -> Result<Event, Status> {
+        let instance = Some(Instance::of(&ServiceEntry::from(instance))?);
+        Ok(self.event(Payload::ServiceHealth(Box::new(Update { op: is_gone.into(), instance }))))
+    }
+
+    fn snapshot(&self) -> Result<Bytes, Status> {
+        let mut snapshot = self.snapshot.lock();
+        if snapshot.is_none() {
+            let updates = self.instances.values().map(|it| self.update(false, it));
+            let events = updates.chain([Ok(self.event(Payload::EndOfSnapshot(true)))]);
+            let frames: Vec<Bytes> = events.map(|event| Ok(frame(&event?))).collect::<Result<_, Status>>()?;
+            *snapshot = Some(frames.concat().into());
+        }
+        Ok(snapshot.clone().unwrap_or_default())
+    }
+
+    fn change_from(&self, before: &Arc<Self>) -> Result<Bytes, Status> {
+        let (from, change) = &mut *self.change.lock();
+        if std::ptr::eq(self, &**before) {
+            return Ok(Bytes::new());
+        }
+        if from.as_ptr() != Arc::as_ptr(before) {
+            (*change, *from) = (self.encode_change(before)?, Arc::downgrade(before));
+        }
+        Ok(change.clone())
+    }
+
+    fn encode_change(&self, before: &Self) -> Result<Bytes, Status> {
+        let (old, new) = (&before.instances, &self.instances);
+        let gone = old.iter().filter(|(key, _)| !new.contains_key(*key)).map(|(_, it)| self.update(true, it));
+        let is_same = |a: &InstanceHealth, b: &InstanceHealth| a.is_shared_with(b) || a == b;
+        let changed = new.iter().filter(|(key, it)| old.get(*key).is_none_or(|old| !is_same(old, it)));
+        let events: Vec<Event> = gone.chain(changed.map(|(_, it)| self.update(false, it))).collect::<Result<_, _>>()?;
+        if events.is_empty() {
+            return Ok(Bytes::new());
+        }
+        // A client wakes its readers once for each index, so a change is one batch with a higher one.
+        let batch = self.event(Payload::Batch(Batch { events }));
+        if self.index <= before.index || batch.encoded_len() > BATCH_BYTES_MAX {
+            return Err(Status::Aborted);
+        }
+        Ok(frame(&batch))
+    }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use agent_backend::Encoded;
 use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, MatchingServices, ServiceNodes, has_tags};
 use agent_backend::calls::health::ConnectHealth;
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_store::query as stored;
 use axum::response::Response;
-use bytes::Bytes;
 use futures_util::FutureExt;
 use shared_acl::{Access, Resource};
 use shared_api::catalog::{Node, NodeService, NodeServices, ServiceNode};
@@ -82,7 +82,7 @@ fn render_joined(
     mut instances: Vec<(Arc<stored::Node>, Arc<stored::Service>)>,
     tags: &[String],
     renderer: &RowRenderer,
-) -> Result<Bytes, Error> {
+) -> Result<Encoded, Error> {
     renderer.sort(&mut instances, |(node, _)| &node.fields.name);
     let tagged = instances.iter().filter(|(_, service)| has_tags(tags, &service.fields.tags));
     renderer.rows(tagged.map(|(node, service)| ServiceNode::join((&**node).into(), (&**service).into())))
@@ -109,7 +109,7 @@ pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse>
             services_of(&found, &renderer).map(|service| (service.id.clone(), service)).collect::<BTreeMap<_, _>>(),
         ),
     });
-    Ok(response::json_bytes(meta, renderer.json(&found)?, false))
+    Ok(response::json_bytes(meta, renderer.json(&found)?.bytes, false))
 }
 
 fn services_of<'a>(
@@ -130,5 +130,5 @@ pub(super) async fn node_services(request: ApiRequest) -> Result<Response, Error
         },
         None => NodeServices { node: None, services: None },
     };
-    Ok(response::json_bytes(meta, renderer.json(&list)?, false))
+    Ok(response::json_bytes(meta, renderer.json(&list)?.bytes, false))
 }

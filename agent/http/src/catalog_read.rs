@@ -1,17 +1,16 @@
 //! The reads of the catalog and health endpoints, from the parameters to the response body.
 //!
 //! [`ApiRequest::read_rows`] applies `?filter` and `?near`, and lets the endpoint render the rows. Bodies
-//! that do not depend on the client come from the [`response cache`](super::response_cache).
+//! that do not depend on the client come from the backend's cache of replies.
 
-use agent_backend::Cached;
 use agent_backend::calls::catalog::ServiceNodes;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::{Call, Read};
+use agent_backend::{Cached, Encoded, SharedRow};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Distances;
 use agent_store::query::NodeMeta;
 use axum::response::Response;
-use bytes::Bytes;
 use futures_util::FutureExt;
 use serde::Serialize;
 use shared_go::json as encode;
@@ -31,7 +30,7 @@ pub(super) struct CatalogRead<'a, C: Call> {
     pub(super) render: &'a Render<'a, C::Reply>,
 }
 
-type Render<'a, T> = dyn Fn(T, &RowRenderer) -> Result<Bytes, Error> + Sync + 'a;
+type Render<'a, T> = dyn Fn(T, &RowRenderer) -> Result<Encoded, Error> + Sync + 'a;
 
 /// Renders rows with the request's filter, order and indentation.
 #[derive(Default)]
@@ -39,6 +38,8 @@ pub(super) struct RowRenderer {
     filter: Option<Filter>,
     near: Option<Distances>,
     is_pretty: bool,
+    /// The last response to the same request.
+    last: Encoded,
 }
 
 impl RowRenderer {
@@ -59,12 +60,32 @@ impl RowRenderer {
     }
 
     /// Encodes the rows that match the filter.
-    pub(super) fn rows<R: Serialize>(&self, rows: impl Iterator<Item = R>) -> Result<Bytes, Error> {
+    pub(super) fn rows<R: Serialize>(&self, rows: impl Iterator<Item = R>) -> Result<Encoded, Error> {
         let rows: Vec<R> = rows.filter(|row| self.matches(row)).collect();
         self.json(&rows)
     }
 
-    pub(super) fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Bytes, Error> {
+    /// Like [`Self::rows`], but converts only the rows that the last response did not have.
+    pub(super) fn shared_rows<T: SharedRow, R: Serialize>(
+        &self,
+        rows: Vec<T>,
+        convert: fn(&T) -> R,
+    ) -> Result<Encoded, Error> {
+        let close: &[u8] = if self.is_pretty { b"\n]\n" } else { b"]" };
+        let encode = |row: &T| {
+            let row = convert(row);
+            if !self.matches(&row) {
+                return Ok::<_, Error>(Vec::new());
+            }
+            // As an element, it has its indentation.
+            let list = encode::encode(&[row], self.is_pretty)?;
+            Ok(list[1..list.len() - close.len()].to_vec())
+        };
+        let list = self.last.next(rows, [b"[", b",", close], encode)?;
+        if list.count == 0 { self.json::<[()]>(&[]) } else { Ok(list) }
+    }
+
+    pub(super) fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Encoded, Error> {
         Ok(encode::encode(value, self.is_pretty)?.into())
     }
 }
@@ -98,7 +119,7 @@ impl ApiRequest {
             Some(_) => coordinate::near(self).boxed().await,
             None => None,
         };
-        Ok(RowRenderer { filter, near, is_pretty: self.is_pretty() })
+        Ok(RowRenderer { filter, near, is_pretty: self.is_pretty(), last: Encoded::default() })
     }
 
     pub(super) async fn read_rows<C: Call>(
@@ -111,20 +132,23 @@ impl ApiRequest {
         // Distances change without a change of the index.
         if renderer.near.is_some() {
             let (meta, answer) = self.read_catalog(call, params).boxed().await?;
-            return Ok(response::json_bytes(meta, render(answer, &renderer)?, false));
+            return Ok(response::json_bytes(meta, render(answer, &renderer)?.bytes, false));
         }
         let render_params: Vec<_> =
             self.params.pairs().iter().filter(|(name, _)| RENDER_PARAMS.contains(&name.as_str())).collect();
         let is_gzip = response::accepts_gzip(&self.headers);
         let key = format!("{view} {call:?} {render_params:?} {} {is_gzip}", renderer.is_pretty);
-        let render = |answer| {
-            let body = render(answer, &renderer)?;
-            if is_gzip { response::compress(&body).ok_or(Error::Compress) } else { Ok(body) }
+        let render = |answer, last: Option<&Encoded>| {
+            let body = render(answer, &RowRenderer { last: last.cloned().unwrap_or_default(), ..renderer })?;
+            match is_gzip {
+                true => response::compress(&body.bytes).map(|bytes| body.replaced(bytes)).ok_or(Error::Compress),
+                false => Ok(body),
+            }
         };
         let reply = self.read_lazy(&call, params).await.map_err(ErrorResponse::with_query_meta)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
-        let body = self.context.responses.body(&key, reply, render)?;
-        Ok(response::json_bytes(meta, body, is_gzip))
+        let body = self.backend.render(&key, reply, render).await?;
+        Ok(response::json_bytes(meta, body.bytes.clone(), is_gzip))
     }
 
     /// Like [`Self::read_rows`], from the agent cache if the request has `?cached`.
@@ -149,7 +173,7 @@ impl ApiRequest {
         let failed = |error: agent_backend::Error| ErrorResponse::with_query_meta(error.into());
         let Cached { reply, age } = reading.ok_or(Error::ShuttingDown)?.map_err(failed)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
-        Ok(response::from_cache(response::json_bytes(meta, (read.render)(reply.answer, &renderer)?, false), age))
+        Ok(response::from_cache(response::json_bytes(meta, (read.render)(reply.answer, &renderer)?.bytes, false), age))
     }
 
     /// The pairs of all `?node-meta=name:value`.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use agent_backend::Encoded;
 use agent_backend::calls::Call;
 use agent_backend::calls::catalog::has_tags;
 use agent_backend::calls::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
@@ -23,7 +24,7 @@ async fn checks_of(
 ) -> Result<Response, ErrorResponse> {
     let render = |mut checks: Vec<Arc<Check>>, renderer: &RowRenderer| {
         renderer.sort(&mut checks, |check| &check.node);
-        renderer.rows(checks.iter().map(|check| convert::check(check)))
+        renderer.shared_rows(checks, |check| convert::check(check))
     };
     request.read_rows(params, CatalogRead { view: "checks", call, schema: Some(&CHECK), render: &render }).await
 }
@@ -76,15 +77,19 @@ pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
     Ok(response)
 }
 
-fn render_tagged(mut instances: Vec<InstanceHealth>, tags: &[String], renderer: &RowRenderer) -> Result<Bytes, Error> {
+fn render_tagged(
+    mut instances: Vec<InstanceHealth>,
+    tags: &[String],
+    renderer: &RowRenderer,
+) -> Result<Encoded, Error> {
     renderer.sort(&mut instances, |instance| &instance.node.fields.name);
-    let tagged = instances.iter().filter(|instance| has_tags(tags, &instance.service.fields.tags));
-    renderer.rows(tagged.map(convert::entry))
+    instances.retain(|instance| has_tags(tags, &instance.service.fields.tags));
+    renderer.shared_rows(instances, convert::entry)
 }
 
 /// Renders the response body of `/v1/health/service/` without parameters. For benchmarks.
 pub fn render_instances(instances: Vec<InstanceHealth>) -> Option<Bytes> {
-    render_tagged(instances, &[], &RowRenderer::default()).ok()
+    render_tagged(instances, &[], &RowRenderer::default()).ok().map(|body| body.bytes)
 }
 
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {

@@ -46,7 +46,6 @@ mod request_body;
 mod request_coalescing;
 mod request_target;
 mod response;
-mod response_cache;
 mod router;
 mod server;
 mod session;
@@ -82,7 +81,6 @@ pub use self::health::render_instances;
 pub use self::https::Https;
 pub use self::memory_budget::MemoryBudget;
 pub use self::metrics::push_gauges;
-pub use self::response_cache::ResponseCache;
 pub use self::router::{Caller, Routes, Ui};
 pub use self::server::{serve, serve_unix};
 
@@ -91,7 +89,6 @@ pub struct Context {
     /// Acts for the agent itself. Handlers use [`request::ApiRequest::backend`], which has the request's token.
     pub backend: Backend,
     pub prepared_queries: PreparedQueries,
-    pub responses: ResponseCache,
     pub memory: MemoryBudget,
     pub local: Local,
     pub checks: Checks,

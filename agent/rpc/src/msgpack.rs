@@ -168,7 +168,12 @@ pub fn with_field(map: &[u8], name: &str, value: &(impl Serialize + ?Sized)) -> 
 
 /// A list of values that are encoded already.
 pub fn list(values: &[&[u8]]) -> Vec<u8> {
-    [&[0xdd][..], &(values.len() as u32).to_be_bytes(), &values.concat()].concat()
+    [&list_header(values.len())[..], &values.concat()].concat()
+}
+
+fn list_header(count: usize) -> [u8; 5] {
+    let [a, b, c, d] = (count as u32).to_be_bytes();
+    [0xdd, a, b, c, d]
 }
 
 /// Writes a struct field by field. It has 15 at most.
@@ -194,6 +199,13 @@ impl StructWriter {
         append(&mut self.0, name);
         self.0.extend_from_slice(value);
         self
+    }
+
+    /// Adds a list of `count` values that are MessagePack already.
+    pub fn encoded_list(self, name: &str, count: usize, values: &[u8]) -> Self {
+        let mut out = self.encoded_field(name, &list_header(count));
+        out.0.extend_from_slice(values);
+        out
     }
 
     pub fn finish(self) -> Vec<u8> {

@@ -33,7 +33,8 @@ use super::{
 const HANDSHAKES_MAX: usize = 128;
 /// Connections of one address in the handshake.
 const HANDSHAKES_PER_ADDRESS_MAX: usize = 16;
-const CONNECTIONS_MAX: usize = 8_192;
+/// One of HashiCorp's clients has two, and all may be at one server.
+const CONNECTIONS_MAX: usize = 65_536;
 /// Requests in progress from one address, over all its connections.
 const REQUESTS_PER_ADDRESS_MAX: usize = 4 * IN_FLIGHT_MAX;
 /// The total size of the requests in progress on one connection. Beyond it the next request is not read.

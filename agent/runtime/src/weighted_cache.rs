@@ -1,6 +1,6 @@
 //! A cache that limits its number of entries and their total weight, and evicts the least recently used entry.
 //!
-//! Used by the caches of DNS and of HTTP responses, which lock it and decide whether an entry is still valid.
+//! Used by the caches of DNS and of rendered replies, which lock it and decide whether an entry is still valid.
 
 use std::borrow::Borrow;
 use std::hash::Hash;
@@ -42,7 +42,9 @@ impl<K: Hash + Eq, V> WeightedCache<K, V> {
     where
         K: Borrow<Q>,
     {
-        if let Some((_, current)) = self.entries.peek_mut(key) {
+        if weight > self.weight_max {
+            self.remove(key);
+        } else if let Some((_, current)) = self.entries.peek_mut(key) {
             self.weight = self.weight + weight - std::mem::replace(current, weight);
             self.evict();
         }

@@ -101,7 +101,6 @@ pub(super) fn start(
     let context = Arc::new(agent_http::Context {
         backend: backend.clone(),
         prepared_queries,
-        responses: agent_http::ResponseCache::default(),
         memory: agent_http::MemoryBudget::default(),
         local: local.clone(),
         checks,

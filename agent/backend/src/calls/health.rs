@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use agent_filter::{CHECK, INSTANCE};
-use agent_rpc::msgpack::StructWriter;
+use agent_rpc::msgpack::{self, StructWriter};
 use agent_store::command::CheckStatus;
 use agent_store::query::{Check, InstanceHealth, NodeMeta, Service};
 use agent_store::{Store, Topic, fold_name};
@@ -17,7 +17,7 @@ use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
 use crate::consul::{ReplyError, Server, reply};
 use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
 use crate::permission::{Permission, reads_node, reads_service};
-use crate::{Error, ReadOptions, Reply, query_rules, translation};
+use crate::{Encoded, Error, ReadOptions, Reply, query_rules, translation};
 
 calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: [ConnectHealth]);
 
@@ -262,18 +262,35 @@ impl ConsulMethod for ServiceHealth {
         }
         let (filter, tags) = (incoming.filter(&INSTANCE)?, args.tags());
         let (service, node_meta) = (args.service_name.clone(), incoming.args.node_meta());
-        let (meta, mut found) = match args.connect {
-            true => incoming.read(ConnectHealth { service, node_meta }).await?,
-            false => {
-                incoming.read(Self { service, tag: tags.first().cloned(), passing_only: false, node_meta }).await?
-            }
-        };
         let is_healthy = |found: &InstanceHealth| match args.health_filter_type {
             0 => true,
             1 => found.checks.iter().all(|check| check.fields.status != CheckStatus::Critical),
             _ => found.is_passing(),
         };
-        found.retain(|found| !args.ingress && is_healthy(found) && has_tags(&tags, &found.service.fields.tags));
+        let is_wanted =
+            |found: &InstanceHealth| !args.ingress && is_healthy(found) && has_tags(&tags, &found.service.fields.tags);
+        let call = Self { service, tag: tags.first().cloned(), passing_only: false, node_meta };
+        // Distances change without a change of the index.
+        if !args.connect && incoming.args.source.node.is_empty() {
+            let reply = incoming.backend.call_lazy(&call, incoming.args.options(), None).await?;
+            let (meta, variant) =
+                (Meta::new(&reply), (&tags, args.ingress, args.health_filter_type, &incoming.args.filter));
+            let render = |mut found: Vec<InstanceHealth>, last: Option<&Encoded>| {
+                found.retain(is_wanted);
+                last.cloned().unwrap_or_default().next(found, [&[]; 3], |found| {
+                    let selected = filter.select(std::iter::once(ServiceEntry::from(found)));
+                    Ok::<_, MethodError>(selected.first().map(msgpack::encode).unwrap_or_default())
+                })
+            };
+            let rows =
+                incoming.backend.render(&format!("{} {call:?} {variant:?}", Self::METHOD), reply, render).await?;
+            return Ok(meta.write().encoded_list("Nodes", rows.count, &rows.bytes).finish());
+        }
+        let (meta, mut found) = match args.connect {
+            true => incoming.read(ConnectHealth { service: call.service, node_meta: call.node_meta }).await?,
+            false => incoming.read(call).await?,
+        };
+        found.retain(is_wanted);
         incoming.sort(&mut found, |found| &found.node.fields.name).await;
         Ok(meta.with("Nodes", &filter.select(found.iter().map(ServiceEntry::from))))
     }

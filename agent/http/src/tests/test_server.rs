@@ -27,7 +27,7 @@ use serde_json::Value;
 use shared_events::{Level, Pool};
 use tokio::sync::mpsc;
 
-use crate::{Context, Control, ControlError, MemoryBudget, ResponseCache};
+use crate::{Context, Control, ControlError, MemoryBudget};
 
 struct StubControl;
 
@@ -226,7 +226,6 @@ impl TestServer {
                 node_name: "one".to_owned(),
             },
             backend,
-            responses: ResponseCache::default(),
             memory: MemoryBudget::default(),
             local,
             checks,

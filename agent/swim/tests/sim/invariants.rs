@@ -45,6 +45,8 @@ struct NodeHistory {
 pub(crate) struct InvariantChecker {
     /// When which node declared which member failed.
     pub(crate) failures: Vec<(Moment, NodeId, String)>,
+    /// The members that any node has suspected.
+    pub(crate) suspected: BTreeSet<String>,
     /// The first violation.
     pub(crate) violation: Option<String>,
     /// Decode and count what is sent. Pools of thousands do without.
@@ -232,9 +234,11 @@ impl InvariantChecker {
                 history.transmissions.retain(|_, (about, _)| about != name);
                 Some(name.clone())
             }
-            MemberEvent::Suspected(report) | MemberEvent::Refuted(report) | MemberEvent::Left(report) => {
+            MemberEvent::Suspected(report) => {
+                self.suspected.insert(report.state.name.clone());
                 Some(report.state.name.clone())
             }
+            MemberEvent::Refuted(report) | MemberEvent::Left(report) => Some(report.state.name.clone()),
             _ => None,
         }
     }

@@ -35,6 +35,17 @@ fn seen_by_all(world: &mut World, of: NodeId, status: MemberStatus, limit: Durat
     world.now.since(began)
 }
 
+/// The time includes that of the simulation and its checks.
+#[expect(clippy::disallowed_methods, clippy::print_stdout, reason = "the figure is real time, and is printed")]
+fn print_cost_at_rest(world: &mut World) {
+    const SECONDS: u32 = 5;
+    let (began, bytes) = (std::time::Instant::now(), world.bytes_sent);
+    world.run(SECONDS * SECOND);
+    let shares = SECONDS * world.size() as u32;
+    let (time, sent) = (began.elapsed() / shares, (world.bytes_sent - bytes) / u64::from(shares));
+    println!("at rest, for each member and second: {sent} bytes sent, {time:?} of CPU time");
+}
+
 #[test]
 #[ignore = "slow"]
 fn ten_thousand_members_converge() {
@@ -42,6 +53,8 @@ fn ten_thousand_members_converge() {
     for seed in seeds(1) {
         let mut world = World::converged(members, members - 1, Timing::lan(), seed);
         world.run(SECOND);
+        world.network.conditions.loss = 0.01;
+        print_cost_at_rest(&mut world);
         world.kill(1);
         let failed = seen_by_all(&mut world, 1, MemberStatus::Failed, 60 * SECOND);
         world.leave(2);
@@ -52,8 +65,12 @@ fn ten_thousand_members_converge() {
         let joined = seen_by_all(&mut world, newcomer, MemberStatus::Alive, 60 * SECOND);
         println!(
             "seed {seed}, {members} members: all saw a kill after {failed:?}, a leave after {left:?}, a join after \
-             {joined:?}; {} steps, {} packets, {} bytes, {} checks",
-            world.steps, world.packets_sent, world.bytes_sent, world.checker.checks
+             {joined:?}; {} steps, {} packets, {} bytes, {} checks; {} living members were suspected",
+            world.steps,
+            world.packets_sent,
+            world.bytes_sent,
+            world.checker.checks,
+            world.checker.suspected.iter().filter(|name| !["node-1", "node-2"].contains(&name.as_str())).count()
         );
         assert!(world.has_converged(), "everybody lists exactly who runs");
         let wrong: Vec<_> = world.checker.failures.iter().filter(|(_, _, of)| of != "node-1").collect();

@@ -1,0 +1,164 @@
+//! Encodes a list of the store's rows, and copies the bytes of those that have not changed from its last encoding.
+
+use std::any::Any;
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use agent_store::query::InstanceHealth;
+use bytes::Bytes;
+
+use crate::Rendering;
+
+/// The memory for a row beside its bytes, roughly.
+const ROW_BYTES: usize = 100;
+
+/// A row of shared records. The store replaces a record that changes, so the same addresses mean the same content.
+pub trait SharedRow: Send + Sync + 'static {
+    /// That of the record which identifies the row.
+    fn address(&self) -> usize;
+
+    fn is_shared_with(&self, other: &Self) -> bool {
+        self.address() == other.address()
+    }
+}
+
+impl<T: Send + Sync + 'static> SharedRow for Arc<T> {
+    fn address(&self) -> usize {
+        Arc::as_ptr(self).addr()
+    }
+}
+
+impl SharedRow for InstanceHealth {
+    fn address(&self) -> usize {
+        self.service.address()
+    }
+
+    fn is_shared_with(&self, other: &Self) -> bool {
+        self.service.is_shared_with(&other.service)
+            && self.node.is_shared_with(&other.node)
+            && self.checks.iter().map(SharedRow::address).eq(other.checks.iter().map(SharedRow::address))
+    }
+}
+
+/// The body of a reply.
+#[derive(Clone, Default)]
+pub struct Encoded {
+    pub bytes: Bytes,
+    /// The rows in it, if it is a list.
+    pub count: usize,
+    kept: Option<Arc<dyn Any + Send + Sync>>,
+    weight: usize,
+}
+
+/// Holds the rows, so that no other record gets their addresses.
+struct Kept<T> {
+    rows: Vec<T>,
+    /// The place of each in `bytes`; empty for one that was left out.
+    places: Vec<Range<usize>>,
+    bytes: Bytes,
+}
+
+impl From<Vec<u8>> for Encoded {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self { weight: bytes.len(), bytes: bytes.into(), ..Self::default() }
+    }
+}
+
+impl Rendering for Encoded {
+    fn weight(&self) -> usize {
+        self.weight
+    }
+}
+
+impl Encoded {
+    /// Encodes the list that follows this one. `encode` leaves a row out by returning no bytes.
+    pub fn next<T: SharedRow, E>(
+        &self,
+        rows: Vec<T>,
+        [open, separator, close]: [&[u8]; 3],
+        encode: impl Fn(&T) -> Result<Vec<u8>, E>,
+    ) -> Result<Self, E> {
+        let last = self.kept.as_ref().and_then(|kept| kept.downcast_ref::<Kept<T>>());
+        let mut finder = last.map(|last| Finder { last, next: 0, by_address: None });
+        let mut bytes = Vec::with_capacity(last.map_or(0, |last| last.bytes.len() + last.bytes.len() / 64));
+        let (mut places, mut count) = (Vec::with_capacity(rows.len()), 0);
+        bytes.extend_from_slice(open);
+        for row in &rows {
+            let fresh;
+            let encoded = match finder.as_mut().and_then(|finder| finder.find(row)) {
+                Some(known) => known,
+                None => {
+                    fresh = encode(row)?;
+                    &fresh
+                }
+            };
+            if !encoded.is_empty() {
+                bytes.extend_from_slice(if count > 0 { separator } else { &[] });
+                count += 1;
+            }
+            places.push(bytes.len()..bytes.len() + encoded.len());
+            bytes.extend_from_slice(encoded);
+        }
+        bytes.extend_from_slice(close);
+        let (weight, bytes) = (bytes.len() + ROW_BYTES * rows.len(), Bytes::from(bytes));
+        Ok(Self { bytes: bytes.clone(), count, kept: Some(Arc::new(Kept { rows, places, bytes })), weight })
+    }
+
+    /// Sends other bytes, such as compressed ones, and keeps the rows for the next list.
+    #[must_use]
+    pub fn replaced(self, bytes: Bytes) -> Self {
+        Self { weight: bytes.len() + if self.kept.is_some() { self.weight } else { 0 }, bytes, ..self }
+    }
+}
+
+/// Finds rows in the last list, which mostly has them in the same order.
+struct Finder<'a, T> {
+    last: &'a Kept<T>,
+    next: usize,
+    /// Made for the first row that is not the next one.
+    by_address: Option<HashMap<usize, usize>>,
+}
+
+impl<'a, T: SharedRow> Finder<'a, T> {
+    fn find(&mut self, row: &T) -> Option<&'a [u8]> {
+        let (last, address) = (self.last, row.address());
+        let is_at = |at: &usize| last.rows.get(*at).is_some_and(|known| known.address() == address);
+        let index = || last.rows.iter().enumerate().map(|(at, row)| (row.address(), at)).collect();
+        let near = Some(self.next).filter(is_at);
+        let at = near.or_else(|| self.by_address.get_or_insert_with(index).get(&address).copied())?;
+        self.next = at + 1;
+        last.rows[at].is_shared_with(row).then(|| &last.bytes[last.places[at].clone()])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    #[test]
+    fn only_new_rows_are_encoded_in_any_order() {
+        let [a, b, c, hidden] = ["a", "b", "c", ""].map(Arc::new);
+        let (mut last, new_b) = (Encoded::default(), Arc::new("B"));
+        for (rows, list, encoded) in [
+            (vec![&hidden, &a, &b], "[a,b]", "ab"),
+            (vec![&hidden, &a, &new_b, &c], "[a,B,c]", "Bc"),
+            (vec![&c, &a, &hidden], "[c,a]", ""),
+            (vec![&b], "[b]", "b"),
+            (vec![], "[]", ""),
+        ] {
+            let seen = RefCell::new(String::new());
+            let encode = |row: &Arc<&str>| {
+                seen.borrow_mut().push_str(row);
+                Ok::<_, ()>(row.as_bytes().to_vec())
+            };
+            last = last.next(rows.into_iter().cloned().collect(), [b"[", b",", b"]"], encode).expect("encoded");
+            assert_eq!(
+                (&*last.bytes, last.count, &**seen.borrow()),
+                (list.as_bytes(), list.len() / 2 - usize::from(list == "[]"), encoded)
+            );
+        }
+    }
+}

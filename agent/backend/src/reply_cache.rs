@@ -1,0 +1,148 @@
+//! Rendered replies, shared by all requests that ask the same of the same state.
+//!
+//! An entry is valid as long as its query has the same index, which changes whenever the answer may have changed. Only
+//! answers of this server's own store are cached, since only their index is known without running the query.
+
+use std::any::Any;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use agent_runtime::weighted_cache::WeightedCache;
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use tokio::sync::{Mutex as AsyncMutex, Semaphore};
+
+use crate::calls::Read;
+use crate::{Backend, LazyAnswer, Reply};
+
+/// Beyond either limit, the least recently used entry goes.
+const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(2_048).expect("not 0");
+const BYTES_MAX: usize = 64 << 20;
+
+/// What an edge makes of an answer.
+pub trait Rendering: Any + Send + Sync {
+    /// Its bytes in memory, roughly.
+    fn weight(&self) -> usize;
+}
+
+pub(crate) struct ReplyCache {
+    entries: Mutex<WeightedCache<String, Slot>>,
+    /// Requests wait here, not in the queue of the runtime, where thousands would keep Raft from its heartbeats.
+    turns: Semaphore,
+}
+
+/// A rendering and its index. Locked while it is rendered, so that concurrent requests wait instead of rendering too.
+type Slot = Arc<AsyncMutex<Option<(u64, Arc<dyn Any + Send + Sync>)>>>;
+
+impl Default for ReplyCache {
+    fn default() -> Self {
+        // One thread stays free for other work.
+        let turns = std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
+        Self { entries: Mutex::new(WeightedCache::new(ENTRIES_MAX, BYTES_MAX)), turns: Semaphore::new(turns) }
+    }
+}
+
+impl Backend {
+    /// The rendered answer. `key` must name the query and everything that `render` depends on. `render` also gets the
+    /// last rendering with that key, if it is still there.
+    pub async fn render<R: Read, T: Rendering, E>(
+        &self,
+        key: &str,
+        reply: Reply<LazyAnswer<R>>,
+        render: impl FnOnce(R::Reply, Option<&T>) -> Result<T, E> + Send,
+    ) -> Result<Arc<T>, E> {
+        match (&self.local, reply.answer) {
+            (Some(server), pending @ LazyAnswer::Pending { .. }) => {
+                // Boxed, so that a query that waits takes no memory for this.
+                server.replies.cached_or(key, reply.index, |last| render(pending.evaluate(), last)).boxed().await
+            }
+            (_, answer) => render(answer.evaluate(), None).map(Arc::new),
+        }
+    }
+}
+
+impl ReplyCache {
+    async fn cached_or<T: Rendering, E>(
+        &self,
+        key: &str,
+        index: u64,
+        render: impl FnOnce(Option<&T>) -> Result<T, E>,
+    ) -> Result<Arc<T>, E> {
+        let slot = self.slot(key);
+        let mut cached = slot.lock().await;
+        let last = cached.clone().and_then(|(at, last)| Some((at, last.downcast::<T>().ok()?)));
+        if let Some((_, current)) = last.as_ref().filter(|(at, _)| *at == index) {
+            return Ok(Arc::clone(current));
+        }
+        let _turn = self.turns.acquire().await;
+        // The next holder of the turn would otherwise run on this thread at once, ahead of all other tasks.
+        tokio::task::yield_now().await;
+        let rendered = Arc::new(render(last.as_ref().map(|(_, last)| &**last))?);
+        // A slow request may hold an older view, whose rendering must not replace a newer one.
+        if last.is_none_or(|(at, _)| at < index) {
+            *cached = Some((index, Arc::<T>::clone(&rendered)));
+            self.entries.lock().set_weight(key, key.len() + rendered.weight());
+        }
+        Ok(rendered)
+    }
+
+    fn slot(&self, key: &str) -> Slot {
+        let mut entries = self.entries.lock();
+        if let Some(slot) = entries.get(key) {
+            return Arc::clone(slot);
+        }
+        let slot = Slot::default();
+        entries.insert(key.to_owned(), Arc::clone(&slot), key.len());
+        slot
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Rendering for String {
+        fn weight(&self) -> usize {
+            self.len()
+        }
+    }
+
+    /// Renders `text`, followed by the first letter of the last rendering.
+    async fn get(cache: &ReplyCache, key: &str, index: u64, text: &str) -> String {
+        let render = |last: Option<&String>| Ok::<_, ()>(format!("{text}{}", last.map_or("", |last| &last[..1])));
+        cache.cached_or(key, index, render).await.expect("rendered").to_string()
+    }
+
+    #[tokio::test]
+    async fn a_reply_is_rendered_once_for_each_index_and_sees_the_last_one() {
+        let cache = ReplyCache::default();
+        assert_eq!(tokio::join!(get(&cache, "k", 5, "a"), get(&cache, "k", 5, "b")), ("a".into(), "a".into()));
+        assert_eq!(get(&cache, "k", 6, "c").await, "ca");
+        assert_eq!(get(&cache, "k", 5, "d").await, "dc", "an older view is rendered for itself");
+        assert_eq!(get(&cache, "k", 6, "e").await, "ca");
+        assert_eq!(get(&cache, "other", 6, "f").await, "f");
+        assert_eq!(cache.cached_or::<String, _>("none", 6, |_| Err(())).await, Err(()));
+        assert_eq!(get(&cache, "none", 6, "g").await, "g");
+    }
+
+    #[tokio::test]
+    async fn the_least_recently_used_entry_is_evicted() {
+        let cache = ReplyCache::default();
+        for at in 0..ENTRIES_MAX.get() {
+            get(&cache, &at.to_string(), 1, "old").await;
+        }
+        assert_eq!(get(&cache, "0", 1, "new").await, "old");
+        get(&cache, "one more", 1, "x").await;
+        assert_eq!([get(&cache, "0", 1, "new").await, get(&cache, "1", 1, "new").await], ["old", "new"]);
+    }
+
+    #[tokio::test]
+    async fn cached_bytes_are_limited_and_one_huge_reply_evicts_no_other() {
+        let cache = ReplyCache::default();
+        for (key, size) in [("a", BYTES_MAX / 2), ("b", BYTES_MAX / 2), ("huge", BYTES_MAX)] {
+            get(&cache, key, 1, &"x".repeat(size)).await;
+        }
+        assert_eq!(get(&cache, "b", 1, "new").await.len(), BYTES_MAX / 2);
+        assert_eq!([get(&cache, "a", 1, "new").await, get(&cache, "huge", 1, "new").await], ["new", "new"]);
+    }
+}
