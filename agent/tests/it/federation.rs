@@ -1,14 +1,17 @@
 //! Two datacenters with ACLs and TLS, of which either may be HashiCorp's.
 
 use std::path::Path;
+use std::time::Duration;
 
+use console_ui::client::datacenters;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use shared_client::{Client, Settings};
 
 use crate::login::{ROOT, as_root, ask, bearer, log_in, set_up, wait_for_access_control, whole_life};
 use crate::support::real_consul::{RealConsul, program};
 use crate::support::{Agent, eventually, scratch};
-use crate::tls::{STRICT, settings, succeeds};
+use crate::tls::{STRICT, settings, start_client, succeeds};
 
 const NONE: &Value = &Value::Null;
 
@@ -21,7 +24,8 @@ fn arguments(dir: &Path, datacenter: &str, primary: Option<&str>) -> Vec<String>
     let tls = settings(dir, "server", STRICT).replace("/dc1-", &format!("/{datacenter}-"));
     let tokens = format!(r#"tokens {{ master = "{ROOT}" replication = "{ROOT}" }}"#);
     let acl = format!(r#"acl {{ enabled = true default_policy = "deny" enable_token_replication = true {tokens} }}"#);
-    let own = [format!("-datacenter={datacenter}"), format!("-hcl={tls}\n{acl}\nprimary_datacenter = \"dc1\"")];
+    let more = "primary_datacenter = \"dc1\"\nconnect { enabled = true }\nauto_encrypt { allow_tls = true }";
+    let own = [format!("-datacenter={datacenter}"), format!("-hcl={tls}\n{acl}\n{more}")];
     own.into_iter().chain(primary.map(|address| format!("-retry-join-wan={address}"))).collect()
 }
 
@@ -90,6 +94,12 @@ fn a_secondary_shares_the_tokens_of_its_primary_and_has_logins() {
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));
     share_tokens(&primary.http(), &secondary.http());
     whole_life(&secondary.http());
+    let settings = Settings { address: secondary.http(), token: Some(ROOT.into()), ..Settings::default() };
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let read =
+        || runtime.block_on(async { datacenters::read(&Client::new(&settings)?, "", Duration::from_secs(10)).await });
+    let lines = || datacenters::lines(&read().unwrap());
+    eventually("no lag", lines, |lines| lines[0].1.ends_with("replicates dc1, lag 0"));
     let page = secondary.get("/ui/dc2/datacenters").body;
     assert!(page.contains("replicates dc1") && page.contains(&format!("leader {}:8300", primary.address)), "{page}");
 }
@@ -163,4 +173,25 @@ fn two_datacenters_that_name_each_other_as_primary_refuse_changes() {
     let _two = start("dc2", "dc1", &format!("-retry-join-wan={}", one.address));
     let refusal = || one.put("/v1/acl/policy", r#"{"Name":"p"}"#).body;
     eventually("the cause", refusal, |text| text.contains("dc2 is not the primary datacenter: it names dc1"));
+}
+
+#[test]
+fn a_client_of_a_secondary_gets_its_certificate_there_and_runs_commands_from_the_primary() {
+    let dir = scratch();
+    let primary = ours(dir.path(), "dc1", None);
+    let secondary = ours(dir.path(), "dc2", Some(&primary.address));
+    let token = writer(&secondary.http());
+    let settings = format!(
+        r#"-hcl=datacenter = "dc2" primary_datacenter = "dc1" disable_remote_exec = false ca_file = {:?}
+        verify_outgoing = true verify_server_hostname = true auto_encrypt {{ tls = true }}
+        acl {{ enabled = true default_policy = "deny" tokens {{ agent = "{ROOT}" }} }}"#,
+        dir.path().join("consul-agent-ca.pem")
+    );
+    let client = start_client(dir.path(), "far", &secondary, &settings);
+    eventually("a write through the client", || write(&client.http(), &token, "?dc=dc1"), |status| *status == 200);
+    let near = start_client(dir.path(), "near", &primary, &settings.replace("dc2", "dc1").replace("= false", "= true"));
+    eventually("the token at the other one", || ask(&near.http(), ROOT, "GET /v1/agent/self", NONE).0, |it| *it == 200);
+    let environment = [("CONSUL_HTTP_ADDR", &*near.http()), ("CONSUL_HTTP_TOKEN", ROOT)];
+    let output = succeeds(dir.path(), "exec -datacenter dc2 -wait-repl 1s -wait 5s echo hello", &environment);
+    assert!(output.contains("far: hello") && output.contains("1 / 1 node(s) completed"), "{output}");
 }

@@ -199,7 +199,7 @@ fn foot(head: &Head<'_>) -> Markup {
 
 fn help() -> Markup {
     let keys = [
-        ("1-8", t!("pages")),
+        ("1-9", t!("pages")),
         ("/", t!("filter; esc leaves it")),
         ("j k", t!("next and previous row")),
         ("g G", t!("first and last row")),

@@ -1,4 +1,4 @@
-//! `console demo`: runs three servers and two clients on loopback addresses and shows them. Keys kill, pause, restart
+//! `console demo`: runs datacenters of three servers and two clients on loopback addresses and shows them. Keys kill, pause, restart
 //! and isolate the nodes. `console agent` runs the built-in agent alone. The only module that uses the `agent` crate.
 //!
 //! Each node is a child process of this program, so it can really be killed and paused. Nodes never outlive the demo:
@@ -7,30 +7,31 @@
 
 #[cfg(target_os = "linux")]
 mod partition;
+mod ports;
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
 use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::time::Duration;
 
-use color_eyre::eyre::{Result, WrapErr, bail, eyre};
+use color_eyre::eyre::{Result, WrapErr, bail};
 use console_ui::configuration::Configuration;
 use console_ui::msg::{DemoAction, DemoFault, FaultKind};
 use console_ui::options::Options;
-use console_ui::runtime::{self, DemoControl, Launch};
+use console_ui::runtime::{self, DemoControl, Launch, Next};
 use console_ui::{clock, terminal};
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 use serde_json::{Value, json};
 use shared_client::Settings;
 use shared_text::{t, translate};
+
+use self::ports::Ports;
 
 /// Environment of a node: the process ID of the demo that started it. The node ends with that process.
 const PARENT: &str = "QUORATE_DEMO_PARENT";
@@ -120,16 +121,23 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     terminal::check()?;
     let configuration = Configuration::load(options.config.as_deref())?;
-    let mut demo = Demo::start(SERVERS, CLIENTS)?;
-    // Connects to all servers: each one alone reports its own votes and log.
-    let servers = demo.nodes.iter().take(usize::from(SERVERS));
-    let agents = servers.map(|node| Settings { address: node.ports.http().to_string(), ..Settings::default() });
-    let mut launch = Launch::new(agents.collect(), options, &configuration).without_contexts();
-    // The demo harms no cluster.
-    launch.read_only = options.read_only;
-    let closed = runtime::run(launch, Some(&mut demo));
-    demo.end();
-    closed.map(|_| ())
+    let mut demo = Demo::start(options.datacenters.unwrap_or(1))?;
+    let (mut wanted, mut fault) = (options.datacenter.clone(), configuration.fault.clone());
+    loop {
+        match wanted {
+            Some(name) if demo.nodes.iter().any(|node| node.datacenter == name) => demo.shown = name,
+            Some(name) => fault = Some(t!("this demo has no datacenter {name}", name = format!("{name:?}"))),
+            None => {}
+        }
+        // Connects to all servers: each one alone reports its own votes and log.
+        let servers = demo.nodes.iter().filter(|node| node.datacenter == demo.shown).take(usize::from(SERVERS));
+        let agents = servers.map(|node| Settings { address: node.ports.http().to_string(), ..Settings::default() });
+        let launch = Launch::new(agents.collect(), options, &configuration).without_contexts();
+        // The demo harms no cluster.
+        let launch = Launch { read_only: options.read_only, fault: fault.take(), ..launch };
+        let Some(Next::Datacenter(name)) = runtime::run(launch, Some(&mut demo))?.next else { return Ok(()) };
+        wanted = Some(name);
+    }
 }
 
 /// The nodes and their directory. Dropping it ends the nodes and removes the directory.
@@ -137,11 +145,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 struct Demo {
     directory: PathBuf,
     nodes: Vec<Node>,
+    /// The datacenter on the screen. Each has the same names of nodes.
+    shown: String,
 }
 
 #[derive(Debug)]
 struct Node {
     name: String,
+    datacenter: String,
     ports: Ports,
     log: PathBuf,
     /// Kept for restarts.
@@ -153,17 +164,20 @@ struct Node {
 }
 
 impl Demo {
-    fn start(servers: u8, clients: u8) -> Result<Self> {
+    fn start(datacenters: u8) -> Result<Self> {
         let directory = std::env::temp_dir().join(format!("quorate-demo-{}", getpid()));
         DirBuilder::new().mode(0o700).create(&directory).wrap_err_with(|| format!("create {}", directory.display()))?;
-        let mut demo = Self { directory, nodes: Vec::new() };
-        let ports = Ports::find_free(servers + clients)?;
-        let (server_ports, client_ports) = ports.split_at(usize::from(servers));
-        for (number, ports) in (1..).zip(server_ports) {
-            demo.add(&format!("srv-{number}"), *ports, server_ports, true)?;
-        }
-        for (number, ports) in (1..).zip(client_ports) {
-            demo.add(&format!("web-{number}"), *ports, server_ports, false)?;
+        let mut demo = Self { directory, nodes: Vec::new(), shown: "dc1".to_owned() };
+        let all = Ports::find_free(datacenters * (SERVERS + CLIENTS))?;
+        let wan = if datacenters > 1 { &all[..usize::from(SERVERS)] } else { &[] };
+        for (number, ports) in (1..).zip(all.chunks(usize::from(SERVERS + CLIENTS))) {
+            let (datacenter, (servers, clients)) = (format!("dc{number}"), ports.split_at(usize::from(SERVERS)));
+            for (number, ports) in (1..).zip(servers) {
+                demo.add(&datacenter, &format!("srv-{number}"), *ports, servers, wan)?;
+            }
+            for (number, ports) in (1..).zip(clients) {
+                demo.add(&datacenter, &format!("web-{number}"), *ports, servers, &[])?;
+            }
         }
         let deadline = clock::after(START_TIMEOUT);
         for node in &mut demo.nodes {
@@ -181,40 +195,44 @@ impl Demo {
         Ok(demo)
     }
 
-    fn add(&mut self, name: &str, ports: Ports, servers: &[Ports], is_server: bool) -> Result<()> {
-        let mut arguments = vec!["agent".to_owned(), format!("-node={name}")];
-        arguments.push(format!("-data-dir={}", self.directory.join(name).display()));
+    /// `servers` are those of its datacenter; `wan` are those through which it joins the WAN pool.
+    fn add(&mut self, datacenter: &str, name: &str, ports: Ports, servers: &[Ports], wan: &[Ports]) -> Result<()> {
+        let stem = if datacenter == "dc1" { name.to_owned() } else { format!("{datacenter}-{name}") };
+        let mut arguments = vec!["agent".to_owned(), format!("-node={name}"), format!("-datacenter={datacenter}")];
+        arguments.push(format!("-data-dir={}", self.directory.join(&stem).display()));
         arguments.extend(ports.flags());
-        if is_server {
+        if servers.contains(&ports) {
             arguments.extend(["-server".to_owned(), format!("-bootstrap-expect={}", servers.len())]);
+        }
+        if wan.is_empty() {
+            arguments.push("-serf-wan-port=-1".to_owned());
+        } else {
+            arguments.extend([format!("-serf-wan-port={}", ports.serf_wan), "-retry-interval-wan=1s".to_owned()]);
+            arguments.extend(wan.iter().map(|other| format!("-retry-join-wan={}:{}", other.address, other.serf_wan)));
         }
         // With the default of 30 s, a node that starts before the others would join late.
         arguments.push("-retry-interval=1s".to_owned());
         let others = servers.iter().filter(|other| **other != ports);
         arguments.extend(others.map(|other| format!("-retry-join={}:{}", other.address, other.serf_lan)));
         if let Some(services) = services(name, &self.directory) {
-            let file = self.directory.join(format!("{name}.json"));
+            let file = self.directory.join(format!("{stem}.json"));
             fs::write(&file, services).wrap_err_with(|| format!("write {}", file.display()))?;
             arguments.push(format!("-config-file={}", file.display()));
         }
-        let log = self.directory.join(format!("{name}.log"));
+        let log = self.directory.join(format!("{stem}.log"));
         let process = spawn(name, &arguments, &log, &self.directory)?;
-        let name = name.to_owned();
-        self.nodes.push(Node { name, ports, log, arguments, process, is_paused: false, is_isolated: false });
+        let (name, datacenter) = (name.to_owned(), datacenter.to_owned());
+        self.nodes.push(Node {
+            name,
+            datacenter,
+            ports,
+            log,
+            arguments,
+            process,
+            is_paused: false,
+            is_isolated: false,
+        });
         Ok(())
-    }
-
-    /// Kills all nodes and removes their files. A graceful leave would take longer and has no benefit here.
-    fn end(&mut self) {
-        for node in &mut self.nodes {
-            // Fails for nodes that have already ended.
-            let _ = node.process.kill();
-        }
-        for node in &mut self.nodes {
-            let _ = node.process.wait();
-        }
-        self.nodes.clear();
-        remove_directory(&self.directory);
     }
 
     /// Sends each running node the addresses whose traffic it must drop.
@@ -239,8 +257,16 @@ impl Demo {
 }
 
 impl Drop for Demo {
+    /// Kills all nodes and removes their files. A graceful leave would take longer and has no benefit here.
     fn drop(&mut self) {
-        self.end();
+        for node in &mut self.nodes {
+            // Fails for nodes that have already ended.
+            let _ = node.process.kill();
+        }
+        for node in &mut self.nodes {
+            let _ = node.process.wait();
+        }
+        remove_directory(&self.directory);
     }
 }
 
@@ -321,7 +347,8 @@ impl DemoControl for Demo {
     fn apply(&mut self, node: &str, action: DemoAction) -> std::result::Result<String, String> {
         let has_addresses =
             self.nodes.iter().zip(self.nodes.iter().skip(1)).all(|(a, b)| a.ports.address != b.ports.address);
-        let Some(node) = self.nodes.iter_mut().find(|known| known.name == node) else {
+        let Some(node) = self.nodes.iter_mut().find(|known| known.name == node && known.datacenter == self.shown)
+        else {
             return Err(t!("is not a node of this demo").to_owned());
         };
         let is_running = node.is_running();
@@ -369,7 +396,7 @@ impl DemoControl for Demo {
 
     fn faults(&mut self) -> Vec<DemoFault> {
         let mut faults = Vec::new();
-        for node in &mut self.nodes {
+        for node in self.nodes.iter_mut().filter(|node| node.datacenter == self.shown) {
             let kinds = [
                 (FaultKind::Killed, !node.is_running()),
                 (FaultKind::Paused, node.is_paused),
@@ -395,70 +422,6 @@ impl Node {
     }
 }
 
-/// The address and ports of one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Ports {
-    address: Ipv4Addr,
-    server: u16,
-    serf_lan: u16,
-    http: u16,
-    dns: u16,
-}
-
-impl Ports {
-    /// Gives each node its own loopback address with Consul's default ports. Systems other than Linux only have
-    /// 127.0.0.1; there the nodes get random ports.
-    fn find_free(count: u8) -> Result<Vec<Self>> {
-        let mut rng = SmallRng::from_os_rng();
-        let attempts = if cfg!(target_os = "linux") { 16 } else { 0 };
-        for _ in 0..attempts {
-            let (second, third) = (rng.random_range(64..=254), rng.random_range(1..=254));
-            let nodes: Vec<Self> =
-                (1..=count).map(|last| Self::default_on(Ipv4Addr::new(127, second, third, last))).collect();
-            if nodes.iter().all(Self::are_free) {
-                return Ok(nodes);
-            }
-        }
-        (0..count).map(|_| Self::random().ok_or_else(|| eyre!("no free ports on 127.0.0.1"))).collect()
-    }
-
-    fn default_on(address: Ipv4Addr) -> Self {
-        Self { address, server: 8300, serf_lan: 8301, http: 8500, dns: 8600 }
-    }
-
-    fn random() -> Option<Self> {
-        let address = Ipv4Addr::LOCALHOST;
-        // All four stay bound until the last one is chosen, so that they differ.
-        let listeners: Vec<TcpListener> = (0..4).filter_map(|_| TcpListener::bind((address, 0)).ok()).collect();
-        let ports: Vec<u16> = listeners.iter().filter_map(|one| Some(one.local_addr().ok()?.port())).collect();
-        let [server, serf_lan, http, dns] = ports.try_into().ok()?;
-        Some(Self { address, server, serf_lan, http, dns })
-    }
-
-    fn are_free(&self) -> bool {
-        let tcp = |port: u16| TcpListener::bind((self.address, port)).is_ok();
-        let udp = |port: u16| UdpSocket::bind((self.address, port)).is_ok();
-        [self.server, self.serf_lan, self.http, self.dns].into_iter().all(tcp) && udp(self.serf_lan) && udp(self.dns)
-    }
-
-    fn http(&self) -> SocketAddrV4 {
-        SocketAddrV4::new(self.address, self.http)
-    }
-
-    fn flags(&self) -> Vec<String> {
-        let Self { address, server, serf_lan, http, dns } = self;
-        vec![
-            format!("-bind={address}"),
-            format!("-client={address}"),
-            format!("-server-port={server}"),
-            format!("-serf-lan-port={serf_lan}"),
-            "-serf-wan-port=-1".to_owned(),
-            format!("-http-port={http}"),
-            format!("-dns-port={dns}"),
-        ]
-    }
-}
-
 fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("it ended with exit code {code}"),
@@ -477,15 +440,6 @@ fn last_lines(log: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ports_are_free_until_one_is_bound() {
-        let ports = Ports::random().expect("free ports");
-        assert!(ports.are_free());
-        let listener = TcpListener::bind(ports.http()).expect("the HTTP port");
-        assert!(!ports.are_free());
-        drop(listener);
-    }
 
     #[test]
     fn last_lines_skips_blank_lines() {

@@ -49,6 +49,28 @@ fn demo_shows_an_election_and_removes_its_files() {
     assert!(!directory.exists());
 }
 
+#[test]
+fn a_demo_of_two_datacenters_switches_between_them_and_keeps_their_faults_apart() {
+    let console = console(&["demo", "--datacenters", "2", "--datacenter", "dc2"]);
+    let open = |name: &str| {
+        console.press(&format!("@{name}"));
+        console.wait_for_text(&format!("▸ datacenter {name}"));
+        console.press("\r");
+    };
+    console.wait_for_text("3 of 3 voters up");
+    assert_eq!(agents_with(&directory(&console)), 10);
+    console.press("2");
+    console.press("\t");
+    console.wait_for_text("6 of 6");
+    select_leader(&console);
+    console.press("K");
+    console.wait_for_text("2 of 3 voters up");
+    open("dc1");
+    console.wait_for_text("3 of 3 voters up");
+    open("dc2");
+    console.wait_for_text("2 of 3 voters up");
+}
+
 /// Waits until the guide names a node after these words, and returns it.
 fn guided_node(console: &Console, words: &str) -> String {
     let named = |contents: &str| Some(contents.split_once(words)?.1.get(..5)?.to_owned());

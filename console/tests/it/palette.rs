@@ -1,9 +1,11 @@
 //! The command palette: what it finds, and what it runs.
 
+use console_ui::job::Lookup;
 use console_ui::keymap::{self, TABLE, commands};
 use console_ui::model::Overlay;
 use console_ui::model::screens::SCREENS;
-use console_ui::msg::{Action, DemoAction, Effect, Screen};
+use console_ui::msg::{Action, DemoAction, Effect, Msg, Screen};
+use console_ui::update;
 use crossterm::event::{KeyCode, KeyEvent};
 use shared_cluster::operation::OperationKind;
 
@@ -209,6 +211,19 @@ fn configured_keys_replace_those_of_the_table() {
     scenario.press("?");
     assert_shows(&mut scenario, &["YOUR KEYS", "x          members", "S          sort, reverse"]);
     assert_hides(&mut scenario, &["impact of losing"]);
+}
+
+#[test]
+fn a_key_lists_the_datacenters_and_opens_one() {
+    let mut scenario = fixture::three();
+    assert_eq!(run(&mut scenario, "dc far"), [Effect::OpenDatacenter("far".to_owned())]);
+    scenario.press("@");
+    assert_shows(&mut scenario, &["datacenter <name>"]);
+    let details = [("dc1", "leader 10.0.0.1:8300"), ("dc2", "no leader")].map(|(a, b)| (a.to_owned(), b.to_owned()));
+    update::update(&mut scenario.model, Msg::LookedUp { lookup: Lookup::Datacenters, details: details.into() });
+    assert_shows(&mut scenario, &["datacenter dc1", "datacenter dc2", "no leader"]);
+    scenario.press("2");
+    assert_eq!(scenario.press("enter"), [Effect::OpenDatacenter("dc2".to_owned())]);
 }
 
 #[test]

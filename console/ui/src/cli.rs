@@ -9,7 +9,7 @@ use shared_client::Settings;
 use crate::configuration::{self, Configuration};
 use crate::observe::Target;
 use crate::options::Options;
-use crate::runtime::{self, Closed, Launch};
+use crate::runtime::{self, Closed, Launch, Next};
 use crate::tables::{self, Table};
 use crate::{completion, datacenters, discover, doctor, impact, replay, report, restart, status, wait, why};
 
@@ -323,18 +323,26 @@ fn cluster(options: &Options, configuration: &Configuration, context: Option<&st
 fn run_screen(options: &Options) -> Result<ExitCode> {
     let configuration = Configuration::load(options.config.as_deref())?;
     let mut context = context_name(options, &configuration).map(str::to_owned);
+    let (mut agents, mut is_read_only) = cluster(options, &configuration, context.as_deref())?;
+    let mut fault = configuration.fault.clone();
     loop {
-        let (agents, is_read_only) = cluster(options, &configuration, context.as_deref())?;
-        let mut launch = Launch::new(agents, options, &configuration);
+        let mut launch = Launch { fault: fault.take(), ..Launch::new(agents.clone(), options, &configuration) };
         launch.read_only |= is_read_only;
         launch.preferences.context.clone_from(&context);
         launch.recording = replay::beside(options);
         let closed = runtime::run(launch, None)?;
-        if closed.next_context.is_none() {
-            print(&closing_message(&closed));
-            return Ok(ExitCode::SUCCESS);
+        let (next_context, datacenter) = match closed.next {
+            Some(Next::Context(name)) => (Some(name), None),
+            Some(Next::Datacenter(name)) => (context.clone(), Some(name)),
+            None => {
+                print(&closing_message(&closed));
+                return Ok(ExitCode::SUCCESS);
+            }
+        };
+        match cluster(&Options { datacenter, ..options.clone() }, &configuration, next_context.as_deref()) {
+            Ok(next) => ((agents, is_read_only), context) = (next, next_context),
+            Err(error) => fault = Some(format!("{error:#}")),
         }
-        context = closed.next_context;
     }
 }
 
@@ -407,7 +415,7 @@ mod tests {
             ("[::1]:8500", "[::1]:8500"),
             ("h\x1b[2J:1", "h[2J:1"),
         ] {
-            let closed = Closed { address: address.to_owned(), was_live: true, next_context: None };
+            let closed = Closed { address: address.to_owned(), was_live: true, next: None };
             assert_eq!(closing_message(&closed), format!("console closed; the agent at {expected} keeps running\n"));
         }
     }

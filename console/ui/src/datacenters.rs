@@ -5,6 +5,7 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, WrapErr, bail};
 use shared_client::{Client, Settings};
 use shared_cluster::mark::Mark;
+use shared_text::{format, t};
 
 use crate::client::datacenters;
 use crate::observe::Target;
@@ -30,13 +31,31 @@ pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Re
     Ok(Report { text, code: if lines.iter().all(|(mark, _)| *mark == Mark::Good) { 0 } else { 2 } })
 }
 
-/// The agents to connect to: the given ones, or the servers that they name for `--datacenter`.
+/// Whether the agents have credentials that only they may get.
+pub(crate) fn keeps_token(options: &Options, agents: &[Settings]) -> bool {
+    !options.send_token
+        && agents.iter().any(|it| it.token.is_some() || it.token_file.is_some() || it.basic_auth.is_some())
+}
+
+pub(crate) fn needs_consent(name: &str) -> String {
+    t!("the servers of {name} would get the token: start with --send-token", name)
+}
+
+/// The agents to connect to: the given ones, or the servers that they name for another `--datacenter`.
 pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
     let (Some(name), Some(agent)) = (&options.datacenter, given.first()) else { return Ok(given) };
-    if !options.send_token && (agent.token.is_some() || agent.token_file.is_some() || agent.basic_auth.is_some()) {
-        bail!("--datacenter connects to the servers of {name}; add --send-token to let them have the token");
-    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+    let listing = async { Client::new(agent)?.get("/v1/catalog/datacenters").within(REQUEST_LIMIT).json().await };
+    let names: Vec<String> =
+        runtime.block_on(listing).wrap_err_with(|| format!("list the datacenters at {}", agent.address))?;
+    match names.iter().position(|known| known == name) {
+        Some(0) => return Ok(given),
+        Some(_) => {}
+        None => bail!("there is no datacenter {name:?}; {} knows {}", agent.address, format::clean(&names.join(", "))),
+    }
+    if keeps_token(options, &given) {
+        bail!(needs_consent(name));
+    }
     let servers = runtime.block_on(datacenters::servers(agent, name, REQUEST_LIMIT));
     let servers = servers.wrap_err_with(|| format!("ask {} for the servers of {name}", agent.address))?;
     if servers.is_empty() {

@@ -89,6 +89,8 @@ pub enum Lookup {
     Bindings(String),
     /// The names of all keys, for the palette.
     Keys,
+    /// The name and the summary of each datacenter, for the palette.
+    Datacenters,
     /// The status changes of these checks in the recording of this machine.
     CheckHistory { node: String, checks: Vec<String> },
 }

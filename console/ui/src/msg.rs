@@ -239,6 +239,8 @@ pub enum Action {
     NextValueFormat,
     PollNow,
     OtherAgent,
+    /// Lists the datacenters, to open one.
+    Datacenter,
     /// Compares the agent of the selected node with the one in use.
     Compare,
     /// Connects to the other servers of the member list. They get the token only if the operator agrees.
@@ -433,6 +435,8 @@ pub enum Effect {
     Quit,
     /// Close this screen and open the cluster with this name.
     OpenContext(String),
+    /// Close this screen and connect to the servers of this datacenter.
+    OpenDatacenter(String),
     /// Restore the terminal and stop the process (Ctrl-Z). Repaint everything when it resumes.
     Suspend,
     /// Clear the terminal, so that the next frame repaints all of it.

@@ -37,6 +37,8 @@ pub struct Options {
     pub no_discover: bool,
     /// Its servers are connected to, instead of the given agents.
     pub datacenter: Option<String>,
+    /// How many the demo runs.
+    pub datacenters: Option<u8>,
     /// Directory of the recording to write, or to step into.
     pub recording: Option<String>,
     pub keep: Option<String>,
@@ -175,6 +177,12 @@ pub const FLAGS: &[Flag] = &[
         options.datacenter = Some(value.to_owned());
         Ok(())
     }),
+    flag("datacenters", "N", "demo: run this many federated datacenters, 1 to 5  [1]", |options, value| {
+        let count = value.parse().ok().filter(|count| (1..=5).contains(count));
+        options.datacenters = Some(count.ok_or_else(|| eyre!("must be a number from 1 to 5, not {value:?}"))?);
+        Ok(())
+    })
+    .only(&["demo"]),
     switch("send-token", "also send the token to the servers that the member list names", sets!(send_token)),
     switch("no-discover", "connect to the given addresses only, not to the other servers", sets!(no_discover)),
     flag("color", "WHEN", "auto, always, never, 16 or 256  [auto]", |options, value| {

@@ -27,7 +27,7 @@ use crate::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
 use crate::options::Options;
 use crate::platform::{self, SignalAction, Signals, StarReport};
 use crate::terminal::{self, Guard};
-use crate::{clock, editor, keymap, recording, token_prompt, update, view};
+use crate::{clock, datacenters, editor, keymap, recording, token_prompt, update, view};
 
 /// Shortest time between two frames while the operator presses keys, and otherwise.
 const FRAME_TIME_TYPING: Duration = Duration::from_millis(16);
@@ -53,9 +53,11 @@ pub struct Launch {
     pub discover: Discover,
     pub preferences: Preferences,
     pub periods: Periods,
-    /// Why the configuration file was not used.
+    /// Why the configuration file was not used, or a datacenter was not opened.
     pub fault: Option<String>,
     pub recording: RecordingSource,
+    /// The agents have a token that must not go to the servers of another datacenter.
+    pub keeps_token: bool,
 }
 
 impl Launch {
@@ -71,6 +73,7 @@ impl Launch {
         preferences.mouse |= options.mouse;
         (preferences.restart_command, preferences.restart_limit_us) = (options.exec.clone(), options.timeout_us());
         Self {
+            keeps_token: datacenters::keeps_token(options, &agents),
             agents,
             look,
             read_only: options.read_only || configuration.read_only,
@@ -134,8 +137,14 @@ pub struct Closed {
     /// Address of the agent in use.
     pub address: String,
     pub was_live: bool,
-    /// The context to open next.
-    pub next_context: Option<String>,
+    pub next: Option<Next>,
+}
+
+/// The cluster to open after this one.
+#[derive(Clone, Debug)]
+pub enum Next {
+    Context(String),
+    Datacenter(String),
 }
 
 /// Runs the screen until it is closed. Must be called on the main thread, outside of any tokio runtime.
@@ -177,10 +186,11 @@ struct Console<'s> {
     /// A key of this burst was refused. The remaining ones are dropped.
     is_refused: bool,
     is_closed: bool,
-    next_context: Option<String>,
+    keeps_token: bool,
+    next: Option<Next>,
 }
 
-async fn run_screen(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
+async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
     let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
     let mut client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?;
     client.use_recordings(launch.recording.directories());
@@ -200,6 +210,7 @@ async fn run_screen(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Resul
         recording: launch.recording.kind(),
         preferences: launch.preferences,
     });
+    model.demo_faults = demo.as_mut().map(|demo| demo.faults()).unwrap_or_default();
     let size = guard.screen.size().wrap_err("ask the terminal for its size")?;
     update::update(&mut model, Msg::Tick { now: clock::now() });
     update::update(&mut model, Msg::Resize { width: size.width, height: size.height });
@@ -230,14 +241,15 @@ async fn run_screen(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Resul
         is_burst: false,
         is_refused: false,
         is_closed: false,
-        next_context: None,
+        keeps_token: launch.keeps_token,
+        next: None,
     };
     console.run().await?;
     let agent = console.model.agent();
     Ok(Closed {
         address: agent.map(|agent| agent.address.clone()).unwrap_or_default(),
         was_live: agent.is_some_and(|agent| matches!(agent.connection, ConnectionState::Live { .. })),
-        next_context: console.next_context.take(),
+        next: console.next.take(),
     })
 }
 
@@ -427,9 +439,13 @@ impl Console<'_> {
         for effect in effects {
             match self.client.perform(effect) {
                 Some(Effect::Quit) => self.is_closed = true,
-                Some(Effect::OpenContext(name)) => {
-                    self.next_context = Some(name);
-                    self.is_closed = true;
+                Some(Effect::OpenContext(name)) => (self.next, self.is_closed) = (Some(Next::Context(name)), true),
+                Some(Effect::OpenDatacenter(name)) if self.model.datacenter.as_ref() == Some(&name) => {}
+                Some(Effect::OpenDatacenter(name)) if self.keeps_token => {
+                    self.handle(Msg::Unbound { text: datacenters::needs_consent(&name) })?;
+                }
+                Some(Effect::OpenDatacenter(name)) => {
+                    (self.next, self.is_closed) = (Some(Next::Datacenter(name)), true)
                 }
                 Some(Effect::Suspend) => self.suspend()?,
                 Some(Effect::Redraw) => self.guard.clear().wrap_err("clear the screen")?,

@@ -244,4 +244,16 @@ impl Replication {
         let lacks_tokens = self.replication_type == "tokens" && self.replicated_token_index == 0;
         self.replicated_index == 0 || lacks_tokens || self.last_error.micros() > self.last_success.micros()
     }
+
+    /// By how many entries of the primary's log the copy is behind, given the indexes of its lists.
+    pub fn lag(&self, policies: u64, roles: u64, tokens: u64) -> u64 {
+        let tokens = if self.replication_type == "tokens" { tokens } else { 0 };
+        let tables = [
+            (policies, self.replicated_index),
+            (roles, self.replicated_role_index),
+            (tokens, self.replicated_token_index),
+        ];
+        // An empty table has the index 1 in HTTP, and may have 0 here.
+        tables.into_iter().map(|(theirs, ours)| theirs.saturating_sub(ours.max(1))).max().unwrap_or(0)
+    }
 }

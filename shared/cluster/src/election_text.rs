@@ -1,7 +1,7 @@
 //! The steps of elections in words.
 
 use shared_events::{ElectionEvent, ElectionRecord, ElectionResult, VoteAnswer};
-use shared_text::{format, t};
+use shared_text::{fill, format, t, translate};
 
 use super::election::Vote;
 use super::mark::Mark;
@@ -89,7 +89,26 @@ pub fn first_commit(record: &ElectionRecord) -> String {
 }
 
 pub fn stepped_down(term: u64, leader: &str, cause: &str) -> String {
-    t!("{leader} stepped down in term {term}: {cause}", leader, term, cause)
+    t!("{leader} stepped down in term {term}: {cause}", leader, term, cause = self::cause(cause))
+}
+
+/// Translates a cause that an agent has reported. Unknown ones stay as they are.
+pub fn cause(text: &str) -> String {
+    const KNOWN: [&str; 7] = [
+        "term {it} began",
+        "it is silent",
+        "the cluster is formed",
+        "the only voter",
+        "no heartbeat within the election timeout",
+        "{it} handed its leadership over",
+        "the process of {it} is gone: its connection closed and a new one was refused",
+    ];
+    let translated = |known: &'static str| {
+        let (before, after) = known.split_once("{it}").unwrap_or((known, ""));
+        let it = text.strip_prefix(before)?.strip_suffix(after).filter(|it| it.is_empty() == (before == known))?;
+        Some(fill(translate(known), &[("it", &it)]))
+    };
+    KNOWN.into_iter().find_map(translated).unwrap_or_else(|| text.to_owned())
 }
 
 /// One line about an event.

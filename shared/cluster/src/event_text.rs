@@ -59,7 +59,11 @@ fn raft(event: &RaftEvent) -> Option<(Mark, String)> {
 
 /// `leader srv-1 lost: its process ended`
 pub fn leader_lost(who: &str, cause: &str) -> String {
-    if cause.is_empty() { t!("{who} lost", who) } else { t!("{who} lost: {cause}", who, cause) }
+    if cause.is_empty() {
+        t!("{who} lost", who)
+    } else {
+        t!("{who} lost: {cause}", who, cause = crate::election_text::cause(cause))
+    }
 }
 
 /// Term 0 is unknown.

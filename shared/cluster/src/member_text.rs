@@ -1,7 +1,7 @@
 //! Membership events in words: who reported what, why, and after how long.
 
 use shared_events::{Cause, MemberEvent, MemberReport, MemberState, Pool, Provenance};
-use shared_text::{format, t};
+use shared_text::{format, t, translate};
 
 use super::mark::Mark;
 use super::member::{is_server, status_word};
@@ -123,10 +123,11 @@ fn join<const N: usize>(parts: [Option<String>; N]) -> Option<String> {
 pub fn line(event: &MemberEvent, change: &MemberChangeText) -> String {
     let state = event.state();
     let MemberState { name, address, port, .. } = state;
-    let role = match state.tags.get("role").map(String::as_str) {
-        _ if is_server(state) => "server",
-        Some("node") => "client",
-        _ => "member",
+    let word = translate(change.word);
+    let subject = match state.tags.get("role").map(String::as_str) {
+        _ if is_server(state) => t!("server {word}", word),
+        Some("node") => t!("client {word}", word),
+        _ => t!("member {word}", word),
     };
     let pool = pool_suffix(state.pool);
     let place = match event {
@@ -136,7 +137,7 @@ pub fn line(event: &MemberEvent, change: &MemberChangeText) -> String {
         _ => String::new(),
     };
     let why = if change.text.is_empty() { String::new() } else { format!(", {}", change.text) };
-    format!("{role} {}{pool}: {name}{place}{why}", change.word)
+    format!("{subject}{pool}: {name}{place}{why}")
 }
 
 pub fn pool_suffix(pool: Pool) -> &'static str {

@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
+use agent_backend::calls::acl::{PolicyList, RoleList, TokenList};
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::{Backend, Consistency, ReadOptions};
 use agent_runtime::clock;
 use agent_store::command::CheckStatus;
 use agent_store::query::InstanceHealth;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join3};
 use maud::html;
+use shared_api::acl::Replication;
 use shared_cluster::diagnosis::{Acls, Datacenter};
 use shared_text::t;
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use crate::elements::{marked, text};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
@@ -63,10 +66,27 @@ async fn ask(backend: Backend, service: &str) -> Datacenter {
         if backend.has_access_control()
             && let Ok(it) = backend.replication().await
         {
-            found.acls = Some(Acls::new(it.is_stalled(), it.source_datacenter, it.last_error_message));
+            let lag = lag(&backend, &it).await;
+            found.acls = Some(Acls::new(it.is_stalled(), it.source_datacenter, it.last_error_message, lag));
         }
         found.failure_tolerance = backend.health().await.ok().map(|it| it.failure_tolerance);
     };
     let _ = timeout(ANSWER_TIME_MAX, details).await;
     found
+}
+
+async fn lag(backend: &Backend, status: &Replication) -> Option<u64> {
+    if status.is_stalled() {
+        return None;
+    }
+    let (primary, options) = (backend.clone().in_datacenter(&status.source_datacenter), ReadOptions::STALE);
+    // No token has this role, so the list is short.
+    let tokens = TokenList { role: Some(Uuid::max()), ..TokenList::default() };
+    let lists = try_join3(
+        primary.call(PolicyList, options),
+        primary.call(RoleList::default(), options),
+        primary.call(tokens, options),
+    );
+    let (policies, roles, tokens) = timeout(ANSWER_TIME_MAX / 2, lists).await.ok()?.ok()?;
+    Some(status.lag(policies.index, roles.index, tokens.index))
 }

@@ -6,10 +6,11 @@ use serde_json::Value;
 use shared_api::acl::Policy;
 use shared_api::login::BindingRule;
 use shared_client::{Client, Error, Settings};
-use shared_text::t;
+use shared_cluster::diagnosis::Datacenter;
+use shared_text::{format, t};
 
-use super::REQUEST_TIMEOUT;
 use super::request_error::classify;
+use super::{REQUEST_TIMEOUT, datacenters};
 use crate::clock;
 use crate::job::{Details, Lookup};
 use crate::model::key_values::NAMES_MAX;
@@ -29,7 +30,7 @@ pub(super) async fn find(settings: Option<&Settings>, recordings: Vec<PathBuf>, 
     match ask(settings, &lookup).await {
         Ok(details) => details,
         // The palette does without them.
-        Err(_) if lookup == Lookup::Keys => Vec::new(),
+        Err(_) if matches!(lookup, Lookup::Keys | Lookup::Datacenters) => Vec::new(),
         Err(error) => vec![("?".to_owned(), format!("{} {}", settings.address, classify(&error).text()))],
     }
 }
@@ -68,6 +69,12 @@ async fn ask(settings: &Settings, lookup: &Lookup) -> Result<Details, Error> {
         Lookup::Keys => {
             let keys: Vec<String> = get("/v1/kv/").query("keys", "").json_if_found().await?.unwrap_or_default();
             keys.into_iter().take(NAMES_MAX).map(|key| (String::new(), key)).collect()
+        }
+        Lookup::Datacenters => {
+            let all = datacenters::read(&client, "", crate::datacenters::REQUEST_LIMIT).await?;
+            let row =
+                |it: &Datacenter| (format::clean(&it.name).to_string(), format::clean(&it.summary().1).to_string());
+            all.iter().map(row).collect()
         }
         Lookup::CheckHistory { .. } => Vec::new(),
     })

@@ -2,6 +2,7 @@
 //!
 //! Names and texts come from the tables, so that a new key or screen is a command without further code.
 
+use shared_cluster::change_request::quoted;
 use shared_cluster::member::status_word;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_events::MemberStatus;
@@ -57,6 +58,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("ev", "events"),
     ("logs", "events"),
     ("ctx", "context"),
+    ("dc", "datacenter"),
     ("reload", "refresh"),
     ("login", "token"),
 ];
@@ -80,6 +82,7 @@ pub enum Argument {
     Address,
     Filter,
     Context,
+    Datacenter,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,7 +107,7 @@ impl Command {
             (None, Argument::Target) => t!("node, service, status"),
             (None, Argument::Address) => t!("addresses"),
             (None, Argument::Filter) => t!("text"),
-            (None, Argument::Context) => t!("name"),
+            (None, Argument::Context | Argument::Datacenter) => t!("name"),
         };
         format!("{} <{takes}>", self.name)
     }
@@ -142,6 +145,9 @@ impl Command {
             Run::Action(Action::Discover { with_token: false }) => return Some("console discover".to_owned()),
             Run::Action(Action::Discover { with_token: true }) => {
                 return Some("console discover --send-token".to_owned());
+            }
+            Run::Action(Action::Datacenter) => {
+                return Some(format!("console --datacenter {}", quoted(&argument("NAME"))));
             }
             Run::Action(Action::Impact) => return Some("console impact NODE".to_owned()),
             Run::Action(Action::Show(Screen::Overview)) => return Some("console status".to_owned()),
@@ -320,6 +326,7 @@ fn takes(action: Action) -> Argument {
         Action::OpenDialog(OperationKind::Task(_)) => Argument::None,
         Action::OpenDialog(_) | Action::Demo(_) => Argument::Node,
         Action::FilterOpen => Argument::Filter,
+        Action::Datacenter => Argument::Datacenter,
         _ => Argument::None,
     }
 }
@@ -357,6 +364,11 @@ pub fn find(model: &Model, text: &str) -> Vec<Command> {
     found.into_iter().map(|(_, command)| command).collect()
 }
 
+/// Whether the text of the palette has reached the name of a datacenter.
+pub fn asks_for_datacenter(text: &str) -> bool {
+    text.trim_start().split_once(' ').is_some_and(|(head, _)| action_named(head) == Some(Action::Datacenter))
+}
+
 fn is_named(command: &Command, name: &str) -> bool {
     command.name.eq_ignore_ascii_case(name)
         || ALIASES.iter().any(|(alias, of)| alias.eq_ignore_ascii_case(name) && *of == command.name)
@@ -386,6 +398,17 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
         // Free text.
         Argument::None | Argument::Address | Argument::Filter if text.is_empty() => return vec![command.clone()],
         Argument::None | Argument::Address | Argument::Filter => return vec![with(text.to_owned())],
+        Argument::Datacenter => {
+            // A silent datacenter delays the list, so a name can be typed without it.
+            let all = match &model.lookup {
+                Some((Lookup::Datacenters, Some(all))) if !all.is_empty() => all,
+                _ => return vec![if text.is_empty() { command.clone() } else { with(text.to_owned()) }],
+            };
+            let mut found: Vec<_> = all.iter().filter(|(name, _)| name.contains(&lower)).collect();
+            found.sort_by_key(|(name, _)| *name != lower);
+            let row = |(name, summary): &(String, String)| Command { help: summary.clone(), ..with(name.clone()) };
+            return found.into_iter().map(row).collect();
+        }
         Argument::Node => Box::new(nodes(model, command.run)),
         Argument::Target => Box::new(targets(model)),
         Argument::Context => Box::new(model.setup.preferences.contexts.iter().cloned()),

@@ -583,6 +583,14 @@ pub const TABLE: &[Binding] = &[
         valid: Valid::SeveralAgents,
     },
     Binding {
+        keys: "@",
+        presses: &[c('@', Action::Datacenter)],
+        help: "other datacenter",
+        footer: None,
+        group: Group::Anywhere,
+        valid: Valid::Present,
+    },
+    Binding {
         keys: "v",
         presses: &[c('v', Action::Compare)],
         help: "compare the node's agent with the one in use",

@@ -57,6 +57,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::NextValueFormat => model.keys.format = model.keys.format.next(),
         Action::PollNow => return vec![Effect::PollNow(model.active)],
         Action::OtherAgent => return next_agent(model),
+        Action::Datacenter => palette::open(model, "datacenter "),
         Action::Compare => return compare::choose(model),
         Action::Discover { with_token } => return discovery::begin(model, with_token),
         Action::Token => return vec![Effect::AskToken],

@@ -1,6 +1,7 @@
 //! Requests what only the open overlay shows.
 
 use crate::job::{Details, Lookup};
+use crate::keymap::commands;
 use crate::model::panes::Pane;
 use crate::model::{Model, Overlay, Recording, dialog};
 use crate::msg::Effect;
@@ -18,6 +19,7 @@ fn wanted(model: &Model) -> Option<Lookup> {
             Some(Lookup::CheckHistory { node: instance.node.clone(), checks })
         }
         _ if !is_present => None,
+        (Overlay::Palette, _) if commands::asks_for_datacenter(&model.palette.text) => Some(Lookup::Datacenters),
         (Overlay::Palette, _) => {
             let is_asked = matches!(model.lookup, Some((Lookup::Keys, _)));
             (is_asked || model.palette.text.len() >= PALETTE_CHARS_MIN).then_some(Lookup::Keys)

@@ -106,6 +106,7 @@ fn why_not(model: &Model, text: &str) -> String {
 
 fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effect> {
     match action {
+        Action::Datacenter => vec![Effect::OpenDatacenter(argument.to_owned())],
         Action::OpenDialog(OperationKind::Join) => {
             let mut effects = update(model, Msg::Action(action));
             effects.extend(dialogs::paste(model.shown_mut(), argument));

@@ -15,6 +15,9 @@ pub struct Datacenter {
     pub leader: String,
     /// Why it did not answer; empty if it did.
     pub error: String,
+    /// Why its servers got no answer from the datacenter of the agent; empty if they did. Only the doctor asks them.
+    #[serde(skip)]
+    pub reverse_error: Option<String>,
     pub round_trip_us: Option<u64>,
     /// How many more of its servers may fail.
     pub failure_tolerance: Option<u64>,
@@ -29,16 +32,23 @@ pub struct Datacenter {
 #[serde(rename_all = "snake_case")]
 pub enum Acls {
     Primary,
-    Replicated { primary: String },
-    Stalled { primary: String, cause: String },
+    /// `lag` counts entries of the primary's log; it takes acl:read there.
+    Replicated {
+        primary: String,
+        lag: Option<u64>,
+    },
+    Stalled {
+        primary: String,
+        cause: String,
+    },
 }
 
 impl Acls {
     /// `primary` is empty in the primary itself.
-    pub fn new(is_stalled: bool, primary: String, cause: String) -> Self {
+    pub fn new(is_stalled: bool, primary: String, cause: String, lag: Option<u64>) -> Self {
         match is_stalled {
             _ if primary.is_empty() => Self::Primary,
-            false => Self::Replicated { primary },
+            false => Self::Replicated { primary, lag },
             true if cause.is_empty() => {
                 Self::Stalled { primary, cause: t!("the log of its leader has the cause").to_owned() }
             }
@@ -57,7 +67,8 @@ impl Datacenter {
         };
         let acls = self.acls.as_ref().map(|acls| match acls {
             Acls::Primary => t!("primary").to_owned(),
-            Acls::Replicated { primary } => t!("replicates {primary}", primary),
+            Acls::Replicated { primary, lag: None } => t!("replicates {primary}", primary),
+            Acls::Replicated { primary, lag: Some(lag) } => t!("replicates {primary}, lag {lag}", primary, lag),
             Acls::Stalled { cause, .. } => {
                 mark = Mark::Warning;
                 t!("replication stalled: {cause}", cause)
@@ -83,15 +94,27 @@ pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
             ),
             _ => (
                 t!("requests to it fail: {error}", error = it.error),
-                t!(
-                    "open port 8300 of its servers to those here; gossip on 8302 works without it, and in one direction"
-                )
-                .to_owned(),
+                t!("open port 8300 of its servers to those here; gossip on 8302 works without it").to_owned(),
             ),
         };
         Finding::new(Warning, &it.name, evidence, fix)
     };
-    facts.survey.datacenters.iter().filter(|it| !it.error.is_empty()).map(finding).collect()
+    let is_cut_off = |it: &&Datacenter| !it.error.is_empty() && it.reverse_error.as_deref() != Some("");
+    facts.survey.datacenters.iter().filter(is_cut_off).map(finding).collect()
+}
+
+pub(super) fn one_way(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |it: &Datacenter| {
+        let evidence = match (it.error.as_str(), it.reverse_error.as_deref()?) {
+            ("", "") => return None,
+            ("", error) => t!("requests reach it, but its requests to this datacenter fail: {error}", error),
+            (error, "") => t!("its requests arrive here, but requests to it fail: {error}", error),
+            _ => return None,
+        };
+        let fix = t!("open port 8300 between the servers of both in both directions");
+        Some(Finding::new(Warning, &it.name, evidence, fix))
+    };
+    facts.survey.datacenters.iter().filter_map(finding).collect()
 }
 
 pub(super) fn primaries(facts: &Facts<'_>) -> Vec<Finding> {

@@ -153,6 +153,7 @@ pub const RULES: &[Rule] = &[
     lasting("token-expiring", security::tokens),
     lasting("binding-rule-binds-nothing", security::binding_rules),
     lasting("datacenter-unreachable", federation::unreachable),
+    lasting("datacenter-one-way", federation::one_way),
     lasting("two-primaries", federation::primaries),
     lasting("replication-stalled", federation::stalled),
     lasting("script-checks-open", security::script_checks),

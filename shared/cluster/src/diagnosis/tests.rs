@@ -564,10 +564,14 @@ fn datacenters_that_are_cut_off_independent_or_behind_are_named() {
             named("b", primary),
             named("c", Some(stalled)),
             failing("d", 0),
-            failing("e", 3),
+            Datacenter { reverse_error: Some("timed out".into()), ..failing("e", 3) },
+            Datacenter { reverse_error: Some(String::new()), ..failing("f", 3) },
+            Datacenter { reverse_error: Some("refused".into()), ..named("g", None) },
+            Datacenter { reverse_error: Some(String::new()), ..named("h", None) },
         ];
     };
     check("datacenter-unreachable", plant, &[(Warning, "d: all of its servers"), (Warning, "e: requests to it fail")]);
+    check("datacenter-one-way", plant, &[(Warning, "f: its requests arrive here"), (Warning, "g: requests reach it")]);
     check("two-primaries", plant, &[(Warning, "a, b: each has")]);
     check("replication-stalled", plant, &[(Critical, "c: tokens that a has revoked")]);
 }

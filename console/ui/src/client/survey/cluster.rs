@@ -1,24 +1,28 @@
 //! The requests about the whole cluster, through the agent in use: gossip keys, tokens and values.
 
+use futures_util::future::join_all;
 use shared_api::acl::{Link, Token};
 use shared_api::login::BindingRule;
 use shared_api::operator::KeyringResponse;
+use shared_client::Settings;
 use shared_cluster::diagnosis::{Binding, Datacenter, ExpiringToken, Keyring, Logins, Survey};
 use shared_time::WallTime;
 
 use super::agent::Contact;
-use super::{Depth, values};
+use super::{Depth, REQUEST_LIMIT, values};
+use crate::client::datacenters;
+use crate::model::discovery::Discover;
 
 /// The built-in policies that read everything.
 const READ_ALL: [&str; 2] = ["global-management", "builtin/global-read-only"];
 
-pub(super) async fn examine(here: &Contact<'_>, survey: &mut Survey) {
+pub(super) async fn examine(here: &Contact<'_>, settings: &Settings, discover: Discover, survey: &mut Survey) {
     if here.asked.run.depth == Depth::Whole {
         (survey.keyring, survey.tokens, survey.logins, survey.datacenters, survey.values, ()) = tokio::join!(
             keyring(here),
             tokens(here),
             logins(here),
-            federation(here),
+            federation(here, settings, discover),
             values::sizes(&here.asked),
             hidden_rows(here)
         );
@@ -100,11 +104,35 @@ async fn logins(Contact { asked, itself, .. }: &Contact<'_>) -> Logins {
 }
 
 /// The own datacenter has rules of its own, so alone it is left out.
-async fn federation(Contact { asked, .. }: &Contact<'_>) -> Vec<Datacenter> {
-    let names = asked.get("/v1/catalog/datacenters").json::<Vec<String>>().await;
-    if names.map_or(true, |names| names.len() < 2) {
+async fn federation(Contact { asked, .. }: &Contact<'_>, settings: &Settings, discover: Discover) -> Vec<Datacenter> {
+    let names = asked.get("/v1/catalog/datacenters").json::<Vec<String>>().await.unwrap_or_default();
+    let [home, others @ ..] = &names[..] else { return Vec::new() };
+    if others.is_empty() {
         return Vec::new();
     }
-    let all = crate::client::datacenters::read(&asked.client, "", super::REQUEST_LIMIT).await;
-    asked.or_gap("datacenters", "no permission", all).unwrap_or_default()
+    let look = async || {
+        let reverse = others.iter().filter(|_| discover != Discover::Off).map(async |name| {
+            let servers = datacenters::servers(settings, name, REQUEST_LIMIT).await.unwrap_or_default();
+            (name, datacenters::reverse_error(&servers, name, home, REQUEST_LIMIT).await)
+        });
+        let (all, reverse) = tokio::join!(datacenters::read(&asked.client, "", REQUEST_LIMIT), join_all(reverse));
+        let mut all = all?;
+        for it in &mut all {
+            it.reverse_error = reverse.iter().find(|(name, _)| **name == it.name).and_then(|(_, error)| error.clone());
+        }
+        Ok::<_, shared_client::Error>(all)
+    };
+    let is_one_way =
+        |it: &Datacenter| it.reverse_error.as_ref().is_some_and(|back| back.is_empty() != it.error.is_empty());
+    let all = match look().await {
+        // One server may hang. The next request goes to another.
+        Ok(all) if all.iter().any(is_one_way) => look().await,
+        all => all,
+    };
+    let all = asked.or_gap("datacenters", "no permission", all).unwrap_or_default();
+    for it in all.iter().filter(|it| it.name != *home && it.reverse_error.is_none() && it.error.is_empty()) {
+        let (what, fix) = ("requests from other datacenters", "run the doctor there too");
+        asked.run.gaps.borrow_mut().add(what, "no server's HTTP API was reached in", &it.name, fix);
+    }
+    all
 }

@@ -34,7 +34,7 @@ const REQUEST_LIMIT: Duration = Duration::from_millis(1_500);
 /// For all requests after the first response.
 const SURVEY_LIMIT: Duration = Duration::from_millis(2_500);
 /// Serf's status codes.
-const ALIVE: u8 = 1;
+pub(super) const ALIVE: u8 = 1;
 const LEFT: u8 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,7 +130,8 @@ async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>
     let given = contacts.iter().map(|(_, contact)| agent::examine(contact, here));
     let mut survey =
         Survey { catalog: nodes.as_ref().map(|all| all.iter().map(catalog_node).collect()), ..Survey::default() };
-    let (given, others, ()) = tokio::join!(join_all(given), join_all(others), cluster::examine(here, &mut survey));
+    let (given, others, ()) =
+        tokio::join!(join_all(given), join_all(others), cluster::examine(here, settings, target.discover, &mut survey));
     let mut events = given.first().and_then(|(_, events)| events.as_ref()).map(|_| Vec::new());
     for (facts, own) in given.into_iter().chain(others.into_iter().flatten()) {
         survey.agents.push(facts);
