@@ -10,10 +10,11 @@ import statistics
 import subprocess
 import sys
 import time
+from functools import partial
 from pathlib import Path
 
-from bench import identity, scale, throughput, timing
-from bench.cluster import BenchError, Run, Samples
+from bench import etcd, identity, plot, record, scale, throughput, timing
+from bench.cluster import BenchError, Run, Samples, Table
 from lab import programs
 from lab.isolation import isolate
 
@@ -32,22 +33,30 @@ def headline(run: Run) -> Samples:
         yield from throughput.measure(run, "health of 100 instances", [server], server, throughput.HEALTH, [64])
 
 
+def replicated(run: Run) -> Samples:
+    """Writes on three servers, also beside etcd, and reads of a key: a short form of kv_write and kv_read."""
+    with run.servers(3) as servers:
+        for role, at in ("the leader", servers[0]), ("a follower", servers[1]):
+            yield from throughput.measure(run, f"3 servers, at {role}", servers, at, "key", (1, 64))
+        servers[0].http.send("PUT", "/v1/kv/read", "v" * 256)
+        yield from throughput.measure(run, "consistent read", servers, servers[0], "/v1/kv/read?consistent", [1])
+        yield from throughput.measure(run, "default read", servers, servers[0], "/v1/kv/read", [64])
+
+
 BENCHES = {
     bench.__name__: bench
     for bench in (
-        headline,
+        *(headline, replicated),
         *(throughput.kv_write, throughput.kv_read, throughput.catalog, throughput.dns),
         *(throughput.overload, throughput.ceiling),
         *(timing.startup, timing.bootstrap, timing.elect_kill, timing.elect_stop, timing.gossip, timing.idle),
-        *(scale.blocking, scale.large, scale.big_catalog, identity.identity),
+        timing.datacenters,
+        *(scale.blocking, scale.large, scale.big_catalog, record.record, identity.identity),
     )
 }
 TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["tmux"]}
 TOOLS["identity"] = ["openssl"]
-TOOLS |= {name: ["wrk"] for name in ("kv_write", "kv_read", "catalog", "overload")}
-
-# Values by case and metric, then by program.
-Table = dict[tuple[str, str], dict[str, list[float]]]
+TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload")}
 
 
 def named_program(text: str) -> tuple[str, str]:
@@ -65,6 +74,10 @@ def parse() -> argparse.Namespace:
     about = "repeatable; the first is the base of the ratios (default: Consul and the release build)"
     add("--program", action="append", type=named_program, metavar="NAME=PATH", help=about)
     add("--console", type=programs.executable, help="for big_catalog (default: the release build)")
+    add("--etcd", type=programs.executable, help="for replicated: this etcd takes turns too")
+    add("--load", type=programs.executable, help="for record (default: the release build of agent-load)")
+    add("--nodes", type=int, action="append", help="for record; repeatable (default: 1000 and 10000)")
+    add("--plot", type=Path, help="draw the figures of record into this SVG file")
     add("--reps", type=int, default=5, help="repetitions (default: %(default)s)")
     add("--trials", type=int, default=1, help="failures in each repetition of elections and gossip (default: 1)")
     add("--secs", type=int, default=5, help="length of a load (default: %(default)s)")
@@ -105,6 +118,8 @@ def main() -> int:
     programs.require("ip", *{tool for name in options.benches for tool in TOOLS.get(name, [])})
     if "big_catalog" in options.benches:
         options.console = options.console or programs.built("console")
+    if "record" in options.benches:
+        options.load = options.load or programs.built("agent-load")
     if not options.program:
         # The private network has no way to Debian.
         os.environ["QUORATE_REAL_CONSUL"] = programs.real_consul()
@@ -118,19 +133,27 @@ def main() -> int:
     with open(options.out or os.devnull, "w") as out:
         for bench in options.benches:
             table: Table = {}
+            turns = {name: partial(BENCHES[bench], Run(path, options)) for name, path in paths.items()}
+            if bench == "replicated" and options.etcd:
+                turns["etcd"] = partial(etcd.writes, Run(options.etcd, options))
             for rep in range(options.reps):
-                for name in reversed(paths) if rep % 2 else paths:
+                for name in reversed(turns) if rep % 2 else turns:
                     print(f"{bench} {rep + 1}/{options.reps}: {name}", file=sys.stderr)
+                    samples: list[tuple[str, str, float]] = []
                     try:
-                        samples = list(BENCHES[bench](Run(paths[name], options)))
+                        samples.extend(turns[name]())
                     except (BenchError, OSError, subprocess.SubprocessError) as error:
                         print(f"FAILED {bench}, {name}: {error}", flush=True)
-                        failed, samples = True, []
+                        failed = True
+                        # How far a program came is a result of `record`.
+                        samples = samples if bench == "record" else []
                     for case, metric, value in samples:
                         table.setdefault((case, metric), {}).setdefault(name, []).append(value)
                         sample = {"bench": bench, "program": name, "case": case, "metric": metric, "value": value}
                         print(json.dumps(sample), file=out, flush=True)
-            print_table(bench, list(paths), table)
+            print_table(bench, list(turns), table)
+            if bench == "record" and options.plot:
+                options.plot.write_text(plot.bars(list(paths), table, record.PLOTTED))
     return int(failed)
 
 

@@ -18,6 +18,8 @@ now = time.perf_counter
 
 # Case, metric with its unit, value.
 Samples = Iterator[tuple[str, str, float]]
+# Values by case and metric, then by program.
+Table = dict[tuple[str, str], dict[str, list[float]]]
 
 
 class BenchError(Exception):

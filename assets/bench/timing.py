@@ -1,6 +1,8 @@
 """Benchmarks that mostly wait: starts, elections, gossip and idle agents."""
 
 import contextlib
+import itertools
+import json
 import os
 import re
 import signal
@@ -70,12 +72,12 @@ def lose_leader(case: str, servers: Sequence[Agent], how: signal.Signals) -> Sam
         began = now()
         old.process.send_signal(how)
         # A server may hold a write until there is a leader, so each attempt has a connection of its own.
-        for attempt in range(600):
+        for attempt in itertools.count():
             threading.Thread(target=write, args=(attempt,), daemon=True).start()
-            if has_written.wait(0.1):
+            if has_written.wait(max(0.005, (now() - began) / 50)):
                 break
-        else:
-            raise BenchError("no write within 60 s")
+            if now() - began > 60:
+                raise BenchError("no write within 60 s")
         yield case, "new leader at both, s", max(known) - began
         yield case, "first write, s", min(written) - began
     if how == signal.SIGKILL:
@@ -131,6 +133,33 @@ def idle(run: Run) -> Samples:
             yield case, "wake-ups/s", (agent.wakeups() - wakeups) / seconds
             yield case, "threads", len(agent.threads())
         yield "both", "traffic, B/s", traffic.total()
+
+
+def datacenters(run: Run) -> Samples:
+    """CPU, memory and traffic of each server in 50 idle datacenters of three servers."""
+    count, seconds = (3, 5) if run.options.quick else (50, 30)
+    with contextlib.ExitStack() as stack:
+        servers = []
+        for number in range(count * 3):
+            first = number - number % 3 + 1
+            flags = ["-server", "-bootstrap-expect=3", f"-datacenter=dc{number // 3}", "-retry-interval=1s"]
+            flags += [f"-retry-join=127.0.0.{first}", "-retry-join-wan=127.0.0.1", "-retry-interval-wan=1s"]
+            servers.append(stack.enter_context(run.agent(number + 1, *flags)))
+            wait_for("a start", partial(is_listening, servers[-1]))
+
+        def knows_all(server: Agent) -> bool:
+            members = json.loads(server.http.probe("/v1/agent/members?wan=1", 10) or "[]")
+            return [it["Status"] for it in members].count(ALIVE) == len(servers) and bool(server.http.leader())
+
+        for server in servers:
+            wait_for("the whole WAN pool", partial(knows_all, server), every_s=0.5)
+        time.sleep(seconds)
+        before, traffic = cpu_s(servers), traffic_per_s(seconds)
+        case = f"a server of {count} datacenters"
+        yield case, "CPU, ms/s", (cpu_s(servers) - before) * 1e3 / seconds / len(servers)
+        yield case, "RSS, MiB", sum(server.memory_mib() for server in servers) / len(servers)
+        for kind in "gossip", "other":
+            yield case, f"{kind} traffic, B/s", traffic[kind] / len(servers)
 
 
 def converge(agents: Sequence[Agent], began: float, test: Callable[[dict[str, int]], bool]) -> list[float]:

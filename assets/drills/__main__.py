@@ -1,4 +1,4 @@
-"""Tries `console doctor` and `console restart` on real agents of both programs. See README.md."""
+"""Tries `console doctor`, `console restart` and a bad WAN link on real agents of both programs. See README.md."""
 
 import argparse
 import json
@@ -14,6 +14,7 @@ from typing import Any
 from lab import programs
 from lab.hosts import address
 
+from . import wan
 from .cluster import CLIENT, OPERATOR, SERVERS, Cluster, until
 from .faults import FAULTS, Fault
 
@@ -140,9 +141,18 @@ def restart(kind: str, make: Maker) -> bool:
         return done.returncode == 0
 
 
+def links(makers: dict[str, Maker]) -> bool:
+    print(f"Median and p99 in ms.\n\n| program | link | {' | '.join(wan.PROBES)} | elections |\n{'|---' * 6}|")
+    results = []
+    for kind, make in makers.items():
+        with make("wan") as cluster:
+            results.append(wan.measure(kind, cluster))
+    return all(results)
+
+
 def main() -> bool:
     parser = argparse.ArgumentParser(prog="run", description=__doc__)
-    parser.add_argument("drill", choices=["faults", "healthy", "restart"])
+    parser.add_argument("drill", choices=["faults", "healthy", "restart", "wan"])
     parser.add_argument("names", nargs="*", help="faults: only these faults or rules")
     parser.add_argument("--agent", type=programs.executable, help="default: the release build")
     parser.add_argument("--console", type=programs.executable, help="default: the release build")
@@ -165,6 +175,8 @@ def main() -> bool:
     makers = {kind: maker(kind) for kind in agents}
     if args.drill == "faults":
         return faults(makers, args)
+    if args.drill == "wan":
+        return links(makers)
     with ThreadPoolExecutor(len(makers)) as pool:
         if args.drill == "healthy":
             return all(list(pool.map(lambda kind: healthy(kind, makers[kind], args.minutes), makers)))

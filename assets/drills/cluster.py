@@ -1,4 +1,4 @@
-"""Servers n1 to n3, the client n4, and the operator's host n5, in a lab of their own."""
+"""Servers n1 to n3, the client n4, the operator's host n5, and room for a second datacenter, in a lab of their own."""
 
 import json
 import os
@@ -16,6 +16,7 @@ from lab.hosts import SUBNET, Lab, address, ip
 SERVERS = ("n1", "n2", "n3")
 CLIENT = "n4"
 OPERATOR = "n5"
+FAR_SERVERS = ("n6", "n7", "n8")
 TOKEN = "6f1d2a9e-0000-4000-8000-00000000c0de"
 ACL = {"acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": TOKEN}}}
 
@@ -41,7 +42,7 @@ class Cluster:
         self.console_flags: list[str] = []
 
     def __enter__(self) -> "Cluster":
-        self.lab.up(5)
+        self.lab.up(8)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -81,6 +82,16 @@ class Cluster:
                 self.start(host)
         self.settle()
         until("the client is a node", lambda: self.ask(f"catalog/node/{CLIENT}"))
+
+    def federate(self, common: Settings | None = None, far: Settings | None = None) -> None:
+        """Forms dc1 and dc2, and waits until each has an answer from the other."""
+        own = {"server": True, "bootstrap_expect": 3, "datacenter": "dc2", "retry_interval_wan": "1s"}
+        joins = {"retry_join": [address(it) for it in FAR_SERVERS], "retry_join_wan": [address("n1")]}
+        for host in FAR_SERVERS:
+            self.configure(host, (common or {}) | own | joins | (far or {}))
+            self.start(host)
+        self.form(common)
+        until("both lead", lambda: self.ask("status/leader?dc=dc2") and self.ask("status/leader?dc=dc1", "n6"))
 
     def settle(self) -> None:
         def has_spare() -> bool:

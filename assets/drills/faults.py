@@ -4,13 +4,13 @@ import base64
 import glob
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from lab.hosts import address
 from lab.issuer import Issuer
 
-from .cluster import ACL, CLIENT, OPERATOR, SERVERS, TOKEN, Cluster, until
+from .cluster import ACL, CLIENT, FAR_SERVERS, OPERATOR, SERVERS, TOKEN, Cluster, until
 
 KEEP_DEAD = {"autopilot": {"cleanup_dead_servers": False}}
 # An election of HashiCorp's servers takes a second then, not ten.
@@ -315,6 +315,45 @@ def missing_role(cluster: Cluster) -> str:
     method = {"Name": "ci", "Type": "jwt", "Config": {"JWTValidationPubKeys": [Issuer().public_key]}}
     until("a method", lambda: cluster.ask("acl/auth-method", body=method))
     cluster.ask("acl/binding-rule", body={"AuthMethod": "ci", "BindType": "role", "BindName": "deploy"})
+    return "n1"
+
+
+@fault("datacenter-unreachable", "dc2")
+def datacenter_killed(cluster: Cluster) -> str:
+    cluster.federate(QUICK)
+    for host in FAR_SERVERS:
+        cluster.stop(host)
+    return "n1"
+
+
+def block_requests(cluster: Cluster, sources: Sequence[str], targets: Sequence[str]) -> str:
+    cluster.federate(QUICK)
+    cluster.drop(sources, targets, "ipproto tcp dport 8300")
+    return "n1"
+
+
+@fault("datacenter-one-way", "its requests arrive here")
+def requests_out_blocked(cluster: Cluster) -> str:
+    return block_requests(cluster, SERVERS, FAR_SERVERS)
+
+
+@fault("datacenter-one-way", "requests reach it")
+def requests_in_blocked(cluster: Cluster) -> str:
+    return block_requests(cluster, FAR_SERVERS, SERVERS)
+
+
+@fault("two-primaries", "dc1, dc2")
+def each_its_own_primary(cluster: Cluster) -> str:
+    cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
+    cluster.federate(QUICK | ACL | {"primary_datacenter": "dc1"}, {"primary_datacenter": "dc2"})
+    return "n1"
+
+
+@fault("replication-stalled", "dc2")
+def replication_token_unknown(cluster: Cluster) -> str:
+    cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
+    acl = ACL["acl"] | {"enable_token_replication": True, "tokens": {"replication": TOKEN.replace("c0de", "dead")}}
+    cluster.federate(QUICK | ACL | {"primary_datacenter": "dc1"}, {"acl": acl})
     return "n1"
 
 

@@ -145,17 +145,32 @@ class Lab:
             raise LabError(f"no such host: {host}")
         bridge = links.get(outer) or links[link]
         if outer in links:
-            relays = [pid for pid in self.pids(SWITCH) if f"\0{inner}\0" in Path(f"/proc/{pid}/cmdline").read_text()]
-            send(relays, signal.SIGKILL)
+            self.stop_relay(inner)
             ip("-n", self.switch, batch=[f"link delete {inner}", f"link set {link} master {bridge}"])
         if not delay_ms and not loss_percent:
             return
         lines = [f"link set {link} nomaster", f"link add {inner} up type veth peer name {outer}"]
         ip("-n", self.switch, batch=[*lines, f"link set {outer} master {bridge} up"])
-        argv = self.command(SWITCH, [sys.executable, __file__, "relay", link, inner, str(delay_ms), str(loss_percent)])
+        self.start_relay(link, inner, delay_ms, loss_percent)
+
+    def connect_partition(self, delay_ms: float, loss_percent: float) -> None:
+        """Connects the first group of a partition to the other hosts by a relay, as two sites. 100 % cuts the link."""
+        if "w-0" in self.links():
+            self.stop_relay("w-1")
+        else:
+            lines = [f"link add w-{n} up type veth peer name v-{n}" for n in (0, 1)]
+            ip("-n", self.switch, batch=[*lines, *(f"link set v-{n} master br{n} up" for n in (0, 1))])
+        self.start_relay("w-0", "w-1", delay_ms, loss_percent)
+
+    def stop_relay(self, link: str) -> None:
+        relays = [pid for pid in self.pids(SWITCH) if f"\0{link}\0" in Path(f"/proc/{pid}/cmdline").read_text()]
+        send(relays, signal.SIGKILL)
+
+    def start_relay(self, one: str, other: str, delay_ms: float, loss_percent: float) -> None:
+        argv = self.command(SWITCH, [sys.executable, __file__, "relay", one, other, str(delay_ms), str(loss_percent)])
         child = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True)
         if not child.stdout or not child.stdout.readline():
-            raise LabError(f"the relay of {host} did not start")
+            raise LabError(f"the relay of {one} did not start")
 
 
 def packet_socket(interface: str) -> socket.socket:

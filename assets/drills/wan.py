@@ -1,0 +1,88 @@
+"""Two datacenters on a link that is direct, slow and lossy, or cut: what that costs the first one."""
+
+import json
+import time
+
+from lab.hosts import address
+
+from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Cluster
+
+# The delay of each direction in ms, and the loss in percent.
+LINKS = {"direct": (0, 0), "150 ms, 2 % loss": (75, 2), "cut": (0, 100)}
+SECONDS = 20
+
+# Keeps 90 blocking queries open to dc2, and sends it 20 more reads and writes a second, which pile up if it is silent.
+FAR_LOAD = """
+import contextlib, http.client, itertools, sys, threading, time
+def ask(number, method, path):
+    with contextlib.suppress(OSError, http.client.HTTPException):
+        connection = http.client.HTTPConnection(sys.argv[1 + number % 3], 8500, timeout=10)
+        connection.request(method, f"/v1/kv/far?dc=dc2{path}")
+        connection.getresponse().read()
+def watch(number):
+    while True:
+        ask(number, "GET", "&index=99999999&wait=5s")
+        time.sleep(0.1)
+for number in range(90):
+    threading.Thread(target=watch, args=(number,)).start()
+for number in itertools.count():
+    threading.Thread(target=ask, args=(number, ("GET", "PUT")[number % 2], "")).start()
+    time.sleep(0.05)
+"""
+
+# Sends one request after the other, and prints the milliseconds of each; null for a failure.
+PROBE = """
+import http.client, json, sys, time
+times, end = [], time.monotonic() + float(sys.argv[4])
+connection = http.client.HTTPConnection(sys.argv[1], 8500, timeout=3)
+while (began := time.monotonic()) < end:
+    try:
+        connection.request(sys.argv[2], sys.argv[3])
+        answer = connection.getresponse()
+        answer.read()
+        times.append((time.monotonic() - began) * 1e3 if answer.status == 200 else None)
+    except OSError:
+        connection.close()
+        times.append(None)
+    time.sleep(0.01)
+print(json.dumps(times))
+"""
+
+PROBES = {
+    "local write": ("PUT", "/v1/kv/near"),
+    "local read": ("GET", "/v1/kv/near"),
+    "read of dc2": ("GET", "/v1/kv/far?dc=dc2"),
+}
+
+
+def terms(cluster: Cluster) -> int:
+    return sum(int(cluster.ask("agent/self", host)["Stats"]["raft"]["term"]) for host in ("n1", FAR_SERVERS[0]))
+
+
+def cell(times: list[float | None]) -> str:
+    good = sorted(it for it in times if it is not None)
+    figures = f"{good[len(good) // 2]:.1f}; {good[len(good) * 99 // 100]:.1f}" if good else "none"
+    return figures + (f", {len(times) - len(good)} failed" if len(good) < len(times) else "")
+
+
+def measure(kind: str, cluster: Cluster) -> bool:
+    """Prints a row for each link. Returns whether there was no election and no local request failed."""
+    cluster.federate()
+    cluster.ask("kv/near", body="1")
+    cluster.ask("kv/far?dc=dc2", body="1")
+    cluster.lab.partition([FAR_SERVERS])
+    cluster.spawn("load", CLIENT, ["python3", "-c", FAR_LOAD, *map(address, SERVERS)])
+    at, is_unharmed = address(cluster.leader()), True
+    for link, (delay_ms, loss_percent) in LINKS.items():
+        before = terms(cluster)
+        cluster.lab.connect_partition(delay_ms, loss_percent)
+        time.sleep(3)
+        for name, request in PROBES.items():
+            cluster.spawn(f"{name} {link}", OPERATOR, ["python3", "-c", PROBE, at, *request, str(SECONDS)])
+        for name in PROBES:
+            cluster.processes[f"{name} {link}"].wait()
+        times = [json.loads((cluster.directory / f"{name} {link}.log").read_text()) for name in PROBES]
+        elections = terms(cluster) - before
+        print(f"| {kind} | {link} | {' | '.join(map(cell, times))} | {elections} |", flush=True)
+        is_unharmed &= elections == 0 and None not in times[0] + times[1]
+    return is_unharmed
