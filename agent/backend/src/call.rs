@@ -138,9 +138,10 @@ impl Backend {
         self.admit(kind, is_limited).await?;
         let start = clock::now();
         let mut hold_until = start + self.options.rpc_hold_timeout;
-        let (mut last, mut throttled): (Option<AttemptError>, _) = (None, 0);
+        let mut last: Option<AttemptError> = None;
         // Every request gets one attempt, even when `rpc_hold_timeout` is 0.
         let mut is_first = true;
+        let mut throttled = 0;
         loop {
             let role = self.role();
             let now = clock::now();
@@ -211,6 +212,7 @@ impl Backend {
         Ok(())
     }
 
+    /// Waits until a write of a client may begin on this route. Other requests need no turn.
     async fn turn(
         &self,
         route: &Route,

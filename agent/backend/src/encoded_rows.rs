@@ -15,7 +15,7 @@ const ROW_BYTES: usize = 100;
 
 /// A row of shared records. The store replaces a record that changes, so the same addresses mean the same content.
 pub trait SharedRow: Send + Sync + 'static {
-    /// That of the record which identifies the row.
+    /// The memory address of the record that identifies the row.
     fn address(&self) -> usize;
 
     fn is_shared_with(&self, other: &Self) -> bool {
@@ -142,12 +142,12 @@ mod tests {
     fn only_new_rows_are_encoded_in_any_order() {
         let [a, b, c, hidden] = ["a", "b", "c", ""].map(Arc::new);
         let (mut last, new_b) = (Encoded::default(), Arc::new("B"));
-        for (rows, list, encoded) in [
-            (vec![&hidden, &a, &b], "[a,b]", "ab"),
-            (vec![&hidden, &a, &new_b, &c], "[a,B,c]", "Bc"),
-            (vec![&c, &a, &hidden], "[c,a]", ""),
-            (vec![&b], "[b]", "b"),
-            (vec![], "[]", ""),
+        for (rows, list, count, encoded) in [
+            (vec![&hidden, &a, &b], "[a,b]", 2, "ab"),
+            (vec![&hidden, &a, &new_b, &c], "[a,B,c]", 3, "Bc"),
+            (vec![&c, &a, &hidden], "[c,a]", 2, ""),
+            (vec![&b], "[b]", 1, "b"),
+            (vec![], "[]", 0, ""),
         ] {
             let seen = RefCell::new(String::new());
             let encode = |row: &Arc<&str>| {
@@ -155,10 +155,7 @@ mod tests {
                 Ok::<_, ()>(row.as_bytes().to_vec())
             };
             last = last.next(rows.into_iter().cloned().collect(), [b"[", b",", b"]"], encode).expect("encoded");
-            assert_eq!(
-                (&*last.bytes, last.count, &**seen.borrow()),
-                (list.as_bytes(), list.len() / 2 - usize::from(list == "[]"), encoded)
-            );
+            assert_eq!((&*last.bytes, last.count, &**seen.borrow()), (list.as_bytes(), count, encoded));
         }
     }
 }

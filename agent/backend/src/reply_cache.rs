@@ -6,22 +6,27 @@
 use std::any::Any;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent_runtime::weighted_cache::WeightedCache;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
+use tokio::time::{Instant, timeout_at};
 
 use crate::calls::Read;
-use crate::{Backend, LazyAnswer, Reply};
+use crate::{Backend, Error, LazyAnswer, Reply, Throttled};
 
 /// Beyond either limit, the least recently used entry goes.
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(2_048).expect("not 0");
 const BYTES_MAX: usize = 64 << 20;
 
-/// What an edge makes of an answer.
+/// The longest wait for a rendering; far above that of 10,000 clients which reconnect at once.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// A reply in the form that HTTP, RPC or gRPC sends.
 pub trait Rendering: Any + Send + Sync {
-    /// Its bytes in memory, roughly.
+    /// The approximate size in bytes.
     fn weight(&self) -> usize;
 }
 
@@ -45,7 +50,7 @@ impl Default for ReplyCache {
 impl Backend {
     /// The rendered answer. `key` must name the query and everything that `render` depends on. `render` also gets the
     /// last rendering with that key, if it is still there.
-    pub async fn render<R: Read, T: Rendering, E>(
+    pub async fn render<R: Read, T: Rendering, E: From<Error>>(
         &self,
         key: &str,
         reply: Reply<LazyAnswer<R>>,
@@ -62,19 +67,23 @@ impl Backend {
 }
 
 impl ReplyCache {
-    async fn cached_or<T: Rendering, E>(
+    async fn cached_or<T: Rendering, E: From<Error>>(
         &self,
         key: &str,
         index: u64,
         render: impl FnOnce(Option<&T>) -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
-        let slot = self.slot(key);
-        let mut cached = slot.lock().await;
+        let (slot, deadline) = (self.slot(key), Instant::now() + WAIT_MAX);
+        let overloaded = |_| {
+            metrics::counter!("quorate.rpc.reads_refused").increment(1);
+            Error::from(Throttled::Elsewhere)
+        };
+        let mut cached = timeout_at(deadline, slot.lock()).await.map_err(overloaded)?;
         let last = cached.clone().and_then(|(at, last)| Some((at, last.downcast::<T>().ok()?)));
         if let Some((_, current)) = last.as_ref().filter(|(at, _)| *at == index) {
             return Ok(Arc::clone(current));
         }
-        let _turn = self.turns.acquire().await;
+        let _turn = timeout_at(deadline, self.turns.acquire()).await.map_err(overloaded)?;
         // The next holder of the turn would otherwise run on this thread at once, ahead of all other tasks.
         tokio::task::yield_now().await;
         let rendered = Arc::new(render(last.as_ref().map(|(_, last)| &**last))?);
@@ -109,7 +118,7 @@ mod tests {
 
     /// Renders `text`, followed by the first letter of the last rendering.
     async fn get(cache: &ReplyCache, key: &str, index: u64, text: &str) -> String {
-        let render = |last: Option<&String>| Ok::<_, ()>(format!("{text}{}", last.map_or("", |last| &last[..1])));
+        let render = |last: Option<&String>| Ok::<_, Error>(format!("{text}{}", last.map_or("", |last| &last[..1])));
         cache.cached_or(key, index, render).await.expect("rendered").to_string()
     }
 
@@ -121,8 +130,21 @@ mod tests {
         assert_eq!(get(&cache, "k", 5, "d").await, "dc", "an older view is rendered for itself");
         assert_eq!(get(&cache, "k", 6, "e").await, "ca");
         assert_eq!(get(&cache, "other", 6, "f").await, "f");
-        assert_eq!(cache.cached_or::<String, _>("none", 6, |_| Err(())).await, Err(()));
+        assert!(matches!(
+            cache.cached_or::<String, _>("none", 6, |_| Err(Error::NoLeader)).await,
+            Err(Error::NoLeader)
+        ));
         assert_eq!(get(&cache, "none", 6, "g").await, "g");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_gets_no_turn_is_refused_and_cached_replies_need_none() {
+        let cache = ReplyCache::default();
+        get(&cache, "k", 1, "a").await;
+        cache.turns.forget_permits(usize::MAX);
+        assert_eq!(get(&cache, "k", 1, "b").await, "a");
+        let refused = cache.cached_or("k", 2, |_| Ok::<_, Error>(String::new())).await;
+        assert!(refused.is_err_and(|error| error.is_throttled_by_one()));
     }
 
     #[tokio::test]

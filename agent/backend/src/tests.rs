@@ -47,6 +47,24 @@ async fn a_hold_timeout_of_zero_still_allows_one_attempt() {
     server.end().await;
 }
 
+#[tokio::test]
+async fn a_write_that_gets_no_turn_is_refused_and_the_agents_own_needs_none() {
+    let options = Options { rpc_hold_timeout: Duration::from_millis(50), ..Options::default() };
+    let server = Server::open(true, options).await;
+    soon(server.raft.state().wait_for(|state| state.confirmed)).await.expect("a leader");
+    let (local, client) = (server.backend.local.clone().expect("a server"), server.backend.with_sent_token(""));
+    let mut turns = Vec::new();
+    while let Ok(turn) = local.write_turn(agent_runtime::clock::now()).await {
+        turns.push(turn);
+    }
+    assert!(client.write(set("a", "1")).await.is_err_and(|error| error.is_throttled_by_one()));
+    assert_eq!(value(&client.call(get("a"), ReadOptions::default()).await.expect("read")), None);
+    server.backend.as_agent().write(set("b", "1")).await.expect("written");
+    turns.pop();
+    client.write(set("a", "1")).await.expect("written");
+    server.end().await;
+}
+
 #[test]
 fn the_maximum_wait_does_not_limit_the_default() {
     let (default, ceiling) = (Duration::from_secs(3), Duration::from_secs(1));
