@@ -145,7 +145,7 @@ def main() -> int:
                     except (BenchError, OSError, subprocess.SubprocessError) as error:
                         print(f"FAILED {bench}, {name}: {error}", flush=True)
                         failed = True
-                        # How far a program came is a result of `record`.
+                        # The steps of `record` that a program survived are a result too.
                         samples = samples if bench == "record" else []
                     for case, metric, value in samples:
                         table.setdefault((case, metric), {}).setdefault(name, []).append(value)

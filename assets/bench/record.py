@@ -110,7 +110,7 @@ def record_at(run: Run, nodes: int) -> Samples:
                 yield case, "all subscribe to a stream, s", streams("subscribe")["last_s"]
                 yield from changes(case, "a change reaches all streams", servers, streams)
                 yield case, "elections with streams", term(servers[0]) - first_term
-                yield case, "peak with streams too, MiB", peak_mib()
+                yield case, "peak with streams too, MiB", max(largest_mib, peak_mib())
 
 
 def record(run: Run) -> Samples:

@@ -136,6 +136,7 @@ impl Client {
                 "MaxQueryTime": 600_000_000_000_u64,
             });
             let now = calls.call("Health.ServiceNodes", &query).await?;
+            self.shared.seen.lock().replies += 1;
             if std::mem::replace(&mut index, now) != now {
                 self.shared.arrived(self.number, service == COMMON);
             }
@@ -148,7 +149,7 @@ impl Client {
         let (coordinate, scale) = ((count / 64.0).max(15.0), (count.log2() - 7.0).ceil().max(0.0) + 1.0);
         let pauses = [coordinate..2.0 * coordinate, 60.0..60.0 + 60.0 * scale, 120.0..180.0];
         let mut rng = SmallRng::seed_from_u64(seed);
-        let after = |seconds| clock::now() + Duration::from_secs_f64(seconds);
+        let after = |seconds: f64| clock::now() + Duration::from_secs_f64(seconds / self.shared.speed);
         // The client is at any point of its rhythm.
         let mut due = pauses.clone().map(|pause| after(rng.random_range(0.0..f64::midpoint(pause.start, pause.end))));
         let mut calls = Calls::open(control).await?;

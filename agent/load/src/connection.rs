@@ -105,5 +105,5 @@ pub(crate) async fn subscribe(from: Ipv4Addr, server: SocketAddr, service: &str,
         Ok(())
     };
     tokio::select! { result = read => result, result = connection => result }.map_err(io::Error::other)?;
-    Err(io::Error::other("the subscription has ended"))
+    Err(io::Error::other("the server closed the subscription"))
 }

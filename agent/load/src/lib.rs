@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use shared_time::Moment;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use self::client::{Client, Order};
 use self::connection::{Calls, with_connection};
@@ -44,20 +44,23 @@ pub enum Error {
 struct Shared {
     count: u32,
     servers: Vec<SocketAddr>,
+    speed: f64,
     is_watching: watch::Sender<bool>,
     seen: Mutex<Seen>,
 }
 
-/// By client, and whether it concerns the service that all watch.
+/// The key is the number of a client, and whether the service is the one that all watch.
 type Moments = HashMap<(u32, bool), Moment>;
 
-/// Since the last step began.
+/// The replies and failures since the last step began.
 #[derive(Default)]
 struct Seen {
-    /// When each client had all its records acknowledged.
+    /// The time at which each client had all its records acknowledged.
     syncs: Moments,
-    /// When each watcher last got a new state.
+    /// The time at which each watcher last got a new state.
     arrivals: Moments,
+    /// Replies to blocking queries, with a new state or without.
+    replies: usize,
     failures: usize,
     last_failure: String,
 }
@@ -84,10 +87,10 @@ impl Shared {
     }
 }
 
-/// The times from the beginning of a step until half of the clients, and all, had their replies.
+/// The result of a step.
 #[derive(Clone, Copy, Debug)]
-pub struct Took {
-    pub median: Duration,
+pub struct StepResult {
+    /// The time until the last client had its reply.
     pub last: Duration,
     /// Connections that failed, and were opened again.
     pub failures: usize,
@@ -103,9 +106,9 @@ pub struct Swarm {
 }
 
 impl Swarm {
-    /// `servers` is not empty.
-    pub fn new(count: u32, servers: Vec<SocketAddr>) -> Self {
-        let shared = Shared { count, servers, is_watching: watch::Sender::new(false), seen: Mutex::default() };
+    /// `servers` is not empty. Idle clients send their calls `speed` times as often as HashiCorp's.
+    pub fn new(count: u32, servers: Vec<SocketAddr>, speed: f64) -> Self {
+        let shared = Shared { count, servers, speed, is_watching: watch::Sender::new(false), seen: Mutex::default() };
         Self {
             shared: Arc::new(shared),
             tasks: JoinSet::new(),
@@ -116,7 +119,7 @@ impl Swarm {
     }
 
     /// All clients connect and register at once.
-    pub async fn register(&mut self) -> Result<Took, Error> {
+    pub async fn register(&mut self) -> Result<StepResult, Error> {
         for number in 0..COMMON_INSTANCES {
             self.write(number, COMMON, "passing").await?;
         }
@@ -130,14 +133,14 @@ impl Swarm {
     }
 
     /// All clients begin to watch.
-    pub async fn watch(&mut self) -> Result<Took, Error> {
+    pub async fn watch(&mut self) -> Result<StepResult, Error> {
         self.begin();
         self.shared.is_watching.send_replace(true);
         self.until_watching().await
     }
 
     /// Instead of all that, each client subscribes to one service of a hundred instances.
-    pub async fn subscribe(&mut self) -> Result<Took, Error> {
+    pub async fn subscribe(&mut self) -> Result<StepResult, Error> {
         self.begin();
         for number in 0..self.shared.count {
             self.tasks.spawn(Client::new(number, &self.shared).stream());
@@ -146,7 +149,7 @@ impl Swarm {
     }
 
     /// Changes an instance of the service that all clients watch, or subscribe to.
-    pub async fn change(&mut self) -> Result<Took, Error> {
+    pub async fn change(&mut self) -> Result<StepResult, Error> {
         self.is_failing = !self.is_failing;
         let service = if self.orders.is_empty() { "service-0-1" } else { COMMON };
         self.begin();
@@ -155,7 +158,7 @@ impl Swarm {
     }
 
     /// Up to a thousand clients set the status of an instance within a second. Waits for the writes and the watchers.
-    pub async fn flap(&mut self, status: &'static str) -> Result<Took, Error> {
+    pub async fn flap(&mut self, status: &'static str) -> Result<StepResult, Error> {
         let count = self.shared.count.min(1_000);
         self.begin();
         for (number, orders) in (0..count).zip(self.orders.iter().step_by((self.shared.count / count) as usize)) {
@@ -163,8 +166,16 @@ impl Swarm {
             let _ = orders.try_send(status);
         }
         self.until("writes", count, |seen| &seen.syncs).await?;
-        // Of each 19 clients, the last one watches the service of that instance.
+        // Every 19th client watches a service whose instances have changed.
         self.until("watchers", self.shared.count / (INSTANCES_PER_NODE - 1), |seen| &seen.arrivals).await
+    }
+
+    /// Changes nothing for some time. Returns the numbers of blocking queries that returned and of failed connections.
+    pub async fn rest(&mut self, span: Duration) -> (usize, usize) {
+        self.begin();
+        sleep(span).await;
+        let seen = self.shared.seen.lock();
+        (seen.replies, seen.failures)
     }
 
     /// Forgets what was seen so far, as before a restart of the servers.
@@ -173,7 +184,7 @@ impl Swarm {
     }
 
     /// Waits until each client has the first replies to both of its queries.
-    pub async fn until_watching(&self) -> Result<Took, Error> {
+    pub async fn until_watching(&self) -> Result<StepResult, Error> {
         self.until("first replies", 2 * self.shared.count, |seen| &seen.arrivals).await
     }
 
@@ -181,23 +192,18 @@ impl Swarm {
         let client = Client::new(number, &self.shared);
         let call = client.registration(Some((service, status)));
         let work = async |control| Calls::open(&control).await?.call("Catalog.Register", &call).await;
-        with_connection(client.address(), self.shared.server(0), work).await
+        timeout(STEP_TIME_MAX, with_connection(client.address(), self.shared.server(0), work)).await?
     }
 
     /// Waits for this many moments, and then until no more follow.
-    async fn until(&self, what: &'static str, wanted: u32, of: fn(&Seen) -> &Moments) -> Result<Took, Error> {
+    async fn until(&self, what: &'static str, wanted: u32, of: fn(&Seen) -> &Moments) -> Result<StepResult, Error> {
         loop {
             sleep(POLL).await;
             let seen = self.shared.seen.lock();
             let (moments, wanted) = (of(&seen), wanted as usize);
-            if moments.len() >= wanted && moments.values().max().is_some_and(|last| clock::now().since(*last) > QUIET) {
-                let mut times: Vec<_> = moments.values().map(|at| at.since(self.began)).collect();
-                times.sort_unstable();
-                return Ok(Took {
-                    median: times[times.len() / 2],
-                    last: times[times.len() - 1],
-                    failures: seen.failures,
-                });
+            let last = moments.values().max().filter(|last| clock::now().since(**last) > QUIET);
+            if let Some(last) = last.filter(|_| moments.len() >= wanted) {
+                return Ok(StepResult { last: last.since(self.began), failures: seen.failures });
             }
             if clock::now().since(self.began) > STEP_TIME_MAX {
                 return Err(Error::Incomplete { what, got: moments.len(), wanted, failure: seen.last_failure.clone() });

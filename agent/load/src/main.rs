@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use agent_load::{Swarm, Took};
+use agent_load::{StepResult, Swarm};
 use serde_json::json;
 
 #[global_allocator]
@@ -16,7 +16,7 @@ async fn main() -> io::Result<()> {
     let (Some(count), Some(servers)) = (count, servers.filter(|all| !all.is_empty())) else {
         return Err(io::Error::other("usage: agent-load COUNT SERVER:PORT…, for 3 to 60,000 clients"));
     };
-    let mut swarm = Swarm::new(count, servers);
+    let mut swarm = Swarm::new(count, servers, 1.0);
     while let Some(step) = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await?.transpose()? {
         let result = match step.as_str() {
             "register" => swarm.register().await,
@@ -32,8 +32,8 @@ async fn main() -> io::Result<()> {
             other => return Err(io::Error::other(format!("unknown step {other:?}"))),
         };
         let reply = match result {
-            Ok(Took { median, last, failures }) => {
-                json!({"median_s": median.as_secs_f64(), "last_s": last.as_secs_f64(), "failures": failures})
+            Ok(StepResult { last, failures }) => {
+                json!({"last_s": last.as_secs_f64(), "failures": failures})
             }
             Err(error) => json!({"error": error.to_string()}),
         };

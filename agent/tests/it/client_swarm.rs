@@ -1,13 +1,16 @@
 //! Many of HashiCorp's clients at once, as `agent-load` plays them. `assets/bench/run record` has thousands.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use agent_load::{INSTANCES_PER_NODE, Swarm};
 use rustix::process::Signal;
 
 use crate::support::{Agent, eventually, own_address, scratch};
 
-const CLIENTS: u32 = 30;
+const CLIENTS: u32 = 50;
+/// Each client then sends coordinates, syncs and pings within a second.
+const SPEED: f64 = 200.0;
 
 /// Starts three servers that know nothing, and waits for a leader.
 fn servers(dir: &std::path::Path) -> Vec<Agent> {
@@ -43,12 +46,14 @@ fn clients_register_get_changes_without_an_election_and_return_after_a_restart()
     let ports: Vec<_> = servers.iter().map(|it| SocketAddr::new(it.address.parse().unwrap(), 8300)).collect();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(async {
-        let (mut swarm, mut streams) = (Swarm::new(CLIENTS, ports.clone()), Swarm::new(CLIENTS, ports));
+        let (mut swarm, mut streams) = (Swarm::new(CLIENTS, ports.clone(), SPEED), Swarm::new(CLIENTS, ports, SPEED));
         assert_eq!(swarm.register().await.unwrap().failures, 0);
         let checks = servers[0].get("/v1/health/state/passing").json();
         // The servers have one each, and so have the instances of the service that all watch.
         assert_eq!(checks.as_array().unwrap().len(), (CLIENTS * INSTANCES_PER_NODE) as usize + 6);
         assert_eq!(swarm.watch().await.unwrap().failures, 0);
+        assert_eq!(swarm.rest(Duration::from_secs(1)).await, (0, 0), "a query returned although nothing had changed");
+        assert_eq!(servers[0].get("/v1/catalog/nodes").json().as_array().unwrap().len(), CLIENTS as usize + 3);
         assert_eq!(swarm.change().await.unwrap().failures, 0);
         assert_eq!(swarm.flap("critical").await.unwrap().failures, 0);
         assert_eq!(servers[0].get("/v1/health/state/critical").json().as_array().unwrap().len(), CLIENTS as usize);
