@@ -1,5 +1,6 @@
-//! `console demo`: runs datacenters of three servers and two clients on loopback addresses and shows them. Keys kill, pause, restart
-//! and isolate the nodes. `console agent` runs the built-in agent alone. The only module that uses the `agent` crate.
+//! `console demo`: runs datacenters of three servers and two clients on loopback addresses and shows them.
+//! Keys kill, pause, restart and isolate the nodes. `console agent` runs the built-in agent alone. The only
+//! module that uses the `agent` crate.
 //!
 //! Each node is a child process of this program, so it can really be killed and paused. Nodes never outlive the demo:
 //! it kills them when it ends, and if it is killed itself, they get SIGTERM. On Linux, a node reads the addresses whose

@@ -51,7 +51,7 @@ fn demo_shows_an_election_and_removes_its_files() {
 
 #[test]
 fn a_demo_of_two_datacenters_switches_between_them_and_keeps_their_faults_apart() {
-    let console = console(&["demo", "--datacenters", "2", "--datacenter", "dc2"]);
+    let mut console = console(&["demo", "--datacenters", "2", "--datacenter", "dc2"]);
     let open = |name: &str| {
         console.press(&format!("@{name}"));
         console.wait_for_text(&format!("▸ datacenter {name}"));
@@ -69,6 +69,10 @@ fn a_demo_of_two_datacenters_switches_between_them_and_keeps_their_faults_apart(
     console.wait_for_text("3 of 3 voters up");
     open("dc2");
     console.wait_for_text("2 of 3 voters up");
+    let directory = directory(&console);
+    console.press("\x03");
+    assert_eq!(console.wait_for_exit(), 0);
+    assert!(!directory.exists());
 }
 
 /// Waits until the guide names a node after these words, and returns it.

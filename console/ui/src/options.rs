@@ -37,7 +37,7 @@ pub struct Options {
     pub no_discover: bool,
     /// Its servers are connected to, instead of the given agents.
     pub datacenter: Option<String>,
-    /// How many the demo runs.
+    /// The number of datacenters in the demo.
     pub datacenters: Option<u8>,
     /// Directory of the recording to write, or to step into.
     pub recording: Option<String>,

@@ -15,7 +15,7 @@ pub struct Datacenter {
     pub leader: String,
     /// Why it did not answer; empty if it did.
     pub error: String,
-    /// Why its servers got no answer from the datacenter of the agent; empty if they did. Only the doctor asks them.
+    /// The error of a request from its servers to the datacenter of the agent; empty after a success. Only the doctor asks them.
     #[serde(skip)]
     pub reverse_error: Option<String>,
     pub round_trip_us: Option<u64>,
@@ -58,6 +58,11 @@ impl Acls {
 }
 
 impl Datacenter {
+    /// Whether requests work in exactly one direction.
+    pub fn is_one_way(&self) -> bool {
+        self.reverse_error.as_ref().is_some_and(|reverse| reverse.is_empty() != self.error.is_empty())
+    }
+
     /// All that is known of it, in one line.
     pub fn summary(&self) -> (Mark, String) {
         let (mut mark, verdict) = match () {
@@ -99,22 +104,20 @@ pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
         };
         Finding::new(Warning, &it.name, evidence, fix)
     };
-    let is_cut_off = |it: &&Datacenter| !it.error.is_empty() && it.reverse_error.as_deref() != Some("");
+    let is_cut_off = |it: &&Datacenter| !it.error.is_empty() && !it.is_one_way();
     facts.survey.datacenters.iter().filter(is_cut_off).map(finding).collect()
 }
 
 pub(super) fn one_way(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |it: &Datacenter| {
-        let evidence = match (it.error.as_str(), it.reverse_error.as_deref()?) {
-            ("", "") => return None,
-            ("", error) => t!("requests reach it, but its requests to this datacenter fail: {error}", error),
-            (error, "") => t!("its requests arrive here, but requests to it fail: {error}", error),
-            _ => return None,
+        let evidence = match it.reverse_error.as_deref().unwrap_or_default() {
+            "" => t!("its requests arrive here, but requests to it fail: {error}", error = it.error),
+            error => t!("requests reach it, but its requests to this datacenter fail: {error}", error),
         };
         let fix = t!("open port 8300 between the servers of both in both directions");
-        Some(Finding::new(Warning, &it.name, evidence, fix))
+        Finding::new(Warning, &it.name, evidence, fix)
     };
-    facts.survey.datacenters.iter().filter_map(finding).collect()
+    facts.survey.datacenters.iter().filter(|it| it.is_one_way()).map(finding).collect()
 }
 
 pub(super) fn primaries(facts: &Facts<'_>) -> Vec<Finding> {

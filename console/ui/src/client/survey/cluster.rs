@@ -122,11 +122,9 @@ async fn federation(Contact { asked, .. }: &Contact<'_>, settings: &Settings, di
         }
         Ok::<_, shared_client::Error>(all)
     };
-    let is_one_way =
-        |it: &Datacenter| it.reverse_error.as_ref().is_some_and(|back| back.is_empty() != it.error.is_empty());
     let all = match look().await {
         // One server may hang. The next request goes to another.
-        Ok(all) if all.iter().any(is_one_way) => look().await,
+        Ok(all) if all.iter().any(Datacenter::is_one_way) => look().await,
         all => all,
     };
     let all = asked.or_gap("datacenters", "no permission", all).unwrap_or_default();
