@@ -31,6 +31,8 @@ use super::{
 
 /// Connections in the handshake.
 const HANDSHAKES_MAX: usize = 128;
+/// How long a further connection waits for one of them to end. Clients that start together arrive faster than that.
+const HANDSHAKE_WAIT: Duration = Duration::from_millis(100);
 /// Connections of one address in the handshake.
 const HANDSHAKES_PER_ADDRESS_MAX: usize = 16;
 /// One of HashiCorp's clients has two, and all may be at one server.
@@ -93,13 +95,15 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
     loop {
         let (stream, peer) = sockets::accept(&listener).await;
         metrics::counter!("consul.rpc.accept_conn").increment(1);
-        let permits = (
-            Arc::clone(&server.connections).try_acquire_owned(),
-            server.connections_per_address.try_acquire(peer.ip()),
-            Arc::clone(&server.handshakes).try_acquire_owned(),
-            server.handshakes_per_address.try_acquire(peer.ip()),
-        );
-        let (Ok(total), Some(of_address), Ok(handshake), Some(handshake_of_address)) = permits else {
+        let permits = async {
+            Some((
+                Arc::clone(&server.connections).try_acquire_owned().ok()?,
+                server.connections_per_address.try_acquire(peer.ip())?,
+                server.handshakes_per_address.try_acquire(peer.ip())?,
+                timeout(HANDSHAKE_WAIT, Arc::clone(&server.handshakes).acquire_owned()).await.ok()?.ok()?,
+            ))
+        };
+        let Some((total, of_address, handshake_of_address, handshake)) = permits.await else {
             metrics::counter!("quorate.rpc.over_limit").increment(1);
             tracing::debug!(target: "agent.server.rpc", %peer, "connection closed: too many connections");
             continue;

@@ -257,6 +257,25 @@ async fn a_connection_without_a_handshake_is_closed() {
     assert_eq!(send_raw(fixture.address, b"\x40\x01").await, b"");
 }
 
+/// Only Linux has more than one loopback address.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn clients_that_connect_together_all_get_a_handshake() {
+    let fixture = Fixture::new().await;
+    let mut streams = Vec::new();
+    for host in 1..=200 {
+        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+        socket.bind(([127, 0, 1, host], 0).into()).expect("a loopback address");
+        streams.push(socket.connect(fixture.address).await.expect("a connection"));
+    }
+    for stream in &mut streams {
+        stream.try_write(b"\x40\x01\x01\x01").expect("written");
+    }
+    for stream in &mut streams {
+        assert_eq!(stream.read_u32().await.expect("an answer").to_be_bytes(), [0x40, 1, 1, 2]);
+    }
+}
+
 #[tokio::test]
 async fn connections_per_address_are_limited() {
     let fixture = Fixture::with(Limits { connections_per_address_max: 1, ..LIMITS }).await;
