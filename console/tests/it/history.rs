@@ -2,6 +2,7 @@
 
 use console_ui::connection::AgentId;
 use console_ui::msg::{Effect, Msg};
+use console_ui::polled::Polled;
 use shared_events::*;
 
 use crate::fixture::{self, IDS, Scenario, member, progress, raft_state, t, won};
@@ -38,6 +39,41 @@ fn step_back_shows_an_earlier_state_while_events_continue() {
     scenario.press("\\");
     assert_shows(&mut scenario, &["web-9", "failed 2", "rw  "]);
     assert_hides(&mut scenario, &["◀"]);
+}
+
+/// Sends the checks of these nodes, of which one is critical.
+fn send_checks(scenario: &mut Scenario, ms: i64, nodes: std::ops::Range<usize>, critical: usize) {
+    let status = |node| if node == critical { "critical" } else { "passing" };
+    let checks = nodes.map(|node| fixture::check(&format!("n{node}"), "up", "web", status(node), &format!("{node}")));
+    scenario.polled(ms, Polled::Checks(checks.collect()));
+}
+
+#[test]
+fn checks_that_changed_came_and_went_are_as_they_were_at_each_step() {
+    let mut scenario = fixture::three();
+    // The first response is heavier than the whole history.
+    send_checks(&mut scenario, 61_000, 0..21_000, 0);
+    assert_eq!(scenario.model.history.started_at(), None);
+    let mut states = Vec::new();
+    for (ms, turn) in (62_000..).step_by(1_000).zip(1..4) {
+        send_checks(&mut scenario, ms, turn..21_000 + turn, 10 * turn);
+        states.push(scenario.model.checks.rows().to_vec());
+    }
+    for state in states.iter().rev() {
+        scenario.press("[");
+        assert!(scenario.model.past.as_ref().expect("a past").checks.rows() == state);
+    }
+}
+
+#[test]
+fn the_history_of_long_lists_is_bounded_and_keeps_the_newest() {
+    let mut scenario = fixture::three();
+    for (ms, turn) in (61_000..).step_by(1_000).zip(0..30) {
+        // All rows are new.
+        send_checks(&mut scenario, ms, turn * 1_000..(turn + 1) * 1_000, 0);
+        let weight: usize = scenario.model.history.after(0).map(|(_, msg)| msg.weight()).sum();
+        assert!(weight <= 20_000 && (turn < 10 || weight > 8_000), "{weight} after {turn}");
+    }
 }
 
 #[test]

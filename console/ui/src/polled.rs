@@ -17,6 +17,7 @@ use shared_events::{CheckState, Event};
 
 use crate::connection::{ConnectionError, Identity, Listing, RetryJoin};
 use crate::model::access::TokenRow;
+use crate::model::checks::CheckKey;
 use crate::model::metrics::Sample;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -39,6 +40,9 @@ pub enum Polled {
     Coordinates(Vec<CoordinateEntry>),
     /// `/v1/health/state/any`, from both kinds of agent
     Checks(Vec<HealthCheck>),
+    /// What the history keeps of [`Self::Checks`], which had `total` rows
+    #[serde(skip)]
+    CheckChanges { changed: Vec<HealthCheck>, removed: Vec<CheckKey>, total: usize },
     /// `/v1/catalog/services`: tags by service name, from both kinds of agent
     Services(BTreeMap<String, Vec<String>>),
     /// `/v1/health/service/…`: all instances of one service, from both kinds of agent
@@ -133,7 +137,8 @@ pub struct SessionEntry {
 pub struct InstanceEntry {
     pub node: EntryNode,
     pub service: EntryService,
-    pub checks: Option<Vec<HealthCheck>>,
+    /// A `Vec` would have room for four checks, of which most instances have one or two.
+    pub checks: Option<Box<[HealthCheck]>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

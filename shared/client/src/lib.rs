@@ -6,6 +6,7 @@
 pub mod blocking;
 mod error;
 pub mod identity;
+mod large_json;
 mod settings;
 pub mod sse;
 #[cfg(test)]
@@ -431,7 +432,7 @@ impl Answer {
         let url = self.url.clone();
         match self.bounded(BODY_BYTES_MAX).await? {
             (body, true) => Ok(body),
-            (_, false) => Err(Error::Decode { url, cause: format!("larger than {BODY_BYTES_MAX} bytes") }),
+            (_, false) => Err(too_large(url)),
         }
     }
 
@@ -440,17 +441,7 @@ impl Answer {
     }
 
     pub async fn json<T: DeserializeOwned>(self) -> Result<T, Error> {
-        let url = self.url.clone();
-        let body = self.bytes().await?;
-        let read = serde_json::from_slice(&body);
-        // Go encodes an empty list or map as null.
-        let read = match read {
-            Err(error) if body.trim_ascii() == b"null" => {
-                serde_json::from_str("[]").or_else(|_| serde_json::from_str("{}")).map_err(|_| error)
-            }
-            read => read,
-        };
-        read.map_err(|e| Error::Decode { url, cause: e.to_string() })
+        decode(self.url.clone(), &self.bytes().await?)
     }
 
     /// Up to `limit` bytes of the body, and whether these are all.
@@ -476,4 +467,19 @@ impl Answer {
         };
         Error::Status { code, body }
     }
+}
+
+fn too_large(url: String) -> Error {
+    Error::Decode { url, cause: format!("larger than {BODY_BYTES_MAX} bytes") }
+}
+
+fn decode<T: DeserializeOwned>(url: String, body: &[u8]) -> Result<T, Error> {
+    // Go encodes an empty list or map as null.
+    let read = match serde_json::from_slice(body) {
+        Err(error) if body.trim_ascii() == b"null" => {
+            serde_json::from_str("[]").or_else(|_| serde_json::from_str("{}")).map_err(|_| error)
+        }
+        read => read,
+    };
+    read.map_err(|error| Error::Decode { url, cause: error.to_string() })
 }

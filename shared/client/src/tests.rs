@@ -48,6 +48,26 @@ fn a_request_carries_its_token_and_sorted_parameters() {
 }
 
 #[test]
+fn a_large_list_is_decoded_while_it_arrives_or_refused_with_its_fault() {
+    let rows: Vec<String> = (0..200_000).map(|row| format!("row \"{row}\" é")).collect();
+    let whole = serde_json::to_string(&rows).expect("JSON");
+    let (cut, wrong) = (&whole[..whole.len() - 1], whole.replacen(']', ",7]", 1));
+    let response =
+        |body: &str, length: usize| &*format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{body}").leak();
+    let mut scripts = [&whole, "null", cut, &wrong].map(|body| response(body, body.len())).to_vec();
+    scripts.push(response(cut, whole.len()));
+    let (address, server) = serve(scripts);
+    let read = || run(async { client(&address).get("/").send().await?.large_json::<Vec<String>>().await });
+    assert!(read().expect("rows") == rows);
+    assert_eq!(read().expect("no rows"), [""; 0]);
+    for fault in ["EOF while parsing a list", "invalid type: integer `7`"] {
+        assert!(matches!(read(), Err(Error::Decode { cause, .. }) if cause.starts_with(fault)), "{fault}");
+    }
+    assert!(matches!(read(), Err(Error::Request { .. })));
+    server.join().expect("the server");
+}
+
+#[test]
 fn a_file_without_certificates_is_refused_with_its_encoding() {
     let path = std::env::temp_dir().join(format!("authorities-{}", std::process::id()));
     let shown = path.display();

@@ -33,9 +33,9 @@ pub(super) struct Rows<T> {
     is_filtered: bool,
 }
 
-impl<T: DeserializeOwned> Rows<T> {
+impl<T: DeserializeOwned + Send + 'static> Rows<T> {
     pub(super) async fn read(answer: Answer) -> Result<Self, Error> {
-        Ok(Self { is_filtered: is_filtered(&answer), data: answer.json().await? })
+        Ok(Self { is_filtered: is_filtered(&answer), data: answer.large_json().await? })
     }
 }
 
@@ -141,12 +141,18 @@ impl AgentSession {
     }
 
     /// Decodes the response of a request that has a connection of its own.
-    pub(super) async fn fetch<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, RequestError> {
+    pub(super) async fn fetch<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: Request<'_>,
+    ) -> Result<T, RequestError> {
         Ok(self.fetch_rows(request).await?.data)
     }
 
     /// As [`Self::fetch`], for a list of which ACLs can hide rows.
-    pub(super) async fn fetch_rows<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<Rows<T>, RequestError> {
+    pub(super) async fn fetch_rows<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: Request<'_>,
+    ) -> Result<Rows<T>, RequestError> {
         let answer = self.send(request.within(REQUEST_TIMEOUT)).await?;
         match answer.status() {
             200..300 => Ok(Rows::read(answer).await?),
@@ -155,7 +161,10 @@ impl AgentSession {
     }
 
     /// As [`Self::fetch`], on a shared connection.
-    pub(super) async fn fetch_shared<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, RequestError> {
+    pub(super) async fn fetch_shared<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: Request<'_>,
+    ) -> Result<T, RequestError> {
         let _permit = self.shared_connection().await;
         self.fetch(request).await
     }

@@ -71,7 +71,7 @@ impl BlockingQuery {
 
     /// Sends one request, reports the data if they changed, and waits until the next request is due.
     /// Cancel-safe.
-    pub(super) async fn poll<T: DeserializeOwned + Default>(
+    pub(super) async fn poll<T: DeserializeOwned + Default + Send + 'static>(
         &mut self,
         session: &AgentSession,
         request: Request<'_>,
@@ -104,7 +104,7 @@ impl BlockingQuery {
 }
 
 /// Returns how long it took to read the response.
-async fn send<T: DeserializeOwned + Default>(
+async fn send<T: DeserializeOwned + Default + Send + 'static>(
     session: &AgentSession,
     watch: &mut Watch,
     request: Request<'_>,

@@ -15,7 +15,7 @@ use crate::polled::Polled;
 const SELECTION_DELAY: Duration = Duration::from_millis(80);
 
 /// `select` returns what is selected, `request` the request for it.
-pub(super) async fn follow<'s, K: PartialEq, T: DeserializeOwned + Default>(
+pub(super) async fn follow<'s, K: PartialEq, T: DeserializeOwned + Default + Send + 'static>(
     session: &'s AgentSession,
     mut query: BlockingQuery,
     select: impl Fn(&CatalogWatch) -> Option<K>,

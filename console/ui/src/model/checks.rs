@@ -1,6 +1,7 @@
 //! Health checks of the datacenter, worst first, each with its recent history.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_cluster::health::{Health, is_flapping, maintenance_id};
@@ -79,12 +80,12 @@ impl CheckDefinition {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Checks {
-    /// Sorted worst first, then by node and ID.
-    rows: Vec<Check>,
+    /// Sorted worst first, then by node and ID. Copies of the model share them and the two maps.
+    rows: Arc<Vec<Check>>,
     /// Index in `rows` by node and check ID.
-    index: HashMap<String, HashMap<String, usize>>,
-    /// Worst health by node and service ID. Node checks have an empty service ID.
-    worst: HashMap<String, HashMap<String, Health>>,
+    index: Arc<HashMap<String, HashMap<String, usize>>>,
+    /// Worst health by node and service ID, of the checks that do not pass. Node checks have an empty service ID.
+    worst: Arc<HashMap<String, HashMap<String, Health>>>,
     /// Definitions reported by the node's own agent, by node and check ID.
     agent_definitions: HashMap<String, HashMap<String, CheckDefinition>>,
     /// The catalog responded at least once.
@@ -153,14 +154,13 @@ impl Checks {
         self.gaps.end(at);
         let mut changed = Vec::new();
         for row in &mut rows {
-            let before = self.index.get(&row.node).and_then(|ids| ids.get(&row.id)).copied();
-            let Some(old) = before.and_then(|at| self.rows.get_mut(at)) else {
+            let Some(old) = self.find(&row.node, &row.id) else {
                 // A check that appeared while connected has its status since now.
                 row.since = self.known.then_some(at);
                 row.history = CheckHistory::new(at, row.health);
                 continue;
             };
-            row.history = std::mem::replace(&mut old.history, CheckHistory::new(at, row.health));
+            row.history = old.history.clone();
             row.since = old.since;
             if old.status != row.status {
                 row.since = Some(at);
@@ -168,8 +168,8 @@ impl Checks {
                 changed.push((row.clone(), old.status.clone()));
             }
         }
-        rows.sort_by(|a, b| (a.health, &a.node, &a.id).cmp(&(b.health, &b.node, &b.id)));
-        self.rows = rows;
+        rows.sort_unstable_by(|a, b| (a.health, &a.node, &a.id).cmp(&(b.health, &b.node, &b.id)));
+        self.rows = Arc::new(rows);
         self.table.invalidate();
         self.known = true;
         self.enter();
@@ -178,7 +178,8 @@ impl Checks {
 
     /// Adds an event of a check from before this console connected. They come oldest first.
     pub fn backdate(&mut self, node: &str, id: &str, at: WallTime, health: Health, is_change: bool) {
-        let Some(check) = self.index.get(node).and_then(|ids| self.rows.get_mut(*ids.get(id)?)) else { return };
+        let row = self.index.get(node).and_then(|ids| ids.get(id));
+        let Some(check) = row.and_then(|row| Arc::make_mut(&mut self.rows).get_mut(*row)) else { return };
         if is_change {
             check.history.record(at, health);
         }
@@ -187,7 +188,7 @@ impl Checks {
 
     /// Takes over the past of the checks that a recording has with the same status.
     pub fn backdate_from(&mut self, recorded: &Self) {
-        for check in &mut self.rows {
+        for check in Arc::make_mut(&mut self.rows) {
             if let Some(past) = recorded.find(&check.node, &check.id).filter(|past| past.health == check.health) {
                 (check.since, check.history) = (past.since.or(Some(past.history.start())), past.history.clone());
             }
@@ -195,21 +196,13 @@ impl Checks {
     }
 
     fn enter(&mut self) {
-        self.index.clear();
-        self.worst.clear();
+        (self.index, self.worst) = Default::default();
+        let (index, worst) = (Arc::make_mut(&mut self.index), Arc::make_mut(&mut self.worst));
         for (at, check) in self.rows.iter().enumerate() {
-            if !self.index.contains_key(&check.node) {
-                self.index.insert(check.node.clone(), HashMap::new());
-                self.worst.insert(check.node.clone(), HashMap::new());
-            }
-            if let Some(ids) = self.index.get_mut(&check.node) {
-                ids.insert(check.id.clone(), at);
-            }
+            index.entry(check.node.clone()).or_default().insert(check.id.clone(), at);
             // Rows are sorted, so the first check of a service is the worst.
-            if let Some(worst) = self.worst.get_mut(&check.node)
-                && !worst.contains_key(&check.service_id)
-            {
-                worst.insert(check.service_id.clone(), check.health);
+            if check.health != Health::Passing {
+                worst.entry(check.node.clone()).or_default().entry(check.service_id.clone()).or_insert(check.health);
             }
         }
     }

@@ -104,6 +104,8 @@ pub struct History {
     retention: Retention,
     kept: VecDeque<Msg>,
     weight: usize,
+    /// The part of it that is after the last copy of the model.
+    recent_weight: usize,
     /// Sequence number of the first message kept.
     first: u64,
     /// Copies of the model, each with the sequence number of the first message that it does not include.
@@ -141,7 +143,13 @@ impl History {
     /// Whether a copy of the model must be stored before the next message.
     pub fn is_due(&self) -> bool {
         let spacing = MODEL_INTERVAL << self.thinned.min(20);
-        self.retention != Retention::Steps && self.models.back().is_none_or(|(seq, _)| self.next() >= seq + spacing)
+        let is_distant = self.models.back().is_none_or(|(seq, _)| self.next() >= seq + spacing);
+        match self.retention {
+            // Only messages before a copy can be dropped.
+            Retention::Newest => is_distant || self.recent_weight > WEIGHT_MAX / 2,
+            Retention::All => is_distant,
+            Retention::Steps => false,
+        }
     }
 
     pub fn store_model(&mut self, model: Model) {
@@ -152,6 +160,7 @@ impl History {
             + model.instances.count()
             + 1;
         self.models.push_back((self.next(), Box::new(model)));
+        self.recent_weight = 0;
         while self.models.len() > 2 && self.models.len() * rows > MODEL_ROWS_MAX {
             if self.retention == Retention::All {
                 let mut at = 0;
@@ -167,13 +176,18 @@ impl History {
         self.trim();
     }
 
-    /// Stores a message and returns its sequence number.
+    /// Stores a message and returns its sequence number. The newest messages begin after one that is too heavy.
     pub fn store(&mut self, msg: &Msg) -> u64 {
         if self.retention == Retention::Steps {
             self.first += 1;
             return self.first - 1;
         }
+        if self.retention == Retention::Newest && msg.weight() > WEIGHT_MAX {
+            *self = Self { first: self.next() + 1, ..Self::default() };
+            return self.first - 1;
+        }
         self.weight += msg.weight();
+        self.recent_weight += msg.weight();
         self.kept.push_back(msg.clone());
         while self.retention == Retention::Newest && self.weight > WEIGHT_MAX && self.models.len() > 1 {
             self.models.pop_front();

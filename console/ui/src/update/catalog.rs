@@ -1,6 +1,6 @@
 //! Applies catalog data to the model: services, instances and checks. Also decides which catalog data to request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -14,12 +14,12 @@ use shared_time::WallTime;
 use crate::connection::{AgentKind, Destination};
 use crate::model::Model;
 use crate::model::check_history::CheckHistory;
-use crate::model::checks::{Check, CheckDefinition};
+use crate::model::checks::{Check, CheckDefinition, CheckKey};
 use crate::model::dialog::node_agent_address;
 use crate::model::event_log::{Kind, NewEntry};
 use crate::model::instances::{Instance, InstanceCheck};
 use crate::msg::{CatalogWatch, Effect, NodeAgent, PollError, Screen, ServerKind, Source};
-use crate::polled::InstanceEntry;
+use crate::polled::{InstanceEntry, Polled};
 
 pub(super) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<String>>) {
     // Consul returns tags in random order.
@@ -92,23 +92,53 @@ fn definition(definition: &Value) -> CheckDefinition {
     }
 }
 
+fn check_row(at: WallTime, check: HealthCheck) -> Check {
+    let health = Health::parse(&check.status);
+    Check {
+        node: check.node,
+        id: check.check_id,
+        name: check.name,
+        service: if check.service_name.is_empty() { check.service_id.clone() } else { check.service_name },
+        service_id: check.service_id,
+        health,
+        status: check.status,
+        output: check.output.lines().next().unwrap_or("").to_owned(),
+        since: None,
+        history: CheckHistory::new(at, health),
+    }
+}
+
+/// How all checks of a response differ from those of the model.
+pub(super) fn check_changes(model: &Model, checks: &[HealthCheck]) -> Polled {
+    let is_unchanged = |check: &HealthCheck| {
+        model.checks.find(&check.node, &check.check_id).is_some_and(|old| {
+            *old == Check { since: old.since, history: old.history.clone(), ..check_row(model.now, check.clone()) }
+        })
+    };
+    let present: HashSet<_> = checks.iter().map(|check| (&check.node, &check.check_id)).collect();
+    let removed = model.checks.rows().iter().filter(|old| !present.contains(&(&old.node, &old.id)));
+    Polled::CheckChanges {
+        changed: checks.iter().filter(|check| !is_unchanged(check)).cloned().collect(),
+        removed: removed.map(|old| (old.node.clone(), old.id.clone())).collect(),
+        total: checks.len(),
+    }
+}
+
+pub(super) fn change_checks(model: &mut Model, at: WallTime, changed: Vec<HealthCheck>, removed: &[CheckKey]) {
+    let mut outdated: HashSet<_> = removed.iter().map(|(node, id)| (node, id)).collect();
+    outdated.extend(changed.iter().map(|check| (&check.node, &check.check_id)));
+    let kept = model.checks.rows().iter().filter(|old| !outdated.contains(&(&old.node, &old.id)));
+    let mut rows: Vec<Check> = kept.cloned().collect();
+    rows.extend(changed.into_iter().map(|check| check_row(at, check)));
+    replace_checks(model, at, rows);
+}
+
 pub(super) fn checks(model: &mut Model, at: WallTime, checks: Vec<HealthCheck>) {
-    let rows = checks.into_iter().map(|check| {
-        let health = Health::parse(&check.status);
-        Check {
-            node: check.node,
-            id: check.check_id,
-            name: check.name,
-            service: if check.service_name.is_empty() { check.service_id.clone() } else { check.service_name },
-            service_id: check.service_id,
-            health,
-            status: check.status,
-            output: check.output.lines().next().unwrap_or("").to_owned(),
-            since: None,
-            history: CheckHistory::new(at, health),
-        }
-    });
-    let changed = model.checks.replace(rows.collect(), at);
+    replace_checks(model, at, checks.into_iter().map(|check| check_row(at, check)).collect());
+}
+
+fn replace_checks(model: &mut Model, at: WallTime, rows: Vec<Check>) {
+    let changed = model.checks.replace(rows, at);
     model.services.recount();
     // Instances can be sorted by the time of their last change.
     model.instances.table.invalidate();

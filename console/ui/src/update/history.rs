@@ -13,6 +13,7 @@ use crate::model::event_log::Kind;
 use crate::model::history::{Chapter, History, Moment, Step, StepFilter};
 use crate::model::{Model, Overlay, Recording, StatusMessage};
 use crate::msg::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
+use crate::polled::Polled;
 use crate::recording::ReadError;
 
 const SPEED_MAX: u32 = 1_000;
@@ -33,7 +34,13 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         (model.access, model.lookup, model.task) = private;
         (model.past, model.chapter, model.keys) = (past, chapter, keys);
     }
-    let seq = history.store(&msg);
+    let seq = match &msg {
+        Msg::Polled { agent, at, polled: Polled::Checks(checks) } if *agent == model.active && model.checks.known => {
+            let polled = super::catalog::check_changes(model, checks);
+            history.store(&Msg::Polled { agent: *agent, at: *at, polled })
+        }
+        msg => history.store(msg),
+    };
     let (told, led) = (model.event_log.next_seq(), model.raft.leader_id().map(str::to_owned));
     let is_opening = model.is_loading_snapshot && model.raft.leader == Leader::Unknown;
     super::apply(model, msg);
