@@ -24,6 +24,10 @@ use shared_api::health::HealthCheck;
 use shared_events::*;
 use shared_time::WallTime;
 
+/// As in the program.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const LANE: AgentId = AgentId(0);
 const MEMBERS: u32 = 10_000;
 const EVENTS: u32 = 50_000;

@@ -8,6 +8,7 @@ use shared_cluster::quorum::Quorum;
 use shared_cluster::wording;
 use shared_events::Pool;
 use shared_text::t;
+use shared_time::WallTime;
 
 use super::Model;
 use super::table_state::TableState;
@@ -17,6 +18,9 @@ use crate::msg::{PollError, Source};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Attention {
     pub rows: Vec<Concern>,
+    /// When the rows were gathered, if only the view has changed since: gathering reads all members and checks.
+    #[serde(skip)]
+    pub gathered_at: Option<WallTime>,
     pub table: TableState<(String, String)>,
 }
 

@@ -134,7 +134,7 @@ impl Checks {
     }
 
     pub fn count(&self, health: Health) -> usize {
-        self.rows.iter().filter(|check| check.health == health).count()
+        self.rows.partition_point(|it| it.health <= health) - self.rows.partition_point(|it| it.health < health)
     }
 
     /// Health of an instance: the worst of its own and its node's checks, or passing without any.

@@ -15,6 +15,7 @@ use crate::msg::{Action, CopyFormat, Effect, Motion, Screen, Zoom};
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
     model.status_message = None;
+    model.attention.gathered_at.take_if(|_| !only_browses(action));
     match action {
         Action::Show(screen) => show_screen(model, screen),
         Action::ShowCompare => {
@@ -83,6 +84,11 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Redraw => return vec![Effect::Redraw],
     }
     Vec::new()
+}
+
+/// The keys that are pressed in quick succession; they change nothing but the view of a list.
+fn only_browses(action: Action) -> bool {
+    matches!(action, Action::Move(_) | Action::FilterChar(_) | Action::FilterBackspace | Action::NextSort)
 }
 
 /// Marks the selected instance, or removes its mark, and goes to the next one.

@@ -33,8 +33,10 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     }
     model.servers = rows;
     model.impacts = impact::impacts(&model.servers);
-    model.members.find_late(model.now);
-    model.attention.rows = attention::gather(model);
+    if model.attention.gathered_at.replace(model.now) != Some(model.now) {
+        model.members.find_late(model.now);
+        model.attention.rows = attention::gather(model);
+    }
     if model.raft.unobserved_since.is_none() && !model.raft.reports.is_empty() {
         timeline(model);
     }

@@ -131,6 +131,7 @@ fn back(model: &mut Model, action: Action) -> Vec<Effect> {
 
 /// Applies a message that came from outside.
 fn apply(model: &mut Model, msg: Msg) {
+    model.attention.gathered_at = None;
     model.dirty |= match msg {
         Msg::Tick { now } => tick(model, now),
         Msg::Action(_)
