@@ -28,7 +28,7 @@ const INSTANCES_PER_SERVICE: u32 = 100;
 /// The service that all clients watch, and its instances.
 const COMMON: &str = "database";
 const COMMON_INSTANCES: u32 = 3;
-const STEP_TIME_MAX: Duration = Duration::from_secs(240);
+const STEP_TIME_MAX: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(100);
 /// No more replies are due after this silence.
 const QUIET: Duration = Duration::from_secs(1);
