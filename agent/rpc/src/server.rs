@@ -29,11 +29,9 @@ use super::{
     Priority, Refusal, RefusalCode, Service, legacy,
 };
 
-/// Connections in the handshake.
+/// Connections in the handshake. Others wait for as long as a handshake may take: clients may all start together.
 const HANDSHAKES_MAX: usize = 128;
-/// How long a further connection waits for one of them to end. Clients that start together arrive faster than that.
-const HANDSHAKE_WAIT: Duration = Duration::from_millis(100);
-/// Connections of one address in the handshake.
+/// Connections of one address that are in the handshake or wait for it.
 const HANDSHAKES_PER_ADDRESS_MAX: usize = 16;
 /// One of HashiCorp's clients has two, and all may be at one server.
 const CONNECTIONS_MAX: usize = 65_536;
@@ -65,7 +63,7 @@ pub fn serve(
         consul,
         limits,
         certificates,
-        handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+        handshakes: Semaphore::new(HANDSHAKES_MAX),
         connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
         handshakes_per_address: ConnectionLimit::new(HANDSHAKES_PER_ADDRESS_MAX),
         connections_per_address: connections_per_address.clone(),
@@ -83,7 +81,7 @@ struct Server {
     consul: Option<ConsulHandler>,
     limits: Limits,
     certificates: Certificates,
-    handshakes: Arc<Semaphore>,
+    handshakes: Semaphore,
     connections: Arc<Semaphore>,
     handshakes_per_address: ConnectionLimit,
     connections_per_address: ConnectionLimit,
@@ -95,15 +93,12 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
     loop {
         let (stream, peer) = sockets::accept(&listener).await;
         metrics::counter!("consul.rpc.accept_conn").increment(1);
-        let permits = async {
-            Some((
-                Arc::clone(&server.connections).try_acquire_owned().ok()?,
-                server.connections_per_address.try_acquire(peer.ip())?,
-                server.handshakes_per_address.try_acquire(peer.ip())?,
-                timeout(HANDSHAKE_WAIT, Arc::clone(&server.handshakes).acquire_owned()).await.ok()?.ok()?,
-            ))
-        };
-        let Some((total, of_address, handshake_of_address, handshake)) = permits.await else {
+        let permits = (
+            Arc::clone(&server.connections).try_acquire_owned(),
+            server.connections_per_address.try_acquire(peer.ip()),
+            server.handshakes_per_address.try_acquire(peer.ip()),
+        );
+        let (Ok(total), Some(of_address), Some(handshake_of_address)) = permits else {
             metrics::counter!("quorate.rpc.over_limit").increment(1);
             tracing::debug!(target: "agent.server.rpc", %peer, "connection closed: too many connections");
             continue;
@@ -111,6 +106,9 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
         let (token, shared) = (server.tasks.token(), Arc::clone(&server));
         server.tasks.spawn("rpc connection", async move {
             let connection = async {
+                let Ok(handshake) = timeout(shared.limits.handshake, shared.handshakes.acquire()).await else {
+                    return metrics::counter!("quorate.rpc.over_limit").increment(1);
+                };
                 let opened = timeout(shared.limits.handshake, open(stream, peer, &shared)).await;
                 drop((handshake, handshake_of_address));
                 match (opened, &shared.consul) {
