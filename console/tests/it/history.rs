@@ -77,6 +77,29 @@ fn the_history_of_long_lists_is_bounded_and_keeps_the_newest() {
 }
 
 #[test]
+fn playing_ends_in_the_present_when_the_history_has_dropped_what_follows() {
+    let mut scenario = fixture::three();
+    fails(&mut scenario, 61_000, 1);
+    scenario.press("[ [");
+    send_checks(&mut scenario, 62_000, 0..21_000, 0);
+    scenario.press("space");
+    scenario.tick(63_000);
+    assert_shows(&mut scenario, &["this moment is no longer in the history"]);
+    assert_hides(&mut scenario, &["◀"]);
+}
+
+#[test]
+fn long_lists_of_coordinates_or_counted_instances_leave_the_history_as_it_is() {
+    let mut scenario = fixture::three();
+    let start = scenario.model.history.started_at().expect("a history");
+    let coord = serde_json::json!({"Vec": vec![0.0; 8], "Error": 0.1, "Adjustment": 0.0, "Height": 0.1});
+    let row = fixture::answer(serde_json::json!({"Node": "n", "Coord": coord}));
+    scenario.polled(61_000, Polled::Coordinates(vec![row; 21_000]));
+    scenario.polled(62_000, Polled::Instances { service: "web".into(), entries: vec![Default::default(); 21_000] });
+    assert_eq!(scenario.model.history.started_at(), Some(start));
+}
+
+#[test]
 fn steps_depend_on_the_screen() {
     let mut scenario = fixture::no_leader();
     scenario.follow(36_420, "srv-2", 43, 2);

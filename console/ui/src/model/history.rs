@@ -136,6 +136,16 @@ impl History {
         }
     }
 
+    /// Whether a few such messages would replace all others.
+    pub fn would_crowd_out(&self, msg: &Msg) -> bool {
+        self.retention == Retention::Newest && msg.weight() > WEIGHT_MAX / 20
+    }
+
+    /// Whether the message after this one was dropped.
+    pub fn has_gap_after(&self, seq: u64) -> bool {
+        seq + 1 < self.first
+    }
+
     fn next(&self) -> u64 {
         self.first + u64::try_from(self.kept.len()).unwrap_or(u64::MAX)
     }

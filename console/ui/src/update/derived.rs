@@ -33,12 +33,12 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     }
     model.servers = rows;
     model.impacts = impact::impacts(&model.servers);
+    if model.raft.unobserved_since.is_none() && !model.raft.reports.is_empty() {
+        timeline(model);
+    }
     if model.attention.gathered_at.replace(model.now) != Some(model.now) {
         model.members.find_late(model.now);
         model.attention.rows = attention::gather(model);
-    }
-    if model.raft.unobserved_since.is_none() && !model.raft.reports.is_empty() {
-        timeline(model);
     }
     let on_screen = screens::row(model.screen).panes;
     for pane in ALWAYS.iter().chain(on_screen.iter().filter(|pane| !ALWAYS.contains(pane))) {

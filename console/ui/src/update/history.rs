@@ -22,7 +22,7 @@ const PLAYED_US_MAX: u64 = 2_000_000;
 
 /// Applies a message and records it together with the step it caused.
 pub(super) fn record(model: &mut Model, msg: Msg) {
-    if !History::records(&msg) {
+    if !History::records(&msg) || (is_minor(model, &msg) && model.history.would_crowd_out(&msg)) {
         return super::apply(model, msg);
     }
     let mut history = std::mem::take(&mut model.history);
@@ -52,6 +52,16 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         history.store_step(Step { seq, at: model.now, kind: kind.unwrap_or(Kind::Raft), is_leader_change });
     }
     model.history = history;
+}
+
+/// A past moment is still right without this message, or at most lacks a count or has older round trips.
+fn is_minor(model: &Model, msg: &Msg) -> bool {
+    match msg {
+        Msg::Polled { agent, .. } if *agent != model.active => true,
+        Msg::Polled { polled: Polled::Instances { service, .. }, .. } => *service != model.instances.service,
+        Msg::Polled { polled: Polled::Coordinates(_), .. } => true,
+        _ => false,
+    }
 }
 
 fn shown_history(model: &Model) -> &History {
@@ -235,6 +245,10 @@ pub(super) fn play(model: &mut Model, elapsed_us: u64) -> Vec<Effect> {
     let Some(mut moment) = moment(model).filter(|moment| moment.speed > 0 && model.seeking.is_none()) else {
         return Vec::new();
     };
+    if shown_history(model).has_gap_after(moment.seq) {
+        return_to_present(model);
+        return report(model, t!("this moment is no longer in the history"));
+    }
     let played = elapsed_us.min(PLAYED_US_MAX) * u64::from(moment.speed);
     let until = WallTime::from_micros(moment.at.micros().saturating_add(i64::try_from(played).unwrap_or(i64::MAX)));
     let Some(mut past) = model.past.take() else { return Vec::new() };
