@@ -28,7 +28,6 @@ const INSTANCES_PER_SERVICE: u32 = 100;
 /// The service that all clients watch, and its instances.
 const COMMON: &str = "database";
 const COMMON_INSTANCES: u32 = 3;
-const STEP_TIME_MAX: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(100);
 /// No more replies are due after this silence.
 const QUIET: Duration = Duration::from_secs(1);
@@ -37,14 +36,15 @@ const QUIET: Duration = Duration::from_secs(1);
 pub enum Error {
     #[error("{0}")]
     Call(#[from] io::Error),
-    #[error("{got} of {wanted} {what} within {STEP_TIME_MAX:?}; the last failure: {failure}")]
-    Incomplete { what: &'static str, got: usize, wanted: usize, failure: String },
+    #[error("{got} of {wanted} {what} within {limit:?}; the last failure: {failure}")]
+    Incomplete { what: &'static str, got: usize, wanted: usize, limit: Duration, failure: String },
 }
 
 struct Shared {
     count: u32,
     servers: Vec<SocketAddr>,
     speed: f64,
+    step_time_max: Duration,
     is_watching: watch::Sender<bool>,
     seen: Mutex<Seen>,
 }
@@ -107,8 +107,15 @@ pub struct Swarm {
 
 impl Swarm {
     /// `servers` is not empty. Idle clients send their calls `speed` times as often as HashiCorp's.
-    pub fn new(count: u32, servers: Vec<SocketAddr>, speed: f64) -> Self {
-        let shared = Shared { count, servers, speed, is_watching: watch::Sender::new(false), seen: Mutex::default() };
+    pub fn new(count: u32, servers: Vec<SocketAddr>, speed: f64, step_time_max: Duration) -> Self {
+        let shared = Shared {
+            count,
+            servers,
+            speed,
+            step_time_max,
+            is_watching: watch::Sender::new(false),
+            seen: Mutex::default(),
+        };
         Self {
             shared: Arc::new(shared),
             tasks: JoinSet::new(),
@@ -192,7 +199,7 @@ impl Swarm {
         let client = Client::new(number, &self.shared);
         let call = client.registration(Some((service, status)));
         let work = async |control| Calls::open(&control).await?.call("Catalog.Register", &call).await;
-        timeout(STEP_TIME_MAX, with_connection(client.address(), self.shared.server(0), work)).await?
+        timeout(self.shared.step_time_max, with_connection(client.address(), self.shared.server(0), work)).await?
     }
 
     /// Waits for this many moments, and then until no more follow.
@@ -205,8 +212,10 @@ impl Swarm {
             if let Some(last) = last.filter(|_| moments.len() >= wanted) {
                 return Ok(StepResult { last: last.since(self.began), failures: seen.failures });
             }
-            if clock::now().since(self.began) > STEP_TIME_MAX {
-                return Err(Error::Incomplete { what, got: moments.len(), wanted, failure: seen.last_failure.clone() });
+            let limit = self.shared.step_time_max;
+            if clock::now().since(self.began) > limit {
+                let failure = seen.last_failure.clone();
+                return Err(Error::Incomplete { what, got: moments.len(), wanted, limit, failure });
             }
         }
     }

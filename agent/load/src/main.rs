@@ -1,9 +1,13 @@
 //! `agent-load COUNT SERVER:PORT…` reads the name of a step from each line of its input, and answers with a line of JSON.
 
 use std::io::{self, Write};
+use std::time::Duration;
 
 use agent_load::{StepResult, Swarm};
 use serde_json::json;
+
+/// Consul takes seven minutes to register 10,000 clients on two cores.
+const STEP_TIME_MAX: Duration = Duration::from_secs(600);
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -16,7 +20,7 @@ async fn main() -> io::Result<()> {
     let (Some(count), Some(servers)) = (count, servers.filter(|all| !all.is_empty())) else {
         return Err(io::Error::other("usage: agent-load COUNT SERVER:PORT…, for 3 to 60,000 clients"));
     };
-    let mut swarm = Swarm::new(count, servers, 1.0);
+    let mut swarm = Swarm::new(count, servers, 1.0, STEP_TIME_MAX);
     while let Some(step) = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await?.transpose()? {
         let result = match step.as_str() {
             "register" => swarm.register().await,

@@ -11,6 +11,7 @@ use crate::support::{Agent, eventually, own_address, scratch};
 const CLIENTS: u32 = 50;
 /// Each client then sends coordinates, syncs and pings within a second.
 const SPEED: f64 = 200.0;
+const STEP_TIME_MAX: Duration = Duration::from_secs(240);
 
 /// Starts three servers that know nothing, and waits for a leader.
 fn servers(dir: &std::path::Path) -> Vec<Agent> {
@@ -46,7 +47,7 @@ fn clients_register_get_changes_without_an_election_and_return_after_a_restart()
     let ports: Vec<_> = servers.iter().map(|it| SocketAddr::new(it.address.parse().unwrap(), 8300)).collect();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(async {
-        let (mut swarm, mut streams) = (Swarm::new(CLIENTS, ports.clone(), SPEED), Swarm::new(CLIENTS, ports, SPEED));
+        let [mut swarm, mut streams] = [(); 2].map(|()| Swarm::new(CLIENTS, ports.clone(), SPEED, STEP_TIME_MAX));
         assert_eq!(swarm.register().await.unwrap().failures, 0);
         let checks = servers[0].get("/v1/health/state/passing").json();
         // The servers have one each, and so have the instances of the service that all watch.
