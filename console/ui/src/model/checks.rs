@@ -84,7 +84,7 @@ pub struct Checks {
     rows: Arc<Vec<Check>>,
     /// Index in `rows` by node and check ID.
     index: Arc<HashMap<String, HashMap<String, usize>>>,
-    /// Worst health by node and service ID, of the checks that do not pass. Node checks have an empty service ID.
+    /// Worst health by node and service ID; a missing entry means passing. Node checks have an empty service ID.
     worst: Arc<HashMap<String, HashMap<String, Health>>>,
     /// Definitions reported by the node's own agent, by node and check ID.
     agent_definitions: HashMap<String, HashMap<String, CheckDefinition>>,
@@ -196,12 +196,14 @@ impl Checks {
     }
 
     fn enter(&mut self) {
+        // A passing check needs an entry only to outrank one of unknown status.
+        let has_unknown = self.count(Health::Other) > 0;
         (self.index, self.worst) = Default::default();
         let (index, worst) = (Arc::make_mut(&mut self.index), Arc::make_mut(&mut self.worst));
         for (at, check) in self.rows.iter().enumerate() {
             index.entry(check.node.clone()).or_default().insert(check.id.clone(), at);
             // Rows are sorted, so the first check of a service is the worst.
-            if check.health != Health::Passing {
+            if check.health != Health::Passing || has_unknown {
                 worst.entry(check.node.clone()).or_default().entry(check.service_id.clone()).or_insert(check.health);
             }
         }
@@ -259,6 +261,9 @@ mod tests {
         assert_eq!(checks.of_instance("a", "web"), Health::Critical);
         assert_eq!(checks.of_instance("a", "db"), Health::Warning);
         assert_eq!(checks.of_instance("b", "db"), Health::Passing);
+        let rows = vec![of("0", "", "odd"), of("1", "web", "passing"), of("2", "web", "odd"), of("3", "db", "odd")];
+        checks.replace(rows, WallTime::from_micros(2));
+        assert_eq!(["web", "db"].map(|service| checks.of_instance("a", service)), [Health::Passing, Health::Other]);
     }
 
     #[test]
