@@ -24,7 +24,7 @@ use shared_api::health::HealthCheck;
 use shared_events::*;
 use shared_time::WallTime;
 
-/// As in the program.
+/// The allocator of the `console` program.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

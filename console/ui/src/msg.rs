@@ -97,7 +97,7 @@ impl Msg {
             Polled::Coordinates(rows) => 1 + rows.len(),
             Polled::Checks(rows) => 1 + rows.len(),
             // Stepping back sorts all checks again for each such message.
-            Polled::CheckChanges { changed, removed, total } => 1 + changed.len() + removed.len() + total / 100,
+            Polled::CheckDiff { changed, removed, total } => 1 + changed.len() + removed.len() + total / 100,
             Polled::Services(rows) => 1 + rows.len(),
             Polled::Instances { entries, .. } => 1 + entries.len(),
             Polled::View(view) => view.as_ref().as_ref().map_or(1, |view| 1 + view.members.len()),
@@ -160,7 +160,7 @@ impl Source {
             Polled::Members(_) => Self::Members,
             Polled::WanMembers(_) => Self::WanMembers,
             Polled::Coordinates(_) => Self::Coordinates,
-            Polled::Checks(_) | Polled::CheckChanges { .. } => Self::Checks,
+            Polled::Checks(_) | Polled::CheckDiff { .. } => Self::Checks,
             Polled::Services(_) => Self::Services,
             Polled::Keys { .. } => Self::Keys,
             Polled::KeyValue { .. } => Self::KeyValue,

@@ -40,9 +40,9 @@ pub enum Polled {
     Coordinates(Vec<CoordinateEntry>),
     /// `/v1/health/state/any`, from both kinds of agent
     Checks(Vec<HealthCheck>),
-    /// What the history keeps of [`Self::Checks`], which had `total` rows
+    /// The difference between [`Self::Checks`] of `total` rows and the model; only the history has it
     #[serde(skip)]
-    CheckChanges { changed: Vec<HealthCheck>, removed: Vec<CheckKey>, total: usize },
+    CheckDiff { changed: Vec<HealthCheck>, removed: Vec<CheckKey>, total: usize },
     /// `/v1/catalog/services`: tags by service name, from both kinds of agent
     Services(BTreeMap<String, Vec<String>>),
     /// `/v1/health/service/…`: all instances of one service, from both kinds of agent

@@ -18,7 +18,7 @@ use crate::msg::{PollError, Source};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Attention {
     pub rows: Vec<Concern>,
-    /// When the rows were gathered, if only the view has changed since: gathering reads all members and checks.
+    /// The time of the rows; `None` if they are outdated. Gathering them reads all members and checks.
     #[serde(skip)]
     pub gathered_at: Option<WallTime>,
     pub table: TableState<(String, String)>,

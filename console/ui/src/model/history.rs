@@ -104,7 +104,7 @@ pub struct History {
     retention: Retention,
     kept: VecDeque<Msg>,
     weight: usize,
-    /// The part of it that is after the last copy of the model.
+    /// Weight of the messages after the last copy of the model.
     recent_weight: usize,
     /// Sequence number of the first message kept.
     first: u64,
@@ -186,7 +186,7 @@ impl History {
         self.trim();
     }
 
-    /// Stores a message and returns its sequence number. The newest messages begin after one that is too heavy.
+    /// Stores a message and returns its sequence number. A message above the limit empties a bounded history.
     pub fn store(&mut self, msg: &Msg) -> u64 {
         if self.retention == Retention::Steps {
             self.first += 1;

@@ -108,8 +108,8 @@ fn check_row(at: WallTime, check: HealthCheck) -> Check {
     }
 }
 
-/// How all checks of a response differ from those of the model.
-pub(super) fn check_changes(model: &Model, checks: &[HealthCheck]) -> Polled {
+/// The difference between the checks of a response and those of the model.
+pub(super) fn diff_checks(model: &Model, checks: &[HealthCheck]) -> Polled {
     let is_unchanged = |check: &HealthCheck| {
         model.checks.find(&check.node, &check.check_id).is_some_and(|old| {
             *old == Check { since: old.since, history: old.history.clone(), ..check_row(model.now, check.clone()) }
@@ -117,14 +117,14 @@ pub(super) fn check_changes(model: &Model, checks: &[HealthCheck]) -> Polled {
     };
     let present: HashSet<_> = checks.iter().map(|check| (&check.node, &check.check_id)).collect();
     let removed = model.checks.rows().iter().filter(|old| !present.contains(&(&old.node, &old.id)));
-    Polled::CheckChanges {
+    Polled::CheckDiff {
         changed: checks.iter().filter(|check| !is_unchanged(check)).cloned().collect(),
         removed: removed.map(|old| (old.node.clone(), old.id.clone())).collect(),
         total: checks.len(),
     }
 }
 
-pub(super) fn change_checks(model: &mut Model, at: WallTime, changed: Vec<HealthCheck>, removed: &[CheckKey]) {
+pub(super) fn apply_check_diff(model: &mut Model, at: WallTime, changed: Vec<HealthCheck>, removed: &[CheckKey]) {
     let mut outdated: HashSet<_> = removed.iter().map(|(node, id)| (node, id)).collect();
     outdated.extend(changed.iter().map(|check| (&check.node, &check.check_id)));
     let kept = model.checks.rows().iter().filter(|old| !outdated.contains(&(&old.node, &old.id)));

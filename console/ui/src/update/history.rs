@@ -22,7 +22,7 @@ const PLAYED_US_MAX: u64 = 2_000_000;
 
 /// Applies a message and records it together with the step it caused.
 pub(super) fn record(model: &mut Model, msg: Msg) {
-    if !History::records(&msg) || (is_minor(model, &msg) && model.history.would_crowd_out(&msg)) {
+    if !History::records(&msg) || (is_dispensable(model, &msg) && model.history.would_crowd_out(&msg)) {
         return super::apply(model, msg);
     }
     let mut history = std::mem::take(&mut model.history);
@@ -36,7 +36,7 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
     }
     let seq = match &msg {
         Msg::Polled { agent, at, polled: Polled::Checks(checks) } if *agent == model.active && model.checks.known => {
-            let polled = super::catalog::check_changes(model, checks);
+            let polled = super::catalog::diff_checks(model, checks);
             history.store(&Msg::Polled { agent: *agent, at: *at, polled })
         }
         msg => history.store(msg),
@@ -54,8 +54,8 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
     model.history = history;
 }
 
-/// A past moment is still right without this message, or at most lacks a count or has older round trips.
-fn is_minor(model: &Model, msg: &Msg) -> bool {
+/// Whether the history can do without this message: a past moment then lacks a count or has older round trips.
+fn is_dispensable(model: &Model, msg: &Msg) -> bool {
     match msg {
         Msg::Polled { agent, .. } if *agent != model.active => true,
         Msg::Polled { polled: Polled::Instances { service, .. }, .. } => *service != model.instances.service,

@@ -62,7 +62,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         Polled::WanMembers(members) => take_members(model, at, Pool::Wan, members),
         Polled::Coordinates(rows) => coordinates(model, &rows),
         Polled::Checks(checks) => catalog::checks(model, at, checks),
-        Polled::CheckChanges { changed, removed, .. } => catalog::change_checks(model, at, changed, &removed),
+        Polled::CheckDiff { changed, removed, .. } => catalog::apply_check_diff(model, at, changed, &removed),
         Polled::Services(services) => catalog::services(model, services),
         Polled::Instances { service, entries } => catalog::instances(model, &service, entries),
         Polled::Stats(stats) => server_stats::active(model, agent, at, &stats),

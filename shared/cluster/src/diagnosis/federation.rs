@@ -15,7 +15,8 @@ pub struct Datacenter {
     pub leader: String,
     /// Why it did not answer; empty if it did.
     pub error: String,
-    /// The error of a request from its servers to the datacenter of the agent; empty after a success. Only the doctor asks them.
+    /// The error of a request from its servers to the datacenter of the agent; empty after a success.
+    /// Only the doctor asks them.
     #[serde(skip)]
     pub reverse_error: Option<String>,
     pub round_trip_us: Option<u64>,
