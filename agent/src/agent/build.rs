@@ -43,6 +43,9 @@ use super::{
 
 /// Notices that wait for the event stream. Senders count those that are dropped when it is full.
 const NOTICES_MAX: usize = 4_096;
+/// The same for members, services and checks. A join reports a whole pool at once, and the stream's snapshot would
+/// lack for good what is dropped, so this is twice the largest pool. A queue takes memory only for what waits.
+const STATE_NOTICES_MAX: usize = 1 << 18;
 
 /// How long the requests to a client wait while it joins: it serves HTTP and DNS before it knows a server. A member on
 /// the same network answers within milliseconds.
@@ -84,12 +87,12 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     let (rpc, sockets) = bind(start).await?;
     let boot = format!("{:016x}", uuid::Uuid::new_v4().as_u64_pair().0);
     let bus = Bus::new(&config.node_name, &boot);
-    let (member_notices, members) = mpsc::channel(NOTICES_MAX);
+    let (member_notices, members) = mpsc::channel(STATE_NOTICES_MAX);
     let (raft_notices, raft_events) = mpsc::channel(NOTICES_MAX);
     let (agent_events, from_agent) = mpsc::channel(64);
     let (serf_events, from_pool) = mpsc::channel(NOTICES_MAX);
     let (user_told, user_events) = mpsc::channel(NOTICES_MAX);
-    let (local_notices, from_local) = mpsc::channel(NOTICES_MAX);
+    let (local_notices, from_local) = mpsc::channel(STATE_NOTICES_MAX);
     let (stream, logs) = (tasks.child(), start.logs.clone());
     let sources = Sources { members, raft: raft_events, agent: from_agent, user: user_events, local: from_local, logs };
     stream.spawn("events", pump::run(bus.clone(), sources, stream.token()));

@@ -1,6 +1,13 @@
 //! The event stream over HTTP: snapshot, live events, resume, reset.
 
-use crate::support::{Agent, Stream, scratch};
+use std::io::Write;
+use std::net::TcpStream;
+
+use agent_swim::codec::{Alive, State};
+use agent_swim::member::to_meta;
+use agent_swim::stream::push_pull;
+
+use crate::support::{Agent, Stream, eventually, scratch};
 
 fn is_end(event: &str, _: &serde_json::Value) -> bool {
     event == "snapshot-end"
@@ -19,6 +26,24 @@ fn stream_starts_with_a_complete_snapshot() {
         assert!(has(kind, typ), "no {kind} {typ} in {snapshot:#?}");
     }
     assert!(snapshot.iter().all(|(id, event, data)| event == "snapshot-end" || *id == data["ID"]), "{snapshot:#?}");
+}
+
+#[test]
+fn snapshot_has_all_members_of_a_large_pool_that_arrived_at_once() {
+    let dir = scratch();
+    let agent = Agent::start(dir.path(), &["-data-dir", &dir.path().join("data").to_string_lossy()]);
+    let names: Vec<String> = (0..10_000).map(|n| format!("n{n}")).collect();
+    let meta = to_meta(&[("role", "node"), ("dc", "dc1")].map(|(key, value)| (key.into(), value.into())).into());
+    let address = format!("{}:9", agent.address).parse().expect("an address");
+    let alive = Alive { incarnation: 1, node: "", address, meta: &meta, versions: [1, 5, 2, 2, 5, 4] };
+    let state = push_pull(false, names.iter().map(|node| (Alive { node, ..alive }, State::Alive)), &[]);
+    let mut peer = TcpStream::connect((agent.address.as_str(), 8301)).expect("the gossip port");
+    peer.write_all(&state).expect("the agent reads");
+    let members = || {
+        let (_, mut stream) = Stream::open(&agent.http(), "/v1/agent/events?kind=member", None).expect("a stream");
+        stream.until(is_end).iter().filter(|(_, event, _)| event == "member").count()
+    };
+    eventually("all members are in the snapshot", members, |count| *count == names.len() + 1);
 }
 
 #[test]
