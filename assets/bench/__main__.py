@@ -54,7 +54,7 @@ BENCHES = {
         *(scale.blocking, scale.large, scale.big_catalog, record.record, identity.identity),
     )
 }
-TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["tmux"]}
+TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
 TOOLS["identity"] = ["openssl"]
 TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload")}
 
@@ -73,7 +73,8 @@ def parse() -> argparse.Namespace:
     add("benches", nargs="*", metavar="BENCH", default=["headline"], help="default: headline; `all` runs every one")
     about = "repeatable; the first is the base of the ratios (default: Consul and the release build)"
     add("--program", action="append", type=named_program, metavar="NAME=PATH", help=about)
-    add("--console", type=programs.executable, help="for big_catalog (default: the release build)")
+    about = "for big_catalog; repeatable: the console for the --program of this name (default: the release build)"
+    add("--console", action="append", default=[], type=named_program, metavar="NAME=PATH", help=about)
     add("--etcd", type=programs.executable, help="for replicated: this etcd takes turns too")
     add("--load", type=programs.executable, help="for record (default: the release build of agent-load)")
     add("--nodes", type=int, action="append", help="for record; repeatable (default: 1000 and 10000)")
@@ -116,14 +117,17 @@ def print_table(title: str, names: list[str], table: Table) -> None:
 def main() -> int:
     options = parse()
     programs.require("ip", *{tool for name in options.benches for tool in TOOLS.get(name, [])})
-    if "big_catalog" in options.benches:
-        options.console = options.console or programs.built("console")
     if "record" in options.benches:
         options.load = options.load or programs.built("agent-load")
     if not options.program:
         # The private network has no way to Debian.
         os.environ["QUORATE_REAL_CONSUL"] = programs.real_consul()
     paths = dict(options.program or [("Consul", programs.real_consul()), ("Quorate", programs.built("agent"))])
+    consoles = dict(options.console)
+    if unknown := consoles.keys() - paths.keys():
+        sys.exit(f"--console names no program: {', '.join(sorted(unknown))}; there are: {', '.join(paths)}")
+    if "big_catalog" in options.benches:
+        options.consoles = {name: consoles.get(name) or programs.built("console") for name in paths}
     isolate()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
@@ -133,9 +137,9 @@ def main() -> int:
     with open(options.out or os.devnull, "w") as out:
         for bench in options.benches:
             table: Table = {}
-            turns = {name: partial(BENCHES[bench], Run(path, options)) for name, path in paths.items()}
+            turns = {name: partial(BENCHES[bench], Run(name, path, options)) for name, path in paths.items()}
             if bench == "replicated" and options.etcd:
-                turns["etcd"] = partial(etcd.writes, Run(options.etcd, options))
+                turns["etcd"] = partial(etcd.writes, Run("etcd", options.etcd, options))
             for rep in range(options.reps):
                 for name in reversed(turns) if rep % 2 else turns:
                     print(f"{bench} {rep + 1}/{options.reps}: {name}", file=sys.stderr)

@@ -125,6 +125,7 @@ def cpu_s(agents: Iterable[Agent]) -> float:
 class Run:
     """One program in one benchmark."""
 
+    name: str
     program: str
     options: argparse.Namespace
 

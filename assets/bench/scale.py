@@ -6,14 +6,14 @@ import http.client
 import select
 import socket
 import statistics
-import subprocess
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
-from bench.cluster import Agent, BenchError, Http, Run, Samples, now, proc_number, wait_for
+from bench import console, members
+from bench.cluster import Agent, BenchError, Http, Run, Samples, now, wait_for
 from bench.throughput import HEALTH, register, register_web
 from bench.timing import TIMINGS
 
@@ -110,8 +110,12 @@ def set_check(node: int, instance: int, status: str) -> dict[str, Any]:
     return {"Check": {"Verb": "set", "Check": {**check, "Status": status, "Output": "HTTP GET: 200 OK"}}}
 
 
+def node_address(node: int) -> str:
+    return f"10.1.{node >> 8}.{node & 255}"
+
+
 def set_node(node: int) -> Iterator[dict[str, Any]]:
-    fields = {"Node": f"node-{node}", "Address": f"10.1.{node >> 8}.{node & 255}", "Meta": {"rack": f"r{node % 40}"}}
+    fields = {"Node": f"node-{node}", "Address": node_address(node), "Meta": {"rack": f"r{node % 40}"}}
     yield {"Node": {"Verb": "set", "Node": fields}}
     for instance in range(5):
         name = f"service-{(node * 4 + instance) % 499}" if instance else "exporter"
@@ -120,25 +124,19 @@ def set_node(node: int) -> Iterator[dict[str, Any]]:
         yield set_check(node, instance, "passing")
 
 
-def console_peak_mib(console: str, server: Agent) -> float:
-    tmux = ["tmux", "-S", str(server.directory / "tmux"), "-f", "/dev/null"]
-    subprocess.run(
-        [*tmux, "new-session", "-d", "-x120", "-y36", console, "--addr", f"{server.address}:8500"], check=True
-    )
-    try:
-        time.sleep(3)
-        subprocess.run([*tmux, "send-keys", "4"], check=True)  # The services.
-        time.sleep(8)
-        pid = int(subprocess.check_output([*tmux, "display", "-p", "#{pane_pid}"]))
-        return proc_number(f"{pid}/status", "VmHWM") / 1024
-    finally:
-        subprocess.run([*tmux, "kill-server"], check=False)
+def join_all(server: Agent, nodes: int) -> None:
+    """Makes the nodes members, and waits until the leader has given each its `serfHealth` check."""
+    members.announce(server, {f"node-{node}": node_address(node) for node in range(nodes)})
+    path = "/v1/health/state/any?filter=CheckID%3D%3DserfHealth"
+    wait_for("all members", lambda: server.http.send("GET", path).count(b'"serfHealth"') > nodes, 300, every_s=2)
 
 
 def big_catalog(run: Run) -> Samples:
     """Memory, large responses, restart and the console with 10,000 nodes and 50,000 checked instances."""
     nodes = 1000 if run.options.quick else 10_000
-    case, console = f"{nodes} nodes", run.options.console
+    case, program = f"{nodes} nodes", run.options.consoles[run.name]
+    # The address of the large service's first instance.
+    services = {"4": b"10.1.0.0:8000"}
 
     def fill(part: int) -> None:
         client = Http(server.address)
@@ -157,8 +155,11 @@ def big_catalog(run: Run) -> Samples:
                 server.http.send("PUT", "/v1/txn", [set_check(node, 0, status)])
                 server.http.send("GET", f"/v1/{path}")
                 yield case, f"a change, then {path}, s", now() - began
-        yield case, "peak RSS of the console, MiB", console_peak_mib(console, server)
+        yield from console.measure(case, program, server, services)
         server.kill()
         server.start()
         wait_for("the restart", lambda: b'"s4"' in server.http.probe(f"/v1/catalog/node/node-{nodes - 1}", 60))
         yield case, "restart, s", now() - server.started
+        join_all(server, nodes)
+        screens = {**services, "2": b"%d" % (nodes + 1)}
+        yield from console.measure(f"{case}, all of them members", program, server, screens)

@@ -1,0 +1,65 @@
+"""The console under measurement, in a pseudo terminal."""
+
+import fcntl
+import os
+import select
+import struct
+import subprocess
+import termios
+from functools import partial
+
+from bench.cluster import Agent, BenchError, Samples, now, proc_number, wait_for
+
+ROWS, COLUMNS = 36, 120
+DOWN, REDRAW = b"\x1b[B", b"\x0c"
+STROKES = 40
+
+
+def read_for(terminal: int, seconds: float) -> bytes:
+    output, end = b"", now() + seconds
+    while select.select([terminal], [], [], max(0, end - now()))[0]:
+        chunk = os.read(terminal, 1 << 16)
+        if b"\x1b[6n" in chunk:
+            # The console asks for the cursor's position, to learn the width of a symbol.
+            os.write(terminal, b"\x1b[1;2R")
+        output += chunk
+    return output
+
+
+def shows(terminal: int, text: bytes) -> bool:
+    # Other frames have only the cells that changed.
+    os.write(terminal, REDRAW)
+    return text in read_for(terminal, 0.5)
+
+
+def key_to_frame_ms(terminal: int) -> float:
+    """The console writes a frame when all of it is drawn, so the first byte counts. Rarely it is the clock's frame."""
+    began = now()
+    os.write(terminal, DOWN)
+    if not select.select([terminal], [], [], 10)[0]:
+        raise BenchError("the console drew nothing within 10 s of a key")
+    return (now() - began) * 1e3
+
+
+def measure(case: str, console: str, server: Agent, screens: dict[str, bytes]) -> Samples:
+    """Visits screens by their key, each of which must show a text, and moves down the list of the last one."""
+    terminal, side = os.openpty()
+    fcntl.ioctl(side, termios.TIOCSWINSZ, struct.pack("4H", ROWS, COLUMNS, 0, 0))
+    argv = ["setsid", "--ctty", console, "--addr", f"{server.address}:8500"]
+    environment = {"PATH": os.environ["PATH"], "HOME": str(server.directory), "TERM": "xterm", "LANG": "C.UTF-8"}
+    process = subprocess.Popen(argv, stdin=side, stdout=side, stderr=side, env=environment)
+    os.close(side)
+    try:
+        read_for(terminal, 3)
+        for key, text in screens.items():
+            os.write(terminal, key.encode())
+            wait_for(f"{text!r} on the console's screen {key}", partial(shows, terminal, text), 30)
+            read_for(terminal, 8 / len(screens))
+        for _ in range(STROKES):
+            yield case, "console: key to frame, ms", key_to_frame_ms(terminal)
+            read_for(terminal, 0.11)
+        yield case, "console: peak RSS, MiB", proc_number(f"{process.pid}/status", "VmHWM") / 1024
+    finally:
+        process.kill()
+        process.wait()
+        os.close(terminal)
