@@ -31,7 +31,7 @@ pub(crate) struct Console {
     /// The terminal's modes before the start.
     modes: String,
     /// Held until the demo has ended.
-    _demo_lock: Option<MutexGuard<'static, ()>>,
+    demo_lock: Option<MutexGuard<'static, ()>>,
 }
 
 /// Each demo runs five agents. On two cores, several demos would delay each other's heartbeats.
@@ -100,7 +100,7 @@ impl Launch<'_> {
             }
         });
         let child = pair.slave.spawn_command(command).expect("the console");
-        Console { screen, keys, child, terminal: pair.master, modes, _demo_lock: demo_lock }
+        Console { screen, keys, child, terminal: pair.master, modes, demo_lock }
     }
 }
 
@@ -228,6 +228,15 @@ impl Console {
 
 impl Drop for Console {
     fn drop(&mut self) {
+        // `kill` allows a quarter of a second, which on a busy machine is too short for a demo to remove its files.
+        if self.demo_lock.is_some() && matches!(self.child.try_wait(), Ok(None)) {
+            self.signal(Signal::TERM);
+            self.signal(Signal::CONT);
+            let end = Instant::now() + PATIENCE;
+            while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < end {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        }
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
