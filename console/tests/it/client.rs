@@ -62,6 +62,22 @@ async fn broken_stream_resumes_after_the_last_event() {
 }
 
 #[tokio::test]
+async fn lagging_stream_resumes_before_the_dropped_events() {
+    let lagged = "id: ab-8\nevent: lagged\ndata: {\"Missed\":6}\n\n";
+    let first = format!("{}{SNAPSHOT_END}{}{lagged}{}", leader_confirmed(1), leader_confirmed(2), leader_confirmed(9));
+    let fake = FakeAgent::new(move |request| match (request.path(), request.last_event_id.as_deref()) {
+        ("/v1/agent/events", None) => Reply::OpenStream(first.clone()),
+        ("/v1/agent/events", Some("ab-2")) => Reply::OpenStream(leader_confirmed(3)),
+        _ => status(404, ""),
+    });
+    let next = |msg: &Msg| match msg {
+        Msg::Event { event, .. } => Some(event.id.seq).filter(|seq| *seq > 2),
+        _ => None,
+    };
+    assert_eq!(TestClient::new(&[&fake.address]).wait_for("the event after the second", next).await, 3);
+}
+
+#[tokio::test]
 async fn incomplete_snapshot_is_requested_again() {
     let fake = FakeAgent::new(|request| match request.path() {
         "/v1/agent/events" => Reply::ClosedStream(leader_confirmed(1)),

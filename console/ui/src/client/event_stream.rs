@@ -1,5 +1,5 @@
-//! Follows the event stream of a Quorate agent. A broken stream resumes after the last event; if the agent no longer
-//! has the events in between, it sends a new snapshot of its state.
+//! Follows the event stream of a Quorate agent. A stream that breaks or lags resumes after the last event; if the
+//! agent no longer has the events in between, it sends a new snapshot of its state.
 //!
 //! The stream does not carry services, checks, coordinates and autopilot's health. They are polled beside it.
 
@@ -21,6 +21,8 @@ use crate::msg::{Msg, StreamFrame};
 
 /// The agent sends at least a comment every 10 s. The connection is dead after two of them are missing.
 const SILENCE: Duration = Duration::from_secs(25);
+/// Pause before a stream that lagged is resumed, in which a burst of events can end.
+const LAGGED_PAUSE: Duration = Duration::from_millis(100);
 /// Pause between two measurements of the round trip.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// An agent hangs if it neither responds nor sends events for this long.
@@ -167,7 +169,7 @@ async fn read(
     level: &mut watch::Receiver<Level>,
 ) -> ConnectionError {
     loop {
-        if let Err(reason) = read_until_level_changes(session, answer, position, level).await {
+        if let Err(reason) = read_one(session, answer, position, level).await {
             return reason;
         }
         let wanted = *level.borrow_and_update();
@@ -179,8 +181,8 @@ async fn read(
     }
 }
 
-/// Reads one stream. Returns without an error when the operator selects another log level.
-async fn read_until_level_changes(
+/// Reads one stream. Returns without an error to resume: at another log level, or before events that were dropped.
+async fn read_one(
     session: &AgentSession,
     mut answer: Answer,
     position: &mut StreamPosition,
@@ -210,6 +212,10 @@ async fn read_until_level_changes(
             Err(_) => return Err(ConnectionError::TimedOut),
         }
         for item in items.drain(..) {
+            if matches!(&item, Item::Frame(frame) if frame.event == LAGGED) && position.resume_after().is_some() {
+                tokio::time::sleep(LAGGED_PAUSE).await;
+                return Ok(());
+            }
             report_item(session, position, item).await?;
         }
     }
