@@ -85,6 +85,8 @@ fn large(members: u32) -> Model {
 
 fn press(model: &mut Model, terminal: &mut Terminal<TestBackend>, code: KeyCode) -> u128 {
     let begun = Instant::now();
+    // The program tells the time before each key. These come ten to a second.
+    update(model, Msg::Tick { now: WallTime::from_micros(model.now.micros() + 100_000) });
     if let Some(action) = keymap::action(model, KeyEvent::new(code, KeyModifiers::NONE)) {
         update(model, Msg::Action(action));
     }
@@ -105,7 +107,7 @@ fn resident_kib() -> Option<u64> {
 fn catalog(model: &mut Model) {
     let names = (0..SERVICES).map(|n| (format!("svc-{n}"), vec!["v1".to_owned()])).collect();
     update(model, Msg::Polled { agent: LANE, at: at(0), polled: Polled::Services(names) });
-    update(model, Msg::Polled { agent: LANE, at: at(0), polled: Polled::Checks(checks(0)) });
+    update(model, Msg::Polled { agent: LANE, at: at(0), polled: checks(0) });
     for n in 0..SERVICES {
         let entries: Vec<_> = (n..INSTANCES).step_by(SERVICES as usize).map(entry).collect();
         let polled = Polled::Instances { service: format!("svc-{n}"), entries };
@@ -113,8 +115,8 @@ fn catalog(model: &mut Model) {
     }
 }
 
-fn checks(turn: u32) -> Vec<HealthCheck> {
-    (0..INSTANCES).map(|n| check(n, turn)).collect()
+fn checks(turn: u32) -> Polled {
+    Polled::check_rows((0..INSTANCES).map(|n| check(n, turn)).collect())
 }
 
 fn check(n: u32, turn: u32) -> HealthCheck {
@@ -213,7 +215,7 @@ fn main() {
     );
     let mut taken = Vec::new();
     for turn in 0..ROUNDS / 5 {
-        let polled = Polled::Checks(checks(u32::try_from(turn).unwrap_or(0)));
+        let polled = checks(u32::try_from(turn).unwrap_or(0));
         let begun = Instant::now();
         update(&mut model, Msg::Polled { agent: LANE, at: at(0), polled });
         refresh_derived(&mut model);

@@ -241,7 +241,7 @@ async fn hashicorp_agent_is_polled() {
                     Polled::Leader(Some(_)) => "leader",
                     Polled::Members(members) if members.is_empty() => "no members",
                     Polled::Autopilot(health) if !health.healthy => "unhealthy",
-                    Polled::Checks(checks) if checks.is_empty() => "no checks",
+                    Polled::CheckRows(checks) if checks.is_empty() => "no checks",
                     Polled::Peers(peers) if peers.len() == 1 => "one peer",
                     Polled::MonitorLine(line) if line == "T [INFO]  agent: hello" => "a line",
                     _ => "",

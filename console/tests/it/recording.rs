@@ -15,7 +15,9 @@ use console_ui::update::sought;
 use shared_client::Settings;
 use shared_events::*;
 
+use crate::dev_agent::{DevAgent, TOKEN};
 use crate::fixture::{self, AGENT, IDS, Scenario, check, member, t};
+use crate::pseudo_terminal::{Launch, eventually};
 use crate::scenarios::{assert_hides, assert_shows};
 
 const MINUTE: i64 = 60_000;
@@ -492,4 +494,15 @@ fn format_1_is_still_read() {
     let past = past.model.past.take().expect("the end of the recording");
     assert_eq!((past.members.counts.total(), past.raft.elections.len(), past.checks.rows().len()), (5, 3, 4));
     assert_eq!(past.screen, Screen::Overview);
+}
+
+#[test]
+fn the_recorder_keeps_the_fields_of_checks_that_no_screen_shows() {
+    let (agent, directory) = (DevAgent::start(""), tempfile::tempdir().expect("a directory"));
+    agent.put("catalog/register", r#"{"Node":"db","Address":"10.0.0.9","Check":{"Name":"disk","Notes":"ask Ada"}}"#);
+    let (arguments, environment) =
+        (&["record", "--addr", &agent.address, "--recording", "."], &[("CONSUL_HTTP_TOKEN", TOKEN)]);
+    let _recorder = Launch { arguments, environment, star_width: 0, directory: directory.path() }.run();
+    let has_notes = |line: &str| line.contains(r#""polled":{"Checks":["#) && line.contains(r#""Notes":"ask Ada""#);
+    eventually("the check is recorded", || content(directory.path()).lines().any(has_notes));
 }

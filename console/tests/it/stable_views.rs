@@ -270,3 +270,16 @@ fn demo_key_acts_on_the_killed_node_until_the_selection_moves() {
     scenario.type_text("srv-3");
     assert_eq!(scenario.press("enter K"), demo("srv-3", DemoAction::Kill), "after a filter");
 }
+
+#[test]
+fn a_move_after_its_tick_gathers_no_problems_until_the_next_second() {
+    let mut scenario = fixture::no_leader();
+    scenario.tick(37_000);
+    let problems = std::mem::take(&mut scenario.model.attention.rows);
+    assert!(!problems.is_empty());
+    scenario.tick(37_100);
+    scenario.press("j");
+    assert_eq!(scenario.model.attention.rows, []);
+    scenario.tick(38_000);
+    assert_eq!(scenario.model.attention.rows.len(), problems.len());
+}

@@ -96,10 +96,13 @@ impl Msg {
             Polled::Members(rows) | Polled::WanMembers(rows) => 1 + rows.len(),
             Polled::Coordinates(rows) => 1 + rows.len(),
             Polled::Checks(rows) => 1 + rows.len(),
+            Polled::CheckRows(rows) => 1 + rows.len(),
             // Stepping back sorts all checks again for each such message.
             Polled::CheckDiff { changed, removed, total } => 1 + changed.len() + removed.len() + total / 100,
             Polled::Services(rows) => 1 + rows.len(),
             Polled::Instances { entries, .. } => 1 + entries.len(),
+            Polled::InstanceRows { rows, .. } => 1 + rows.len(),
+            Polled::InstanceKeys { keys, .. } => 1 + keys.len(),
             Polled::View(view) => view.as_ref().as_ref().map_or(1, |view| 1 + view.members.len()),
             _ => 1,
         }
@@ -160,13 +163,13 @@ impl Source {
             Polled::Members(_) => Self::Members,
             Polled::WanMembers(_) => Self::WanMembers,
             Polled::Coordinates(_) => Self::Coordinates,
-            Polled::Checks(_) | Polled::CheckDiff { .. } => Self::Checks,
+            Polled::Checks(_) | Polled::CheckRows(_) | Polled::CheckDiff { .. } => Self::Checks,
             Polled::Services(_) => Self::Services,
             Polled::Keys { .. } => Self::Keys,
             Polled::KeyValue { .. } => Self::KeyValue,
             Polled::Session { .. } => Self::Session,
             Polled::Unregistered(_) => Self::Registrations,
-            Polled::Instances { .. } => Self::Instances,
+            Polled::Instances { .. } | Polled::InstanceRows { .. } | Polled::InstanceKeys { .. } => Self::Instances,
             Polled::Stats(_) => Self::Stats,
             Polled::MonitorLine(_) => Self::Monitor,
             Polled::AutopilotConfiguration(_) => Self::AutopilotConfiguration,
@@ -545,12 +548,22 @@ pub struct CatalogWatch {
     /// The clients that have not registered with these servers.
     #[serde(default)]
     pub registrations_at: Option<ServerKind>,
-    /// Services and checks are not requested at all.
     #[serde(default)]
-    pub is_without_catalog: bool,
+    pub purpose: CatalogPurpose,
     /// The servers are HashiCorp's, so an event stream has nothing about Raft.
     #[serde(default)]
     pub has_foreign_servers: bool,
+}
+
+/// What services and checks are requested for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CatalogPurpose {
+    /// They are not requested at all, since both can be large.
+    None,
+    #[default]
+    Display,
+    /// Checks keep the fields that no screen shows.
+    Recording,
 }
 
 /// The program that the servers of a datacenter run.

@@ -17,7 +17,7 @@ use crate::clock;
 use crate::connection::ConnectionState;
 use crate::model::discovery::Discover;
 use crate::model::{Agent, Model, Setup};
-use crate::msg::{Msg, Screen, Source, StreamFrame};
+use crate::msg::{CatalogPurpose, Msg, Screen, Source, StreamFrame};
 use crate::update::{refresh_derived, update};
 
 /// This long after an agent has answered, data that are still missing are printed as unknown.
@@ -48,17 +48,17 @@ pub struct Observer {
 impl Observer {
     /// Connects, and returns when the data of this screen are complete. Fails if no agent can be reached.
     pub fn connect(target: &Target, screen: Screen) -> Result<Self> {
-        Self::start(target, screen, true, DEADLINE)
+        Self::start(target, screen, CatalogPurpose::Display, DEADLINE)
     }
 
     /// The same for servers, verdict and members, without services and checks.
     pub fn quorum(target: &Target) -> Result<Self> {
-        Self::start(target, Screen::Raft, false, DEADLINE)
+        Self::start(target, Screen::Raft, CatalogPurpose::None, DEADLINE)
     }
 
     /// The same with the data of the Overview, as far as they arrive within `patience` of the first answer.
     pub fn within(target: &Target, patience: Duration) -> Result<Self> {
-        let mut observer = Self::start(target, Screen::Raft, true, patience)?;
+        let mut observer = Self::start(target, Screen::Raft, CatalogPurpose::Display, patience)?;
         observer.model.screen = Screen::Overview;
         observer.refresh();
         Ok(observer)
@@ -66,25 +66,24 @@ impl Observer {
 
     /// Begins to connect, and does not wait. The agents may be down.
     pub fn unconnected(target: &Target) -> Result<Self> {
-        Self::new(target, Screen::Raft, false)
+        Self::new(target, Screen::Raft, CatalogPurpose::None)
     }
 
-    fn new(Target { agents, discover }: &Target, screen: Screen, with_catalog: bool) -> Result<Self> {
+    fn new(Target { agents, discover }: &Target, screen: Screen, purpose: CatalogPurpose) -> Result<Self> {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
-        let start = if with_catalog { Client::start } else { Client::start_without_catalog };
-        let client = runtime.block_on(async { start(agents, &sender) })?;
+        let client = runtime.block_on(async { Client::start(agents, purpose, &sender) })?;
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
         let setup = Setup { addresses, discover: *discover, utc_offset_s: clock::utc_offset_s(), ..Setup::default() };
         let mut model = Model::new(setup);
         (model.width, model.height) = SCREEN;
-        (model.screen, model.catalog_watch.is_without_catalog) = (screen, !with_catalog);
+        (model.screen, model.catalog_watch.purpose) = (screen, purpose);
         Ok(Self { runtime, client, messages, model, seen: BTreeSet::new() })
     }
 
-    fn start(target: &Target, screen: Screen, with_catalog: bool, patience: Duration) -> Result<Self> {
-        let mut observer = Self::new(target, screen, with_catalog)?;
+    fn start(target: &Target, screen: Screen, purpose: CatalogPurpose, patience: Duration) -> Result<Self> {
+        let mut observer = Self::new(target, screen, purpose)?;
         // The other agents are tried when the first one has timed out.
         let limit = REQUEST_TIMEOUT * if target.agents.len() > 1 { 2 } else { 1 };
         observer.wait(Instant::now() + limit, |observer| observer.model.is_live())?;

@@ -4,6 +4,7 @@
 //! screens use; unknown fields are ignored.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_api::acl::PolicyStub;
@@ -17,8 +18,10 @@ use shared_events::{CheckState, Event};
 
 use crate::connection::{ConnectionError, Identity, Listing, RetryJoin};
 use crate::model::access::TokenRow;
-use crate::model::checks::CheckKey;
+use crate::model::checks::{Check, CheckKey};
+use crate::model::instances::Instance;
 use crate::model::metrics::Sample;
+use crate::model::services::InstanceKey;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Polled {
@@ -38,15 +41,24 @@ pub enum Polled {
     WanMembers(Vec<AgentMember>),
     /// `/v1/coordinate/nodes`, from both kinds of agent; empty until coordinates are known
     Coordinates(Vec<CoordinateEntry>),
-    /// `/v1/health/state/any`, from both kinds of agent
+    /// `/v1/health/state/any`, from both kinds of agent, as recordings have it
     Checks(Vec<HealthCheck>),
-    /// The difference between [`Self::Checks`] of `total` rows and the model; only the history has it
+    /// The same as the model keeps it, in half the memory
     #[serde(skip)]
-    CheckDiff { changed: Vec<HealthCheck>, removed: Vec<CheckKey>, total: usize },
+    CheckRows(Vec<Arc<Check>>),
+    /// The difference between [`Self::CheckRows`] of `total` rows and the model; only the history has it
+    #[serde(skip)]
+    CheckDiff { changed: Vec<Arc<Check>>, removed: Vec<CheckKey>, total: usize },
     /// `/v1/catalog/services`: tags by service name, from both kinds of agent
     Services(BTreeMap<String, Vec<String>>),
     /// `/v1/health/service/…`: all instances of one service, from both kinds of agent
     Instances { service: String, entries: Vec<InstanceEntry> },
+    /// The same as the model keeps it of the selected service; only the history has it
+    #[serde(skip)]
+    InstanceRows { service: String, rows: Arc<Vec<Instance>> },
+    /// The same as the model keeps it of the others; only the history has it
+    #[serde(skip)]
+    InstanceKeys { service: String, keys: Arc<[InstanceKey]> },
     /// `Stats.raft` of `/v1/agent/self`, undecoded
     Stats(BTreeMap<String, String>),
     /// `ConsulRaftElectionTimeout` of `/v1/agent/self` in milliseconds, from both kinds of agent
@@ -88,12 +100,16 @@ pub enum Polled {
 }
 
 impl Polled {
+    pub fn check_rows(rows: Vec<impl Into<CheckRow>>) -> Self {
+        Self::CheckRows(rows.into_iter().map(|row| row.into().0).collect())
+    }
+
     /// The list that this response fills, if ACLs can hide some of its rows.
     pub fn listing(&self) -> Option<Listing> {
         Some(match self {
             Self::Members(_) => Listing::Members,
             Self::WanMembers(_) => Listing::WanMembers,
-            Self::Checks(_) => Listing::Checks,
+            Self::Checks(_) | Self::CheckRows(_) => Listing::Checks,
             Self::Services(_) => Listing::Services,
             Self::Instances { service, .. } => Listing::Instances(service.clone()),
             Self::Keys { .. } => Listing::Keys,
@@ -122,6 +138,17 @@ pub struct AgentView {
     pub catalog_index: Option<u64>,
 }
 
+/// A row of `/v1/health/state/any`. Each is reduced as soon as it is decoded.
+#[derive(Debug, Deserialize)]
+#[serde(from = "HealthCheck")]
+pub struct CheckRow(pub Arc<Check>);
+
+impl From<HealthCheck> for CheckRow {
+    fn from(check: HealthCheck) -> Self {
+        Self(Arc::new(check.into()))
+    }
+}
+
 /// A row of `/v1/session/info/…`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -139,6 +166,12 @@ pub struct InstanceEntry {
     pub service: EntryService,
     /// A `Vec` would have room for four checks, of which most instances have one or two.
     pub checks: Option<Box<[HealthCheck]>>,
+}
+
+impl InstanceEntry {
+    pub fn key(&self) -> InstanceKey {
+        (self.node.node.clone(), self.service.id.clone())
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

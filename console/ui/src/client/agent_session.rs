@@ -15,7 +15,7 @@ use super::Periods;
 use super::request_error::{RequestError, poll_error};
 use crate::clock;
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Listing};
-use crate::msg::{CatalogWatch, Msg, PollError, Source, StreamFrame};
+use crate::msg::{CatalogPurpose, CatalogWatch, Msg, PollError, Source, StreamFrame};
 use crate::polled::Polled;
 
 /// Timeout of every request that is neither a blocking query nor a stream.
@@ -254,10 +254,12 @@ impl AgentSession {
     }
 
     /// Completes at once, or never if services and checks are not wanted.
-    pub(super) async fn catalog_wanted(&self) {
-        if self.interest.borrow().is_without_catalog {
+    pub(super) async fn catalog_wanted(&self) -> CatalogPurpose {
+        let purpose = self.interest.borrow().purpose;
+        if purpose == CatalogPurpose::None {
             std::future::pending::<()>().await;
         }
+        purpose
     }
 
     /// The part of the catalog that is on screen.

@@ -54,7 +54,7 @@ use tokio::task::JoinSet;
 pub use self::agent_session::REQUEST_TIMEOUT;
 use crate::clock;
 use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
-use crate::msg::{CatalogWatch, Effect, Msg, Source};
+use crate::msg::{CatalogPurpose, CatalogWatch, Effect, Msg, Source};
 use crate::secret::Secret;
 
 /// Capacity of the queue to the main loop. When it is full, the connectors wait.
@@ -87,22 +87,18 @@ pub struct Client {
 }
 
 impl Client {
-    /// Starts the connectors. Must be called in a tokio runtime.
-    pub fn start(agents: &[Settings], messages: &mpsc::Sender<Msg>) -> Result<Self, shared_client::Error> {
-        Self::start_with_periods(agents, Periods::new(), messages)
-    }
-
-    /// Like [`Self::start`], for a command that needs neither services nor checks: both can be large.
-    pub fn start_without_catalog(
+    /// Starts the connectors. Must be called in a tokio runtime with one thread.
+    pub fn start(
         agents: &[Settings],
+        purpose: CatalogPurpose,
         messages: &mpsc::Sender<Msg>,
     ) -> Result<Self, shared_client::Error> {
-        let client = Self::start(agents, messages)?;
-        client.interest.send_modify(|interest| interest.is_without_catalog = true);
+        let client = Self::start_with_periods(agents, Periods::new(), messages)?;
+        client.interest.send_modify(|interest| interest.purpose = purpose);
         Ok(client)
     }
 
-    /// Like [`Self::start`], with other polling periods for some endpoints.
+    /// Starts the connectors of a screen, with other polling periods for some endpoints.
     pub fn start_with_periods(
         agents: &[Settings],
         periods: Periods,

@@ -21,8 +21,8 @@ use super::poll_timer::PollTimer;
 use super::request_error::{RequestError, poll_error, unknown_token};
 use super::{access, key_values, metrics, monitor, selection, services};
 use crate::connection::ConnectionError;
-use crate::msg::{PollError, ServerKind, Source};
-use crate::polled::Polled;
+use crate::msg::{CatalogPurpose, PollError, ServerKind, Source};
+use crate::polled::{CheckRow, Polled};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Round trips change slowly.
@@ -334,10 +334,15 @@ pub(super) async fn registrations(session: &AgentSession) -> ConnectionError {
 
 /// Watches all health checks. Polled on both kinds of agent.
 pub(super) async fn checks(session: &AgentSession) -> ConnectionError {
-    session.catalog_wanted().await;
+    let is_recorded = session.catalog_wanted().await == CatalogPurpose::Recording;
     let mut query = BlockingQuery::new(session, Source::Checks);
     loop {
-        if let Err(reason) = query.poll(session, session.get("/v1/health/state/any"), Polled::Checks).await {
+        let request = session.get("/v1/health/state/any");
+        let outcome = match is_recorded {
+            true => query.poll(session, request, Polled::Checks).await,
+            false => query.poll::<Vec<CheckRow>>(session, request, Polled::check_rows).await,
+        };
+        if let Err(reason) = outcome {
             return reason;
         }
     }

@@ -8,7 +8,6 @@ use shared_cluster::quorum::Quorum;
 use shared_cluster::wording;
 use shared_events::Pool;
 use shared_text::t;
-use shared_time::WallTime;
 
 use super::Model;
 use super::table_state::TableState;
@@ -18,9 +17,9 @@ use crate::msg::{PollError, Source};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Attention {
     pub rows: Vec<Concern>,
-    /// The time of the rows; `None` if they are outdated. Gathering them reads all members and checks.
+    /// The second of the rows; `None` if they are outdated. Gathering them reads all members and checks.
     #[serde(skip)]
-    pub gathered_at: Option<WallTime>,
+    pub gathered_in: Option<i64>,
     pub table: TableState<(String, String)>,
 }
 

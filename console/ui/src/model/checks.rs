@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use shared_api::health::HealthCheck;
 use shared_cluster::health::{Health, is_flapping, maintenance_id};
 use shared_time::WallTime;
 
@@ -34,7 +35,37 @@ pub struct Check {
 /// Node and check ID.
 pub type CheckKey = (String, String);
 
+impl From<HealthCheck> for Check {
+    /// The times are left to [`Checks::replace`].
+    fn from(check: HealthCheck) -> Self {
+        let health = Health::parse(&check.status);
+        Self {
+            node: check.node,
+            id: check.check_id,
+            name: check.name,
+            service: if check.service_name.is_empty() { check.service_id.clone() } else { check.service_name },
+            service_id: check.service_id,
+            health,
+            status: check.status,
+            output: check.output.lines().next().unwrap_or("").to_owned(),
+            since: None,
+            history: CheckHistory::new(WallTime::default(), health),
+        }
+    }
+}
+
 impl Check {
+    /// Whether the catalog reported the same of both.
+    fn has_same_report(&self, other: &Self) -> bool {
+        let Self { node, id, name, service, service_id, health: _, status, output, since: _, history: _ } = other;
+        [&self.node, &self.id, &self.name, &self.service, &self.service_id, &self.status, &self.output]
+            == [node, id, name, service, service_id, status, output]
+    }
+
+    fn sort_key(&self) -> (Health, &str, &str) {
+        (self.health, &self.node, &self.id)
+    }
+
     /// Service name, or the check ID of a node check.
     pub fn subject(&self) -> &str {
         if self.service.is_empty() { &self.id } else { &self.service }
@@ -80,10 +111,8 @@ impl CheckDefinition {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Checks {
-    /// Sorted worst first, then by node and ID. Copies of the model share them and the two maps.
-    rows: Arc<Vec<Check>>,
-    /// Index in `rows` by node and check ID.
-    index: Arc<HashMap<String, HashMap<String, usize>>>,
+    /// Sorted worst first, then by node and ID. Copies of the model share the list, or its unchanged rows.
+    rows: Arc<Vec<Arc<Check>>>,
     /// Worst health by node and service ID; a missing entry means passing. Node checks have an empty service ID.
     worst: Arc<HashMap<String, HashMap<String, Health>>>,
     /// Definitions reported by the node's own agent, by node and check ID.
@@ -95,16 +124,34 @@ pub struct Checks {
 }
 
 impl Checks {
-    pub fn rows(&self) -> &[Check] {
+    pub fn rows(&self) -> &[Arc<Check>] {
         &self.rows
     }
 
     pub fn selected(&self) -> Option<&Check> {
-        self.rows.get(self.table.selected()?)
+        self.rows.get(self.table.selected()?).map(Arc::as_ref)
     }
 
     pub fn find(&self, node: &str, id: &str) -> Option<&Check> {
-        self.index.get(node)?.get(id).map(|at| &self.rows[*at])
+        self.position(node, id).map(|at| &*self.rows[at])
+    }
+
+    fn position(&self, node: &str, id: &str) -> Option<usize> {
+        let search = |health| self.rows.binary_search_by(|it| it.sort_key().cmp(&(health, node, id))).ok();
+        [Health::Passing, Health::Critical, Health::Warning, Health::Other].into_iter().find_map(search)
+    }
+
+    /// Those of `rows` that are new or changed, and the checks that `rows` lacks.
+    pub fn diff(&self, rows: &[Arc<Check>]) -> (Vec<Arc<Check>>, Vec<CheckKey>) {
+        let (mut changed, mut is_present) = (Vec::new(), vec![false; self.rows.len()]);
+        for row in rows {
+            let old = self.position(&row.node, &row.id).inspect(|at| is_present[*at] = true);
+            if !old.is_some_and(|at| self.rows[at].has_same_report(row)) {
+                changed.push(Arc::clone(row));
+            }
+        }
+        let removed = self.rows.iter().zip(is_present).filter(|(_, is_present)| !is_present);
+        (changed, removed.map(|(old, _)| (old.node.clone(), old.id.clone())).collect())
     }
 
     /// Definition reported by the node's own agent.
@@ -150,11 +197,17 @@ impl Checks {
     }
 
     /// Replaces all checks. Returns the changed ones with their previous status.
-    pub fn replace(&mut self, mut rows: Vec<Check>, at: WallTime) -> Vec<(Check, String)> {
+    pub fn replace(&mut self, mut rows: Vec<Arc<Check>>, at: WallTime) -> Vec<(Check, String)> {
         self.gaps.end(at);
         let mut changed = Vec::new();
         for row in &mut rows {
-            let Some(old) = self.find(&row.node, &row.id) else {
+            let old = self.position(&row.node, &row.id).map(|at| &self.rows[at]);
+            if let Some(same) = old.filter(|old| old.has_same_report(row)) {
+                *row = Arc::clone(same);
+                continue;
+            }
+            let row = Arc::make_mut(row);
+            let Some(old) = old else {
                 // A check that appeared while connected has its status since now.
                 row.since = self.known.then_some(at);
                 row.history = CheckHistory::new(at, row.health);
@@ -168,18 +221,18 @@ impl Checks {
                 changed.push((row.clone(), old.status.clone()));
             }
         }
-        rows.sort_unstable_by(|a, b| (a.health, &a.node, &a.id).cmp(&(b.health, &b.node, &b.id)));
+        rows.sort_unstable_by(|a, b| a.sort_key().cmp(&b.sort_key()));
         self.rows = Arc::new(rows);
         self.table.invalidate();
         self.known = true;
-        self.enter();
+        self.find_worst();
         changed
     }
 
     /// Adds an event of a check from before this console connected. They come oldest first.
     pub fn backdate(&mut self, node: &str, id: &str, at: WallTime, health: Health, is_change: bool) {
-        let row = self.index.get(node).and_then(|ids| ids.get(id));
-        let Some(check) = row.and_then(|row| Arc::make_mut(&mut self.rows).get_mut(*row)) else { return };
+        let Some(row) = self.position(node, id) else { return };
+        let check = Arc::make_mut(&mut Arc::make_mut(&mut self.rows)[row]);
         if is_change {
             check.history.record(at, health);
         }
@@ -190,23 +243,21 @@ impl Checks {
     pub fn backdate_from(&mut self, recorded: &Self) {
         for check in Arc::make_mut(&mut self.rows) {
             if let Some(past) = recorded.find(&check.node, &check.id).filter(|past| past.health == check.health) {
+                let check = Arc::make_mut(check);
                 (check.since, check.history) = (past.since.or(Some(past.history.start())), past.history.clone());
             }
         }
     }
 
-    fn enter(&mut self) {
+    fn find_worst(&mut self) {
         // A passing check needs an entry only to outrank one of unknown status.
         let has_unknown = self.count(Health::Other) > 0;
-        (self.index, self.worst) = Default::default();
-        let (index, worst) = (Arc::make_mut(&mut self.index), Arc::make_mut(&mut self.worst));
-        for (at, check) in self.rows.iter().enumerate() {
-            index.entry(check.node.clone()).or_default().insert(check.id.clone(), at);
-            // Rows are sorted, so the first check of a service is the worst.
-            if check.health != Health::Passing || has_unknown {
-                worst.entry(check.node.clone()).or_default().entry(check.service_id.clone()).or_insert(check.health);
-            }
+        let mut worst: HashMap<String, HashMap<String, Health>> = HashMap::new();
+        // Rows are sorted, so the first check of a service is the worst.
+        for check in self.rows.iter().take_while(|check| check.health != Health::Passing || has_unknown) {
+            worst.entry(check.node.clone()).or_default().entry(check.service_id.clone()).or_insert(check.health);
         }
+        self.worst = Arc::new(worst);
     }
 
     pub fn clear(&mut self) {
@@ -219,19 +270,31 @@ impl Checks {
 mod tests {
     use super::*;
 
-    fn check(node: &str, status: &str) -> Check {
-        Check {
-            node: node.into(),
-            id: "serfHealth".into(),
-            name: "Serf Health Status".into(),
-            service: String::new(),
-            service_id: String::new(),
-            health: Health::parse(status),
-            status: status.into(),
-            output: String::new(),
-            since: None,
-            history: CheckHistory::new(WallTime::from_micros(0), Health::parse(status)),
+    fn check(node: &str, status: &str) -> Arc<Check> {
+        of_service(node, "serfHealth", "", status)
+    }
+
+    fn of_service(node: &str, id: &str, service_id: &str, status: &str) -> Arc<Check> {
+        let [node, check_id, service_id, status] = [node, id, service_id, status].map(str::to_owned);
+        Arc::new(HealthCheck { node, check_id, service_id, status, ..HealthCheck::default() }.into())
+    }
+
+    #[test]
+    fn checks_of_every_status_are_found_and_unchanged_ones_are_shared() {
+        let statuses = [("a", "passing"), ("b", "odd"), ("c", "critical"), ("d", "warning"), ("e", "passing")];
+        let rows = || statuses.map(|(node, status)| check(node, status)).to_vec();
+        let mut checks = Checks::default();
+        checks.replace(rows(), WallTime::from_micros(1));
+        for (node, status) in statuses {
+            assert_eq!(checks.find(node, "serfHealth").map(|it| it.status.as_str()), Some(status));
         }
+        assert_eq!(checks.find("a", "other"), None);
+        let (before, mut next) = (checks.clone(), rows());
+        Arc::make_mut(&mut next[4]).output = "slow".into();
+        assert_eq!(checks.diff(&next[1..]), (next[4..].to_vec(), vec![("a".into(), "serfHealth".into())]));
+        checks.replace(next, WallTime::from_micros(2));
+        let shared: Vec<_> = checks.rows().iter().zip(before.rows()).map(|(a, b)| Arc::ptr_eq(a, b)).collect();
+        assert_eq!(shared, [true, true, true, false, true]);
     }
 
     #[test]
@@ -249,12 +312,7 @@ mod tests {
 
     #[test]
     fn instance_health_is_the_worst_of_its_own_and_its_node_checks() {
-        let of = |id: &str, service: &str, status: &str| Check {
-            id: id.into(),
-            service: service.into(),
-            service_id: service.into(),
-            ..check("a", status)
-        };
+        let of = |id, service, status| of_service("a", id, service, status);
         let mut checks = Checks::default();
         let rows = vec![of("serfHealth", "", "warning"), of("1", "web", "passing"), of("2", "web", "critical")];
         checks.replace(rows, WallTime::from_micros(1));

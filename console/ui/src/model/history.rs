@@ -136,6 +136,10 @@ impl History {
         }
     }
 
+    pub fn retention(&self) -> Retention {
+        self.retention
+    }
+
     /// Whether a few such messages would replace all others.
     pub fn would_crowd_out(&self, msg: &Msg) -> bool {
         self.retention == Retention::Newest && msg.weight() > WEIGHT_MAX / 20

@@ -120,7 +120,8 @@ impl Instance {
 pub struct Instances {
     /// Name of the selected service.
     pub service: String,
-    rows: Vec<Instance>,
+    /// The history shares them.
+    rows: Arc<Vec<Instance>>,
     /// A node has several of the instances. Derived from the rows.
     pub shares_nodes: bool,
     /// An ID differs from the name of the service. Derived from the rows.
@@ -157,7 +158,7 @@ impl Instances {
         self.rows.get(self.table.selected()?)
     }
 
-    pub fn keys(&self) -> Vec<InstanceKey> {
+    pub fn keys(&self) -> Arc<[InstanceKey]> {
         self.rows.iter().map(Instance::key).collect()
     }
 
@@ -173,26 +174,31 @@ impl Instances {
         }
     }
 
-    /// Replaces all instances.
-    pub fn replace(&mut self, mut rows: Vec<Instance>) {
-        let most = if rows.len() > MANY { OUTPUT_OF_MANY_MAX } else { OUTPUT_MAX };
-        for row in &mut rows {
-            for check in &mut row.checks {
-                shorten(&mut check.output, most);
-            }
-            row.checks.sort_by(|a, b| {
-                let key = |check: &InstanceCheck| (check.health, !is_maintenance(&check.id), check.is_node_check);
-                key(a).cmp(&key(b)).then_with(|| a.id.cmp(&b.id))
-            });
-        }
-        // In this order, the table sorts them faster.
-        rows.sort_by(|a, b| (&a.node, &a.id).cmp(&(&b.node, &b.id)));
+    /// Replaces all instances with those that [`arrange`] returned.
+    pub fn replace(&mut self, rows: Arc<Vec<Instance>>) {
         let mut nodes = HashSet::new();
         self.shares_nodes = !rows.iter().all(|row| nodes.insert(row.node.as_str()));
         self.has_ids = rows.iter().any(|row| row.id != self.service);
         (self.rows, self.known, self.texts) = (rows, true, Arc::default());
         self.table.invalidate();
     }
+}
+
+/// Sorts the instances of a service and their checks, and shortens outputs.
+pub fn arrange(mut rows: Vec<Instance>) -> Arc<Vec<Instance>> {
+    let most = if rows.len() > MANY { OUTPUT_OF_MANY_MAX } else { OUTPUT_MAX };
+    for row in &mut rows {
+        for check in &mut row.checks {
+            shorten(&mut check.output, most);
+        }
+        row.checks.sort_by(|a, b| {
+            let key = |check: &InstanceCheck| (check.health, !is_maintenance(&check.id), check.is_node_check);
+            key(a).cmp(&key(b)).then_with(|| a.id.cmp(&b.id))
+        });
+    }
+    // In this order, the table sorts them faster.
+    rows.sort_by(|a, b| (&a.node, &a.id).cmp(&(&b.node, &b.id)));
+    Arc::new(rows)
 }
 
 /// Truncates at a character boundary.
@@ -225,8 +231,8 @@ mod tests {
             history: CheckHistory::new(at(0), Health::parse(status)),
         };
         let mut checks = Checks::default();
-        checks.replace(vec![known("passing")], at(1));
-        checks.replace(vec![known("critical")], at(2));
+        checks.replace(vec![known("passing").into()], at(1));
+        checks.replace(vec![known("critical").into()], at(2));
         let instance = |status: &str| Instance {
             node: "n1".into(),
             node_address: String::new(),

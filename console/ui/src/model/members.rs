@@ -164,7 +164,7 @@ impl Members {
 
     /// Finds the clients that should have registered by now.
     pub fn find_late(&mut self, now: WallTime) {
-        // Usually there are none. This runs for every frame.
+        // Usually there are none.
         let missing = self.unregistered.as_ref().filter(|nodes| !nodes.is_empty());
         let late = missing.map_or_else(Unregistered::default, |nodes| {
             let members = self.lan().map(|member| (&member.state, member.since));

@@ -378,6 +378,11 @@ impl Model {
         if self.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp) { "consul" } else { "agent" }
     }
 
+    /// The second that the clock shows.
+    pub fn second(&self) -> i64 {
+        self.now.micros().div_euclid(1_000_000)
+    }
+
     pub fn is_live(&self) -> bool {
         self.agent().is_some_and(|agent| matches!(agent.connection, ConnectionState::Live { .. }))
     }

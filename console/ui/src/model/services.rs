@@ -2,6 +2,7 @@
 //! requested service by service. Their health comes from the checks.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_cluster::health::Health;
@@ -47,8 +48,8 @@ pub struct Service {
     pub name: String,
     /// Union of the tags of all instances.
     pub tags: Vec<String>,
-    /// `None` until requested.
-    instances: Option<Vec<InstanceKey>>,
+    /// `None` until requested. Copies of the model share them.
+    instances: Option<Arc<[InstanceKey]>>,
     /// The catalog changed since the instances were requested.
     is_stale: bool,
     /// Derived; `None` while the instances are unknown.
@@ -115,15 +116,15 @@ impl Services {
                 None => Service { name, tags, instances: None, is_stale: true, counts: None, health: None },
             })
             .collect();
-        self.instance_count = self.rows.iter().filter_map(|row| row.instances.as_ref()).map(Vec::len).sum();
+        self.instance_count = self.rows.iter().filter_map(|row| row.instances.as_ref()).map(|keys| keys.len()).sum();
         self.known = true;
         self.recount();
     }
 
     /// Sets the instances of one service.
-    pub fn set_instances(&mut self, name: &str, instances: Vec<InstanceKey>) {
+    pub fn set_instances(&mut self, name: &str, instances: Arc<[InstanceKey]>) {
         let Some(at) = self.position(name) else { return };
-        let before = self.rows[at].instances.as_ref().map_or(0, Vec::len);
+        let before = self.rows[at].instances.as_ref().map_or(0, |keys| keys.len());
         self.instance_count = self.instance_count - before + instances.len();
         while self.instance_count > INSTANCES_MAX {
             // Evict any other service: it is requested again when it becomes visible.
@@ -181,7 +182,7 @@ impl Services {
             let Some(instances) = row.instances.as_ref().filter(|_| checks.known) else { continue };
             let mut counts = HealthCounts::default();
             let mut worst = None;
-            for (node, id) in instances {
+            for (node, id) in instances.iter() {
                 let health = checks.of_instance(node, id);
                 counts.count(health);
                 worst = Some(worst.map_or(health, |worst: Health| worst.min(health)));
@@ -199,7 +200,7 @@ mod tests {
         names.iter().map(|name| ((*name).to_owned(), Vec::new())).collect()
     }
 
-    fn instances(n: usize) -> Vec<InstanceKey> {
+    fn instances(n: usize) -> Arc<[InstanceKey]> {
         (0..n).map(|at| (format!("n{at}"), "web".to_owned())).collect()
     }
 

@@ -17,7 +17,7 @@ use crate::connection::ConnectionState;
 use crate::model::discovery::Discover;
 use crate::model::history::{History, Retention};
 use crate::model::{Model, Setup};
-use crate::msg::{Effect, Msg, Screen};
+use crate::msg::{CatalogPurpose, Effect, Msg, Screen};
 use crate::platform::Termination;
 use crate::update::{refresh_derived, update};
 
@@ -39,7 +39,7 @@ impl Recorder {
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
         let mut model = Model::new(Setup { addresses, discover, ..Setup::default() });
         (model.width, model.height) = SCREEN;
-        model.screen = Screen::Services;
+        (model.screen, model.catalog_watch.purpose) = (Screen::Services, CatalogPurpose::Recording);
         model.history = History::new(Retention::Steps);
         Self { model, writer }
     }
@@ -71,7 +71,7 @@ pub fn record(agents: &[Settings], discover: Discover, directory: &Path, limits:
 
 async fn run(agents: &[Settings], mut recorder: Recorder) -> Result<()> {
     let (sender, mut messages) = mpsc::channel(QUEUE_CAPACITY);
-    let mut client = Client::start(agents, &sender)?;
+    let mut client = Client::start(agents, CatalogPurpose::Recording, &sender)?;
     let mut termination = Termination::new().wrap_err("listen for signals")?;
     let mut flush = interval(FLUSH_PERIOD);
     flush.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -15,7 +15,7 @@ use crate::msg::{Action, CopyFormat, Effect, Motion, Screen, Zoom};
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
     model.status_message = None;
-    model.attention.gathered_at.take_if(|_| !only_browses(action));
+    model.attention.gathered_in.take_if(|_| !only_browses(action));
     match action {
         Action::Show(screen) => show_screen(model, screen),
         Action::ShowCompare => {

@@ -1,6 +1,7 @@
 //! Applies catalog data to the model: services, instances and checks. Also decides which catalog data to request.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -13,13 +14,12 @@ use shared_time::WallTime;
 
 use crate::connection::{AgentKind, Destination};
 use crate::model::Model;
-use crate::model::check_history::CheckHistory;
 use crate::model::checks::{Check, CheckDefinition, CheckKey};
 use crate::model::dialog::node_agent_address;
 use crate::model::event_log::{Kind, NewEntry};
-use crate::model::instances::{Instance, InstanceCheck};
+use crate::model::instances::{Instance, InstanceCheck, arrange};
 use crate::msg::{CatalogWatch, Effect, NodeAgent, PollError, Screen, ServerKind, Source};
-use crate::polled::{InstanceEntry, Polled};
+use crate::polled::InstanceEntry;
 
 pub(super) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<String>>) {
     // Consul returns tags in random order.
@@ -32,12 +32,15 @@ pub(super) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<Str
 }
 
 /// Stores the instances of a service: keys only, or in full for the selected service.
-pub(super) fn instances(model: &mut Model, service: &str, entries: Vec<InstanceEntry>) {
-    let keys = entries.iter().map(|entry| (entry.node.node.clone(), entry.service.id.clone()));
-    model.services.set_instances(service, keys.collect());
+pub(super) fn instances(model: &mut Model, service: &str, rows: Arc<Vec<Instance>>) {
+    model.services.set_instances(service, rows.iter().map(Instance::key).collect());
     if model.instances.service == service {
-        model.instances.replace(entries.into_iter().map(instance).collect());
+        model.instances.replace(rows);
     }
+}
+
+pub(super) fn instance_rows(entries: Vec<InstanceEntry>) -> Arc<Vec<Instance>> {
+    arrange(entries.into_iter().map(instance).collect())
 }
 
 fn instance(entry: InstanceEntry) -> Instance {
@@ -92,52 +95,16 @@ fn definition(definition: &Value) -> CheckDefinition {
     }
 }
 
-fn check_row(at: WallTime, check: HealthCheck) -> Check {
-    let health = Health::parse(&check.status);
-    Check {
-        node: check.node,
-        id: check.check_id,
-        name: check.name,
-        service: if check.service_name.is_empty() { check.service_id.clone() } else { check.service_name },
-        service_id: check.service_id,
-        health,
-        status: check.status,
-        output: check.output.lines().next().unwrap_or("").to_owned(),
-        since: None,
-        history: CheckHistory::new(at, health),
-    }
-}
-
-/// The difference between the checks of a response and those of the model.
-pub(super) fn diff_checks(model: &Model, checks: &[HealthCheck]) -> Polled {
-    let is_unchanged = |check: &HealthCheck| {
-        model.checks.find(&check.node, &check.check_id).is_some_and(|old| {
-            *old == Check { since: old.since, history: old.history.clone(), ..check_row(model.now, check.clone()) }
-        })
-    };
-    let present: HashSet<_> = checks.iter().map(|check| (&check.node, &check.check_id)).collect();
-    let removed = model.checks.rows().iter().filter(|old| !present.contains(&(&old.node, &old.id)));
-    Polled::CheckDiff {
-        changed: checks.iter().filter(|check| !is_unchanged(check)).cloned().collect(),
-        removed: removed.map(|old| (old.node.clone(), old.id.clone())).collect(),
-        total: checks.len(),
-    }
-}
-
-pub(super) fn apply_check_diff(model: &mut Model, at: WallTime, changed: Vec<HealthCheck>, removed: &[CheckKey]) {
+pub(super) fn apply_check_diff(model: &mut Model, at: WallTime, changed: Vec<Arc<Check>>, removed: &[CheckKey]) {
     let mut outdated: HashSet<_> = removed.iter().map(|(node, id)| (node, id)).collect();
-    outdated.extend(changed.iter().map(|check| (&check.node, &check.check_id)));
+    outdated.extend(changed.iter().map(|check| (&check.node, &check.id)));
     let kept = model.checks.rows().iter().filter(|old| !outdated.contains(&(&old.node, &old.id)));
-    let mut rows: Vec<Check> = kept.cloned().collect();
-    rows.extend(changed.into_iter().map(|check| check_row(at, check)));
-    replace_checks(model, at, rows);
+    let mut rows: Vec<_> = kept.cloned().collect();
+    rows.extend(changed);
+    checks(model, at, rows);
 }
 
-pub(super) fn checks(model: &mut Model, at: WallTime, checks: Vec<HealthCheck>) {
-    replace_checks(model, at, checks.into_iter().map(|check| check_row(at, check)).collect());
-}
-
-fn replace_checks(model: &mut Model, at: WallTime, rows: Vec<Check>) {
+pub(super) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
     let changed = model.checks.replace(rows, at);
     model.services.recount();
     // Instances can be sorted by the time of their last change.
@@ -194,9 +161,8 @@ pub(super) fn watch(model: &mut Model) -> Vec<Effect> {
     let registrations_at = matches!(model.screen, Screen::Overview | Screen::Members).then_some(servers);
     let is_pushed = model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate));
     let has_foreign_servers = is_pushed && servers == ServerKind::HashiCorp && !model.servers.is_empty();
-    let is_without_catalog = model.catalog_watch.is_without_catalog;
-    let mut watch =
-        CatalogWatch { registrations_at, is_without_catalog, has_foreign_servers, ..CatalogWatch::default() };
+    let purpose = model.catalog_watch.purpose;
+    let mut watch = CatalogWatch { registrations_at, purpose, has_foreign_servers, ..CatalogWatch::default() };
     if model.screen == Screen::Services {
         watch.service = Some(model.instances.service.clone()).filter(|name| !name.is_empty());
         // Do not repeat requests that the token forbids.

@@ -36,7 +36,8 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     if model.raft.unobserved_since.is_none() && !model.raft.reports.is_empty() {
         timeline(model);
     }
-    if model.attention.gathered_at.replace(model.now) != Some(model.now) {
+    let second = model.second();
+    if model.attention.gathered_in.replace(second) != Some(second) {
         model.members.find_late(model.now);
         model.attention.rows = attention::gather(model);
     }

@@ -10,10 +10,10 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use crate::model::event_log::Kind;
-use crate::model::history::{Chapter, History, Moment, Step, StepFilter};
+use crate::model::history::{Chapter, History, Moment, Retention, Step, StepFilter};
 use crate::model::{Model, Overlay, Recording, StatusMessage};
 use crate::msg::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
-use crate::polled::Polled;
+use crate::polled::{InstanceEntry, Polled};
 use crate::recording::ReadError;
 
 const SPEED_MAX: u32 = 1_000;
@@ -22,6 +22,7 @@ const PLAYED_US_MAX: u64 = 2_000_000;
 
 /// Applies a message and records it together with the step it caused.
 pub(super) fn record(model: &mut Model, msg: Msg) {
+    let msg = reduce(model, msg);
     if !History::records(&msg) || (is_dispensable(model, &msg) && model.history.would_crowd_out(&msg)) {
         return super::apply(model, msg);
     }
@@ -35,8 +36,11 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         (model.past, model.chapter, model.keys) = (past, chapter, keys);
     }
     let seq = match &msg {
-        Msg::Polled { agent, at, polled: Polled::Checks(checks) } if *agent == model.active && model.checks.known => {
-            let polled = super::catalog::diff_checks(model, checks);
+        Msg::Polled { agent, at, polled: Polled::CheckRows(rows) }
+            if *agent == model.active && model.checks.known && history.retention() != Retention::Steps =>
+        {
+            let (changed, removed) = model.checks.diff(rows);
+            let polled = Polled::CheckDiff { changed, removed, total: rows.len() };
             history.store(&Msg::Polled { agent: *agent, at: *at, polled })
         }
         msg => history.store(msg),
@@ -54,12 +58,27 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
     model.history = history;
 }
 
+/// Gives a list the form that it has in the model, so that the history keeps no more of it.
+fn reduce(model: &Model, msg: Msg) -> Msg {
+    let Msg::Polled { agent, at, polled } = msg else { return msg };
+    let polled = match polled {
+        Polled::Checks(checks) => Polled::check_rows(checks),
+        Polled::Instances { service, entries } if service != model.instances.service => {
+            Polled::InstanceKeys { service, keys: entries.iter().map(InstanceEntry::key).collect() }
+        }
+        Polled::Instances { service, entries } => {
+            Polled::InstanceRows { service, rows: super::catalog::instance_rows(entries) }
+        }
+        polled => polled,
+    };
+    Msg::Polled { agent, at, polled }
+}
+
 /// Whether the history can do without this message: a past moment then lacks a count or has older round trips.
 fn is_dispensable(model: &Model, msg: &Msg) -> bool {
     match msg {
         Msg::Polled { agent, .. } if *agent != model.active => true,
-        Msg::Polled { polled: Polled::Instances { service, .. }, .. } => *service != model.instances.service,
-        Msg::Polled { polled: Polled::Coordinates(_), .. } => true,
+        Msg::Polled { polled: Polled::InstanceKeys { .. } | Polled::Coordinates(_), .. } => true,
         _ => false,
     }
 }

@@ -131,7 +131,8 @@ fn back(model: &mut Model, action: Action) -> Vec<Effect> {
 
 /// Applies a message that came from outside.
 fn apply(model: &mut Model, msg: Msg) {
-    model.attention.gathered_at = None;
+    // A tick precedes every key, and must not make it wait for the rules.
+    let is_only_time = matches!(msg, Msg::Tick { .. } | Msg::Contact { .. }) && model.other_agents_events.is_empty();
     model.dirty |= match msg {
         Msg::Tick { now } => tick(model, now),
         Msg::Action(_)
@@ -175,6 +176,7 @@ fn apply(model: &mut Model, msg: Msg) {
     let leader = model.raft.leader.clone();
     leadership::settle(model);
     model.dirty |= model.raft.leader != leader;
+    model.attention.gathered_in.take_if(|_| !is_only_time || model.raft.leader != leader);
     election_cause::update(model);
 }
 
@@ -189,12 +191,12 @@ fn is_from_active_agent(model: &mut Model, agent: AgentId, at: WallTime) -> bool
 
 /// Returns whether the displayed clock changed. Nothing on screen changes more often.
 fn tick(model: &mut Model, now: WallTime) -> bool {
-    let before = model.now.micros().div_euclid(1_000_000);
+    let before = model.second();
     model.now = now;
     model.raft.sample(now);
     if model.is_live() {
         model.raft.contacts.sample(now, server::longest_contact_ms(&model.servers));
     }
     event::apply_other_agents_events(model, now);
-    before != now.micros().div_euclid(1_000_000)
+    before != model.second()
 }

@@ -53,7 +53,7 @@ impl Rows for CheckRows {
     }
 
     fn row(model: &Model, at: usize) -> Option<&Check> {
-        model.checks.rows().get(at)
+        model.checks.rows().get(at).map(AsRef::as_ref)
     }
 
     fn key(row: &Check) -> CheckKey {
