@@ -2,7 +2,7 @@
 
 use shared_api::agent::AgentMember;
 use shared_api::coordinate::CoordinateEntry;
-use shared_api::operator::{OperatorHealth, ServerHealth};
+use shared_api::operator::{OperatorHealth, RaftConfiguration, RaftServer, ServerHealth};
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::{LeaderInfo, Peer, ServerProgress};
 use shared_events::{MemberState, MemberStatus, Pool};
@@ -39,24 +39,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         Polled::Leader(address) => leader(model, agent, at, address),
         Polled::Peers(_) | Polled::RaftConfiguration(_) if model.raft.is_configured_remotely => {}
         Polled::Peers(addresses) => peers(model, addresses),
-        Polled::RaftConfiguration(configuration) => {
-            let leader_id = configuration.servers.iter().find(|server| server.leader).map(|server| server.id.clone());
-            let peer = |server: shared_api::operator::RaftServer| Peer {
-                id: server.id,
-                node: server.node,
-                address: server.address,
-                voter: Some(server.voter),
-            };
-            configure(model, at, configuration.servers.into_iter().map(peer).collect());
-            // The configuration names the leader by ID, while `/v1/status/leader` gives only an address.
-            let peer = leader_id.and_then(|id| model.raft.peer(&id)).cloned();
-            let witness = model.agent_mut(agent).and_then(|agent| agent.witness.as_mut());
-            if let Some((peer, leader)) = peer.zip(witness.and_then(|witness| witness.report.leader.as_mut()))
-                && leader.address.as_ref() == Some(&peer.address)
-            {
-                leader.id = Some(peer.id);
-            }
-        }
+        Polled::RaftConfiguration(configuration) => raft_configuration(model, agent, at, configuration),
         Polled::Autopilot(health) => autopilot(model, at, health),
         Polled::Members(members) => take_members(model, at, Pool::Lan, members),
         Polled::WanMembers(members) => take_members(model, at, Pool::Wan, members),
@@ -105,6 +88,25 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         Polled::Unregistered(nodes) => model.members.set_unregistered(nodes.into_iter().map(|node| node.node)),
     }
     true
+}
+
+fn raft_configuration(model: &mut Model, agent: AgentId, at: WallTime, configuration: RaftConfiguration) {
+    let leader_id = configuration.servers.iter().find(|server| server.leader).map(|server| server.id.clone());
+    let peer = |server: RaftServer| Peer {
+        id: server.id,
+        node: server.node,
+        address: server.address,
+        voter: Some(server.voter),
+    };
+    configure(model, at, configuration.servers.into_iter().map(peer).collect());
+    // The configuration names the leader by ID, while `/v1/status/leader` gives only an address.
+    let peer = leader_id.and_then(|id| model.raft.peer(&id)).cloned();
+    let witness = model.agent_mut(agent).and_then(|agent| agent.witness.as_mut());
+    if let Some((peer, leader)) = peer.zip(witness.and_then(|witness| witness.report.leader.as_mut()))
+        && leader.address.as_ref() == Some(&peer.address)
+    {
+        leader.id = Some(peer.id);
+    }
 }
 
 /// Applies what an agent that is not in use reports: its name, its log and its Raft state.
