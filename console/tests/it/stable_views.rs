@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use console_ui::connection::RetryJoin;
 use console_ui::model::recovery;
-use console_ui::msg::{DemoAction, Effect, Msg, PollError, Source};
+use console_ui::msg::{DemoAction, Effect, Msg, PollError, Source, StreamFrame};
 use console_ui::polled::Polled;
 use shared_cluster::timeline::Phase;
 use shared_events::*;
@@ -273,13 +273,14 @@ fn demo_key_acts_on_the_killed_node_until_the_selection_moves() {
 
 #[test]
 fn a_move_after_its_tick_gathers_no_problems_until_the_next_second() {
-    let mut scenario = fixture::no_leader();
-    scenario.tick(37_000);
+    let mut scenario = fixture::three();
+    scenario.frame(61_000, StreamFrame::Lagged { missed: 1 });
+    scenario.tick(61_000);
     let problems = std::mem::take(&mut scenario.model.attention.rows);
     assert!(!problems.is_empty());
-    scenario.tick(37_100);
+    scenario.tick(61_100);
     scenario.press("j");
     assert_eq!(scenario.model.attention.rows, []);
-    scenario.tick(38_000);
+    scenario.tick(62_000);
     assert_eq!(scenario.model.attention.rows.len(), problems.len());
 }
