@@ -43,8 +43,8 @@ use super::{
 
 /// Notices that wait for the event stream. Senders count those that are dropped when it is full.
 const NOTICES_MAX: usize = 4_096;
-/// The same for members, services and checks. A join reports a whole pool at once, and the stream's snapshot would
-/// lack for good what is dropped, so this is twice the largest pool. A queue takes memory only for what waits.
+/// Notices of members, services and checks. A join reports a whole pool at once, and a dropped notice stays missing
+/// from the stream's snapshot, so this is twice the largest pool. A queue takes memory only for what waits.
 const STATE_NOTICES_MAX: usize = 1 << 18;
 
 /// How long the requests to a client wait while it joins: it serves HTTP and DNS before it knows a server. A member on

@@ -555,7 +555,7 @@ pub struct CatalogWatch {
     pub has_foreign_servers: bool,
 }
 
-/// What services and checks are requested for.
+/// The purpose for which services and checks are requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CatalogPurpose {
     /// They are not requested at all, since both can be large.

@@ -43,7 +43,7 @@ pub enum Polled {
     Coordinates(Vec<CoordinateEntry>),
     /// `/v1/health/state/any`, from both kinds of agent, as recordings have it
     Checks(Vec<HealthCheck>),
-    /// The same as the model keeps it, in half the memory
+    /// [`Self::Checks`] reduced to the fields of the model
     #[serde(skip)]
     CheckRows(Vec<Arc<Check>>),
     /// The difference between [`Self::CheckRows`] of `total` rows and the model; only the history has it
@@ -53,10 +53,10 @@ pub enum Polled {
     Services(BTreeMap<String, Vec<String>>),
     /// `/v1/health/service/…`: all instances of one service, from both kinds of agent
     Instances { service: String, entries: Vec<InstanceEntry> },
-    /// The same as the model keeps it of the selected service; only the history has it
+    /// [`Self::Instances`] of the selected service, reduced to rows that model and history share
     #[serde(skip)]
     InstanceRows { service: String, rows: Arc<Vec<Instance>> },
-    /// The same as the model keeps it of the others; only the history has it
+    /// [`Self::Instances`] of any other service, reduced to node names and service IDs
     #[serde(skip)]
     InstanceKeys { service: String, keys: Arc<[InstanceKey]> },
     /// `Stats.raft` of `/v1/agent/self`, undecoded

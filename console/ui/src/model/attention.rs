@@ -17,7 +17,7 @@ use crate::msg::{PollError, Source};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Attention {
     pub rows: Vec<Concern>,
-    /// The second of the rows; `None` if they are outdated. Gathering them reads all members and checks.
+    /// The second in which the rows were gathered; `None` if they are outdated. Gathering reads all members and checks.
     #[serde(skip)]
     pub gathered_in: Option<i64>,
     pub table: TableState<(String, String)>,

@@ -55,7 +55,7 @@ impl From<HealthCheck> for Check {
 }
 
 impl Check {
-    /// Whether the catalog reported the same of both.
+    /// Compares the fields that come from the catalog.
     fn has_same_report(&self, other: &Self) -> bool {
         let Self { node, id, name, service, service_id, health: _, status, output, since: _, history: _ } = other;
         [&self.node, &self.id, &self.name, &self.service, &self.service_id, &self.status, &self.output]
@@ -141,7 +141,7 @@ impl Checks {
         [Health::Passing, Health::Critical, Health::Warning, Health::Other].into_iter().find_map(search)
     }
 
-    /// Those of `rows` that are new or changed, and the checks that `rows` lacks.
+    /// Returns the new or changed rows, and the keys of the checks that `rows` lacks.
     pub fn diff(&self, rows: &[Arc<Check>]) -> (Vec<Arc<Check>>, Vec<CheckKey>) {
         let (mut changed, mut is_present) = (Vec::new(), vec![false; self.rows.len()]);
         for row in rows {
