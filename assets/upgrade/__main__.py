@@ -45,14 +45,15 @@ def main() -> int:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--rolling-from", metavar="OLD", type=programs.executable, help="upgrade a running cluster")
     mode.add_argument("--record", metavar="COMMIT", help="store the data and interfaces of this build as a release")
-    parser.add_argument("--first-release", action="store_true", help=f"OLD is {FIRST_RELEASE}, which has no ACLs")
+    releases = sorted(release.name for release in DATA.iterdir())
+    parser.add_argument("--release", choices=releases, help="the commit of OLD, if it is not the newest release")
     args = parser.parse_args()
-    programs.require("ip", "tar", "xz")
+    programs.require("ip", "tar", "xz", "openssl")
     isolate()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     agent = args.agent or programs.built("agent")
     if args.rolling_from:
-        results = list(storage.rolling(args.rolling_from, agent, args.first_release))
+        results = list(storage.rolling(args.rolling_from, agent, args.release))
     elif args.record:
         console, out = args.console or programs.built("console"), DATA / args.record
         if out.exists():

@@ -48,6 +48,15 @@ LATER_REQUESTS = [
     ("one", "/v1/kv/locks/held"),
     ("edge", f"/v1/kv/?keys&token={READER}"),
 ]
+# Later releases also hold auth methods, binding rules, templated policies, the CA and services with several ports.
+BEFORE_LOGIN = {FIRST_RELEASE, "5711484"}
+LOGIN_REQUESTS = [
+    ("one", "/v1/acl/auth-method/jobs-snapshot"),
+    ("one", "/v1/acl/auth-method/jobs-log"),
+    ("one", "/v1/acl/binding-rules"),
+    ("one", "/v1/connect/ca/roots"),
+    ("one", "/v1/catalog/service/ported"),
+]
 # Fields that a start changes.
 VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex"}
 
@@ -55,8 +64,12 @@ VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex"}
 class Cluster:
     """Three servers and a client; each may run another program."""
 
-    def __init__(self, root: str, program: str, is_first_release: bool = False) -> None:
-        self.root, self.programs, self.is_first_release = Path(root), dict.fromkeys(HOSTS, program), is_first_release
+    def __init__(self, root: str, program: str, release: str | None = None) -> None:
+        """`release` limits the state to the kinds that this release has."""
+        self.root = Path(root)
+        self.programs = dict.fromkeys(HOSTS, program)
+        self.is_first_release = release == FIRST_RELEASE
+        self.has_login = release not in BEFORE_LOGIN
         self.running: dict[str, subprocess.Popen[bytes]] = {}
 
     def __enter__(self) -> Self:
@@ -139,6 +152,8 @@ class Cluster:
 
     def answers(self) -> dict[str, Any]:
         requests = REQUESTS if self.is_first_release else REQUESTS + LATER_REQUESTS
+        if self.has_login:
+            requests = requests + LOGIN_REQUESTS
         return {f"{name} {path}": strip(json.loads(self.ask(name, path))) for name, path in requests}
 
 
@@ -265,11 +280,35 @@ def fill_later_kinds(ask: Callable[..., bytes], part: str) -> None:
     ask("one", "/v1/txn", "PUT", [{"KV": {"Verb": "set", "Key": f"txn/{part}/{n}", "Value": "eA=="}} for n in range(3)])
 
 
+def fill_login(ask: Callable[..., bytes], part: str) -> None:
+    """Runs before and after the Raft snapshot, like `fill_later_kinds`."""
+    private_key = subprocess.check_output(["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout"])
+    public_key = subprocess.check_output(["openssl", "pkey", "-pubout"], input=private_key).decode()
+    config = {
+        "JWTValidationPubKeys": [public_key],
+        "JWTSupportedAlgs": ["ES256"],
+        "BoundAudiences": ["consul.io"],
+        "ClaimMappings": {"job": "job"},
+    }
+    method = f"jobs-{part}"
+    ask("one", "/v1/acl/auth-method", "PUT", {"Name": method, "Type": "jwt", "MaxTokenTTL": "1h", "Config": config})
+    rule = {"AuthMethod": method, "BindType": "service", "BindName": "${value.job}", "Selector": 'value.job != "x"'}
+    ask("one", "/v1/acl/binding-rule", "PUT", rule)
+    token = {"Description": f"templated {part}", "TemplatedPolicies": [{"TemplateName": "builtin/dns"}]}
+    ask("one", "/v1/acl/token", "PUT", token)
+    ask("one", f"/v1/agent/connect/ca/leaf/web-{part}")
+    ports = [{"Name": "http", "Port": 80, "Default": True}, {"Name": "admin", "Port": 81}]
+    service = {"ID": part, "Service": "ported", "Locality": {"Region": "r", "Zone": "z"}, "Ports": ports}
+    ask("one", "/v1/catalog/register", "PUT", {"Node": "ports", "Address": "192.0.2.2", "Service": service})
+
+
 def fill(cluster: Cluster) -> None:
     """Writes every kind of state that the release can hold. TTLs must outlast the years until the data is opened."""
     ask = cluster.ask
     if not cluster.is_first_release:
         fill_later_kinds(ask, "snapshot")
+    if cluster.has_login:
+        fill_login(ask, "snapshot")
     for n in range(600):  # Above the threshold of a snapshot.
         ask("one", f"/v1/kv/many/{n:04d}?flags={n}", "PUT", f"value {n}".encode())
     for n in range(0, 600, 7):
@@ -330,3 +369,5 @@ def fill(cluster: Cluster) -> None:
         ask("two", f"/v1/kv/late/{n}", "PUT", b"late")
     if not cluster.is_first_release:
         fill_later_kinds(ask, "log")
+    if cluster.has_login:
+        fill_login(ask, "log")

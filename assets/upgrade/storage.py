@@ -18,7 +18,7 @@ from upgrade.cluster import FIRST_RELEASE, HOSTS, ROOT, SERVERS, Cluster, fill
 
 # Checks and anti-entropy need a moment after a start.
 SETTLE_S = 20
-REPLICATED = ("/v1/kv", "/v1/acl", "/v1/session", "/v1/query")
+REPLICATED = ("/v1/kv", "/v1/acl", "/v1/session", "/v1/query", "/v1/connect")
 
 
 def record(agent: str, console: str, out: Path) -> None:
@@ -94,7 +94,7 @@ def check(agent: str, release: Path) -> Iterator[str | None]:
     before = json.loads((release / "answers.json").read_text())
     with tempfile.TemporaryDirectory() as root:
         subprocess.run(["tar", "--no-same-owner", "-xf", release / "data.tar.xz", "-C", root], check=True)
-        with Cluster(root, agent, release.name == FIRST_RELEASE) as cluster:
+        with Cluster(root, agent, release.name) as cluster:
             deadline = time.monotonic() + SETTLE_S
             while any(found := list(differences(before, cluster.until("answers", cluster.answers)))):
                 if time.monotonic() > deadline:
@@ -103,7 +103,7 @@ def check(agent: str, release: Path) -> Iterator[str | None]:
     yield from found
     if release.name != FIRST_RELEASE:
         replicated = {request: was for request, was in before.items() if request.split()[1].startswith(REPLICATED)}
-        with tempfile.TemporaryDirectory() as root, Cluster(root, agent) as cluster:
+        with tempfile.TemporaryDirectory() as root, Cluster(root, agent, release.name) as cluster:
             cluster.ask("one", "/v1/snapshot", "PUT", (release / "backup.snap").read_bytes())
             after = cluster.until("answers", cluster.answers)
         yield from (text and f"backup.snap: {text}" for text in differences(replicated, after))
@@ -155,9 +155,9 @@ class Writer(threading.Thread):
         self.cluster.until("more writes", lambda: len(self.acknowledged) > count + 50)
 
 
-def rolling(old: str, new: str, is_first_release: bool) -> Iterator[str | None]:
+def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
     """Moves a cluster from the old program to the new one, an agent at a time, under writes."""
-    with tempfile.TemporaryDirectory() as root, Cluster(root, old, is_first_release) as cluster:
+    with tempfile.TemporaryDirectory() as root, Cluster(root, old, release) as cluster:
         fill(cluster)
         before, writer = cluster.answers(), Writer(cluster)
         writer.start()
