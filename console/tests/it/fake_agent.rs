@@ -47,8 +47,9 @@ pub(crate) fn status(code: u16, body: &str) -> Reply {
     Reply::Full(code, "", body.to_owned())
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Request {
+    pub(crate) host: String,
     /// Path and query.
     pub(crate) target: String,
     pub(crate) last_event_id: Option<String>,
@@ -102,7 +103,7 @@ fn serve(mut stream: TcpStream, script: &(dyn Fn(&Request) -> Reply + Send + Syn
     let mut head = Vec::new();
     // A TLS record starts with its type, 22 for a handshake.
     if reader.fill_buf().is_ok_and(|bytes| bytes.first() == Some(&0x16)) {
-        reply(&mut stream, script(&Request { target: TLS_HELLO.to_owned(), last_event_id: None, token: None }));
+        reply(&mut stream, script(&Request { target: TLS_HELLO.to_owned(), ..Request::default() }));
         return;
     }
     loop {
@@ -116,6 +117,7 @@ fn serve(mut stream: TcpStream, script: &(dyn Fn(&Request) -> Reply + Send + Syn
             continue;
         }
         let request = Request {
+            host: head.iter().find_map(|line| line.strip_prefix("host: ")).unwrap_or_default().to_owned(),
             target: head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default().to_owned(),
             last_event_id: head.iter().find_map(|line| line.strip_prefix("last-event-id: ")).map(str::to_owned),
             token: head.iter().find_map(|line| line.strip_prefix("x-consul-token: ")).map(str::to_owned),
@@ -252,14 +254,22 @@ pub(crate) fn event(seq: u64, kind: &str, rest: &str) -> String {
     )
 }
 
-/// The response of `/v1/agent/self`.
-const AGENT_SELF: &str = r#"{"Config":{"Datacenter":"dc1","NodeName":"srv-1","NodeID":"id-1","Server":true,"Version":"1.8.7"},
-    "Member":{"Addr":"127.0.9.1"},"Stats":{"raft":{"term":"2"}}}"#;
+/// The response of `/v1/agent/self` from a server whose HTTP API is at `listener`.
+pub(crate) fn agent_self(node: &str, term: &str, listener: &str) -> Reply {
+    let id = node.replace("srv", "id");
+    let response = serde_json::json!({
+        "Config": {"Datacenter": "dc1", "NodeName": node, "NodeID": id, "Server": true, "Version": "1.8.7"},
+        "DebugConfig": {"HTTPAddrs": [format!("tcp://{listener}")]},
+        "Member": {"Addr": "127.0.9.1"},
+        "Stats": {"raft": {"term": term}},
+    });
+    json(&response.to_string())
+}
 
 /// A script for a HashiCorp agent.
 pub(crate) fn hashicorp(request: &Request) -> Reply {
     match request.path() {
-        "/v1/agent/self" => json(AGENT_SELF),
+        "/v1/agent/self" => agent_self("srv-1", "2", &request.host),
         "/v1/status/leader" => json("\"127.0.9.1:8300\""),
         "/v1/agent/members" => json("null"),
         "/v1/health/state/any" if request.target.contains("index=") => Reply::Silence,

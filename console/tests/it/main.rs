@@ -4,6 +4,7 @@
 mod access_control;
 mod accidental_input;
 mod agent_restarts;
+mod balancer;
 mod chinese;
 mod client;
 mod client_catalog;

@@ -23,7 +23,8 @@ fn send_response(scenario: &mut Scenario, ms: i64, id: u64, response: Response) 
 /// The agent of `node` answers at the address in the dialog.
 fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str) {
     let result = ProbeResult::Agent(Identity { node: node.into(), ..Identity::default() });
-    scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into() }, result });
+    let node = scenario.model.dialog.as_ref().expect("an open dialog").subject.clone();
+    scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into(), node }, result });
 }
 
 fn send_member(scenario: &mut Scenario, ms: i64, state: MemberState) {
@@ -53,7 +54,7 @@ fn client_leaves_after_confirmation_by_one_key() {
     let mut scenario = fixture::three();
     // db-1 is the fourth row: the worst status comes first.
     let effects = scenario.press("2 j j j L");
-    let probe = AddressProbe::Agent { address: "172.20.20.31:8500".into() };
+    let probe = AddressProbe::Agent { address: "172.20.20.31:8500".into(), node: "db-1".into() };
     assert_eq!(effects, [Effect::Probe { agent: AGENT, probe }]);
     assert_shows(&mut scenario, &["Leave   db-1: it leaves dc1", "checking which agent answers", "Leave (locked)"]);
     assert_eq!(scenario.press("y"), [], "the agent is not confirmed yet");
@@ -63,7 +64,10 @@ fn client_leaves_after_confirmation_by_one_key() {
     scenario.press("L");
     send_probed_agent(&mut scenario, 60_200, "172.20.20.31:8500", "db-1");
     let to = Destination { agent: AGENT, address: Some("172.20.20.31:8500".into()) };
-    assert_eq!(scenario.press("y"), [Effect::Send { id: 0, to, request: ChangeRequest::Leave { lose_quorum: false } }]);
+    assert_eq!(
+        scenario.press("y"),
+        [Effect::Send { id: 0, to, node: Some("db-1".into()), request: ChangeRequest::Leave { lose_quorum: false } }]
+    );
     send_member(&mut scenario, 60_300, member("db-1", "172.20.20.31", "", MemberStatus::Leaving));
     assert_shows(&mut scenario, &["sent to 172.20.20.31:8500: PUT /v1/agent/leave", "status leaving"]);
     send_member(&mut scenario, 60_900, member("db-1", "172.20.20.31", "", MemberStatus::Left));
@@ -85,7 +89,10 @@ fn leave_is_locked_if_another_agent_answers() {
     let effects = scenario.press("bs");
     assert_eq!(
         effects,
-        [Effect::Probe { agent: AGENT, probe: AddressProbe::Agent { address: "172.20.20.31:850".into() } }]
+        [Effect::Probe {
+            agent: AGENT,
+            probe: AddressProbe::Agent { address: "172.20.20.31:850".into(), node: "db-1".into() }
+        }]
     );
     send_probed_agent(&mut scenario, 60_200, "172.20.20.31:8500", "db-1");
     assert_shows(&mut scenario, &["checking which agent answers", "Leave (locked)"]);
@@ -145,7 +152,7 @@ fn force_leave_of_a_server_requires_its_name_and_ends_when_raft_removed_it() {
     scenario.type_text("srv-3");
     let request = ChangeRequest::ForceLeave { node: "srv-3".into(), prune: false };
     let to = Destination { agent: AGENT, address: None };
-    assert_eq!(scenario.press("enter"), [Effect::Send { id: 0, to, request }]);
+    assert_eq!(scenario.press("enter"), [Effect::Send { id: 0, to, node: None, request }]);
     send_response(&mut scenario, 60_100, 0, success());
     send_member(&mut scenario, 60_200, member("srv-3", "172.20.20.12", IDS[2], MemberStatus::Left));
     assert_shows(&mut scenario, &["accepted: 200 after 41ms", "status left", "waiting for the result"]);
@@ -233,6 +240,7 @@ fn join_takes_several_addresses_and_reports_each() {
     let send = |id, address: &str| Effect::Send {
         id,
         to: Destination { agent: AGENT, address: None },
+        node: Some("srv-1".into()),
         request: ChangeRequest::Join { address: address.into(), wan: false },
     };
     assert_eq!(scenario.press("enter"), [send(0, "10.0.0.8"), send(1, "10.0.0.9:9301")]);

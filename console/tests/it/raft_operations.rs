@@ -20,7 +20,7 @@ fn send_response(scenario: &mut Scenario, ms: i64, id: u64, status: u16, text: &
 }
 
 fn request_effect(request: ChangeRequest) -> Vec<Effect> {
-    vec![Effect::Send { id: 0, to: Destination { agent: AGENT, address: None }, request }]
+    vec![Effect::Send { id: 0, to: Destination { agent: AGENT, address: None }, node: None, request }]
 }
 
 /// [`fixture::three`] with all servers up.

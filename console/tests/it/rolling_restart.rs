@@ -1,7 +1,9 @@
 //! The decisions of a rolling restart, played as messages.
 
-use console_ui::job::Job;
-use console_ui::model::rollout::{PlanError, Rollout};
+use console_ui::connection::{AgentId, AgentKind, Identity};
+use console_ui::job::{Job, Outcome};
+use console_ui::model::Agent;
+use console_ui::model::rollout::{PlanError, RestartOptions, Rollout};
 use console_ui::model::task::TaskState;
 use console_ui::msg::Msg;
 use shared_cluster::mark::Mark;
@@ -14,20 +16,53 @@ use crate::scenarios::assert_shows;
 struct Restart {
     scenario: Scenario,
     ms: i64,
+    /// The outcome of each roll call.
+    roll_call: Outcome,
 }
 
 impl Restart {
+    /// Only srv-1 is connected, and the command is trusted.
     fn begin() -> Self {
-        let mut restart = Self { scenario: fixture::healthy(), ms: 61_000 };
-        restart.scenario.model.setup.preferences.restart_command = Some("restart {node}".into());
-        restart.scenario.model.setup.preferences.restart_limit_us = 60_000_000;
+        Self::of(fixture::healthy(), true)
+    }
+
+    /// The followers are connected too, and report counts of allocations.
+    fn in_sight() -> Self {
+        let mut scenario = fixture::healthy();
+        for node in ["srv-2", "srv-3"] {
+            let identity = Some(Identity { node: node.into(), ..Identity::default() });
+            scenario.model.agents.push(Agent { identity, kind: Some(AgentKind::HashiCorp), ..Agent::default() });
+        }
+        let mut restart = Self::of(scenario, false);
+        restart.allocations(1, Some(9_000));
+        restart.allocations(2, Some(9_000));
+        restart
+    }
+
+    fn of(mut scenario: Scenario, trusts_command: bool) -> Self {
+        let command = Some("restart {node}".into());
+        scenario.model.setup.preferences.restart = RestartOptions { command, limit_us: 60_000_000, trusts_command };
+        let mut restart = Self { scenario, ms: 61_000, roll_call: Vec::new() };
         restart.confirm();
         restart
+    }
+
+    fn allocations(&mut self, agent: u8, count: Option<u64>) {
+        self.scenario.send(Msg::Allocations { agent: AgentId(agent), count });
+        self.scenario.tick(self.ms);
+    }
+
+    fn job(&self) -> Option<Job> {
+        match &self.scenario.model.task.as_ref()?.state {
+            TaskState::Running(job) => Some(job.clone()),
+            _ => None,
+        }
     }
 
     fn confirm(&mut self) {
         self.scenario.type_text(":restart");
         self.scenario.press("enter tab tab y");
+        self.scenario.tick(self.ms);
     }
 
     /// Lets time pass, and returns the job that runs then.
@@ -36,11 +71,14 @@ impl Restart {
             self.ms += 1_000;
             self.scenario.contact(self.ms, 900);
             self.scenario.tick(self.ms);
+            let outcome = match self.job() {
+                Some(Job::AuthorizeTransfer) => Vec::new(),
+                Some(Job::RollCall) => self.roll_call.clone(),
+                _ => continue,
+            };
+            self.scenario.send(Msg::JobDone { at: t(self.ms), outcome });
         }
-        match &self.scenario.model.task.as_ref()?.state {
-            TaskState::Running(job) => Some(job.clone()),
-            _ => None,
-        }
+        self.job()
     }
 
     /// The server whose command runs after a while.
@@ -115,7 +153,7 @@ fn a_name_that_could_be_an_option_or_shell_text_is_refused_before_anything_runs(
     for name in ["-oProxyCommand=x", "a;b"] {
         let mut model = fixture::healthy().model;
         model.servers[2].node = name.into();
-        assert_eq!(Rollout::plan(&model, &[], None, 1), Err(PlanError::UnsafeName(name.into())));
+        assert_eq!(Rollout::plan(&model, &[], RestartOptions::default()), Err(PlanError::UnsafeName(name.into())));
     }
 }
 
@@ -133,10 +171,47 @@ fn a_resumed_restart_waits_for_the_server_that_the_last_one_lost() {
 }
 
 #[test]
-fn a_command_that_restarts_nothing_is_noticed() {
-    let mut restart = Restart::begin();
+fn servers_out_of_sight_are_refused_before_any_command() {
+    let mut restart = Restart::of(fixture::healthy(), false);
+    assert_eq!(restart.next_server(), None);
+    assert_shows(&mut restart.scenario, &["a restart of srv-2, srv-3 cannot be seen", "--trust-command"]);
+}
+
+#[test]
+fn an_outage_without_a_new_process_is_no_restart() {
+    let mut restart = Restart::in_sight();
     assert_eq!(restart.next_server().as_deref(), Some("srv-2"));
     restart.finish(Mark::Good);
+    restart.set_status(1, MemberStatus::Failed);
+    restart.allocations(1, None);
+    restart.set_status(1, MemberStatus::Alive);
+    restart.allocations(1, Some(9_500));
+    assert_eq!(restart.after(40), None);
+    assert_shows(&mut restart.scenario, &["srv-2 has not been restarted", "not restarted: srv-2 srv-3 srv-1"]);
+}
+
+#[test]
+fn a_restart_that_follows_its_command_late_is_awaited() {
+    let mut restart = Restart::in_sight();
+    assert_eq!(restart.next_server().as_deref(), Some("srv-2"));
+    restart.finish(Mark::Good);
+    assert_eq!(restart.after(20), None);
+    restart.allocations(1, Some(100));
     assert_eq!(restart.next_server().as_deref(), Some("srv-3"));
-    assert_shows(&mut restart.scenario, &["srv-2 is healthy, but no restart was seen"]);
+}
+
+#[test]
+fn healthy_reports_without_new_evidence_restart_nothing() {
+    let mut restart = Restart::begin();
+    restart.roll_call = vec![(Mark::Quiet, "no new sign of life from srv-3".into())];
+    assert_eq!(restart.after(70), None);
+    assert_shows(&mut restart.scenario, &["no new sign of life from srv-3, after", "not restarted: srv-2 srv-3 srv-1"]);
+}
+
+#[test]
+fn the_permission_for_the_transfer_is_checked_first() {
+    let mut restart = Restart::begin();
+    assert_eq!(restart.job(), Some(Job::AuthorizeTransfer));
+    restart.finish(Mark::Failed);
+    assert_eq!(restart.next_server(), None);
 }

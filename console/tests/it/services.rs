@@ -22,7 +22,8 @@ fn interest(scenario: &mut Scenario) -> Vec<CatalogWatch> {
 
 fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str) {
     let result = ProbeResult::Agent(Identity { node: node.into(), ..Identity::default() });
-    scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into() }, result });
+    let node = scenario.model.dialog.as_ref().expect("an open dialog").subject.clone();
+    scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into(), node }, result });
 }
 
 fn service_interest(service: &str, counted: &[&str]) -> CatalogWatch {
@@ -202,7 +203,7 @@ fn maintenance_is_enabled_and_disabled_at_the_nodes_own_agent() {
     let mut scenario = fixture::catalog();
     scenario.press("4 j");
     scenario.polled(590_050, web("warning", BAD, &[]));
-    let probe = AddressProbe::Agent { address: "172.20.20.31:8500".into() };
+    let probe = AddressProbe::Agent { address: "172.20.20.31:8500".into(), node: "db-1".into() };
     assert_eq!(scenario.press("tab M"), [Effect::Probe { agent: AGENT, probe }]);
     assert_shows(&mut scenario, &["Maintenance   web on db-1: into maintenance", "Enable (locked)"]);
     assert_eq!(scenario.press("enter"), [], "the agent is not confirmed yet");
@@ -215,7 +216,7 @@ fn maintenance_is_enabled_and_disabled_at_the_nodes_own_agent() {
     scenario.press("tab tab tab");
     let to = Destination { agent: AGENT, address: Some("172.20.20.31:8500".into()) };
     let request = ChangeRequest::Maintain { service: Some("web-2".into()), enable: true, reason: "new disk".into() };
-    assert_eq!(scenario.press("enter"), [Effect::Send { id: 0, to, request }]);
+    assert_eq!(scenario.press("enter"), [Effect::Send { id: 0, to, node: Some("db-1".into()), request }]);
     let taken = Response::Answered { status: 200, text: String::new(), warning: None };
     scenario.send(Msg::Answered { id: 0, at: t(590_300), took_us: 2_000, response: taken });
     assert_shows(&mut scenario, &["accepted: 200", "waiting for the result"]);

@@ -3,6 +3,7 @@
 //! Plain data. `update::dialog` creates the requests and `client` sends them.
 
 use serde::{Deserialize, Serialize};
+use shared_text::t;
 
 use crate::connection::{ConnectionError, Identity};
 
@@ -18,6 +19,8 @@ pub enum Response {
     },
     /// No response arrived. The change may still have happened.
     NoAnswer(ConnectionError),
+    /// Nothing has changed, for this reason.
+    NotSent(String),
 }
 
 /// Address check of an open dialog.
@@ -25,8 +28,8 @@ pub enum Response {
 pub enum AddressProbe {
     /// Do these addresses accept TCP connections on the gossip port?
     Gossip { addresses: Vec<String> },
-    /// Finds out which agent answers HTTP at this address.
-    Agent { address: String },
+    /// Finds out whether a request to this address is certain to arrive at the agent of this node.
+    Agent { address: String, node: String },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +37,8 @@ pub enum ProbeResult {
     /// One result for each address of [`AddressProbe::Gossip`].
     Ports(Vec<Result<OpenPort, ConnectionError>>),
     Agent(Identity),
+    /// A proxy is between, and the agents behind it would obey a request that is meant for another one.
+    Proxy,
     Unreachable(ConnectionError),
 }
 
@@ -42,4 +47,12 @@ pub enum ProbeResult {
 pub struct OpenPort {
     pub address: String,
     pub took_us: u64,
+}
+
+/// The reason for [`ProbeResult::Proxy`], with the ways to the node.
+pub fn proxy_refusal(node: &str) -> String {
+    t!(
+        "a proxy or tunnel answers here, and may lead to another agent than {node}. Use the node's own address or ssh://USER@HOST, or run the command on its host",
+        node
+    )
 }

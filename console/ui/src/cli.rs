@@ -4,14 +4,14 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use color_eyre::eyre::{Result, bail};
-use shared_client::Settings;
+use shared_client::{Client, Settings, address};
 
 use crate::configuration::{self, Configuration};
 use crate::observe::Target;
 use crate::options::Options;
 use crate::runtime::{self, Closed, Launch, Next};
 use crate::tables::{self, Table};
-use crate::{completion, datacenters, discover, doctor, impact, replay, report, restart, status, wait, why};
+use crate::{completion, datacenters, discover, doctor, help, impact, replay, report, restart, status, wait, why};
 
 /// A row of [`VERBS`].
 pub struct Verb {
@@ -19,36 +19,55 @@ pub struct Verb {
     pub name: &'static str,
     /// Placeholder of its arguments; empty if it takes none.
     pub arguments: &'static str,
-    /// Lines of the help.
+    /// Lines of its help. The first one also stands in the list of verbs.
     pub help: &'static str,
+    /// The flags in its help, besides those whose own help names the verb.
+    pub flags: &'static [&'static str],
     run: fn(&Options) -> Result<ExitCode>,
 }
+
+impl Verb {
+    pub fn summary(&self) -> &'static str {
+        self.help.lines().next().unwrap_or_default()
+    }
+}
+
+const SCRIPT: &[&str] = &["addr", "json"];
+const SCRIPT_WITH_HISTORY: &[&str] = &["addr", "json", "recording"];
 
 /// All verbs, in the order of the help. Help and completions use this table too.
 ///
 /// To add one, add a row. Its flags are rows of `options::FLAGS`.
 pub const VERBS: &[Verb] = &[
-    Verb { name: "", arguments: "[flags]", help: "connect to an agent and show its cluster", run: run_screen },
+    Verb {
+        name: "",
+        arguments: "[flags]",
+        help: "connect to an agent and show its cluster",
+        flags: &[],
+        run: run_screen,
+    },
     Verb {
         name: "demo",
         arguments: "[flags]",
-        help: "run a cluster of three servers and two clients on this machine\n\
-               and show it; keys kill, pause, isolate and restart its nodes",
+        help: "run a cluster on this machine and show it\n\
+               Keys kill, pause, isolate and restart its three servers and two clients.",
+        flags: &["color", "ascii", "language", "mouse"],
         run: refuse_demo,
     },
     Verb {
         name: "status",
         arguments: "[flags]",
-        help: "print quorum, leader and members; exit code 0 if healthy,\n\
-               1 on an error, 2 if degraded, 3 without a quorum or a leader",
+        help: "print quorum, leader and members\n\
+               Exit code: 0 if healthy, 2 if degraded, 3 without a quorum or a leader, 1 on an error.",
+        flags: SCRIPT,
         run: |options| Ok(print_report(status::report(&target(options)?, options.json)?)),
     },
     Verb {
         name: "doctor",
         arguments: "[flags]",
-        help: "find what is wrong, and print the evidence and the fix; only reads;\n\
-               exit code 0 with advice at most, 2 with a warning,\n\
-               3 with a critical finding, 1 on an error",
+        help: "find what is wrong, with evidence and fix; only reads\n\
+               Exit code: 0 with advice at most, 2 with a warning, 3 with a critical finding, 1 on an error.",
+        flags: SCRIPT_WITH_HISTORY,
         run: |options| {
             Ok(print_report(doctor::report(&target(options)?, &replay::directories(options), options.json)?))
         },
@@ -56,15 +75,19 @@ pub const VERBS: &[Verb] = &[
     Verb {
         name: "wait",
         arguments: "[flags]",
-        help: "wait for --can-lose N, --leader or --service NAME;\n\
-               exit code 0 when it holds, 2 at the --timeout, 1 on an error",
+        help: "wait for a spare server, a leader or a service\n\
+               Only evidence that is newer than the question counts.\n\
+               Exit code: 0 when all conditions hold, 2 at the timeout, 1 on an error.",
+        flags: SCRIPT,
         run: |options| Ok(print_report(wait::report(&target(options)?, options)?)),
     },
     Verb {
         name: "restart",
         arguments: "[NODE...]",
-        help: "restart the servers one by one, each when the cluster can lose one;\n\
-               exit code 0 when all are done, 2 if it has stopped, 1 on an error",
+        help: "restart the servers one by one\n\
+               The next one goes when the last has a new process and the cluster can lose a server.\n\
+               Exit code: 0 when all are done, 2 if it has stopped, 1 if it could not begin.",
+        flags: &["addr", "send-token", "ssh-servers", "json"],
         run: |options| {
             let (target, is_read_only) = target_with_mode(options)?;
             if is_read_only {
@@ -76,54 +99,66 @@ pub const VERBS: &[Verb] = &[
     Verb {
         name: "datacenters",
         arguments: "[SERVICE]",
-        help: "print leader, round trip and replication of each datacenter, and a service\n\
-               in each; exit code 0 if all are well, 2 if not, 1 on an error",
+        help: "print the state of each datacenter, and a service in each\n\
+               Exit code: 0 if all are well, 2 if not, 1 on an error.",
+        flags: SCRIPT,
         run: |options| Ok(print_report(datacenters::report(&target(options)?, &options.arguments, options.json)?)),
     },
     Verb {
         name: "why",
         arguments: "ACCESSOR WHAT",
-        help: "explain whether a token has a permission such as key:write app/db;\n\
-               exit code 0 if it has, 2 if not, 1 on an error",
+        help: "explain whether a token has a permission\n\
+               WHAT is a permission such as key:write app/db, or the error that names it.\n\
+               Exit code: 0 if the token has it, 2 if not, 1 on an error.",
+        flags: SCRIPT,
         run: |options| Ok(print_report(why::report(&target(options)?, &options.arguments, options.json)?)),
     },
     Verb {
         name: "impact",
         arguments: "NODE...",
-        help: "print how the quorum changes if all these nodes crash, or leave;\n\
-               exit code after a crash: 0 if one more server may fail,\n\
-               2 if none may, 3 if the quorum is lost; 1 on an error",
+        help: "print the quorum after these nodes crash, or leave\n\
+               Exit code after a crash: 0 if one more server may fail, 2 if none may,\n\
+               3 if the quorum is lost; 1 on an error.",
+        flags: SCRIPT,
         run: |options| Ok(print_report(impact::report(&target(options)?, &options.arguments, options.json)?)),
     },
     Verb {
         name: "members",
         arguments: "[flags]",
-        help: "print the list of that screen; exit code 0 if all is well, 1 on an\n\
-               error, 2 if something failed, 3 without a quorum or a leader",
+        help: "list the members of the gossip pool\n\
+               Exit code: 0, 2 if one has failed or is suspected, 1 on an error.",
+        flags: SCRIPT,
         run: |options| print_table(tables::MEMBERS, options),
     },
     Verb {
         name: "raft",
         arguments: "[flags]",
-        help: "the same for the servers",
+        help: "list the servers with role, term and lag\n\
+               Exit code: 0 if healthy, 2 if degraded, 3 without a quorum or a leader, 1 on an error.",
+        flags: SCRIPT,
         run: |options| print_table(tables::RAFT, options),
     },
     Verb {
         name: "services",
         arguments: "[flags]",
-        help: "the same for the services",
+        help: "list the services with their instances by status\n\
+               Exit code: 0, 2 if one is not passing, 1 on an error.",
+        flags: SCRIPT,
         run: |options| print_table(tables::SERVICES, options),
     },
     Verb {
         name: "elections",
         arguments: "[flags]",
-        help: "the same for the elections",
+        help: "list the elections with cause and votes\n\
+               Exit code: 0, 3 without a leader, 1 on an error.",
+        flags: SCRIPT_WITH_HISTORY,
         run: |options| print_table(tables::ELECTIONS, options),
     },
     Verb {
         name: "events",
         arguments: "[flags]",
-        help: "the same for the events; --follow goes on with new ones",
+        help: "list the latest events",
+        flags: SCRIPT_WITH_HISTORY,
         run: |options| match options.follow {
             true => {
                 tables::follow_events(&target(options)?, &replay::directories(options), options.json)?;
@@ -135,55 +170,66 @@ pub const VERBS: &[Verb] = &[
     Verb {
         name: "metrics",
         arguments: "[flags]",
-        help: "the same for the latest figures of the servers",
+        help: "list the latest figures of the servers",
+        flags: SCRIPT,
         run: |options| print_table(tables::METRICS, options),
     },
     Verb {
         name: "sessions",
         arguments: "[flags]",
-        help: "the same for the sessions",
+        help: "list the sessions",
+        flags: SCRIPT,
         run: |options| print_table(tables::SESSIONS, options),
     },
     Verb {
         name: "tokens",
         arguments: "[flags]",
-        help: "the same for the tokens, without their secrets",
+        help: "list the tokens, without their secrets",
+        flags: SCRIPT,
         run: |options| print_table(tables::TOKENS, options),
     },
     Verb {
         name: "policies",
         arguments: "[flags]",
-        help: "the same for the policies",
+        help: "list the policies",
+        flags: SCRIPT,
         run: |options| print_table(tables::POLICIES, options),
     },
     Verb {
         name: "report",
         arguments: "[FILE]",
-        help: "write timeline, elections, findings and events as one HTML file",
+        help: "write timeline, elections, findings and events as HTML\n\
+               An existing file is not overwritten; - is standard output.",
+        flags: &["addr", "recording"],
         run: |options| Ok(print_report(report::write(&target(options)?, &replay::directories(options), options)?)),
     },
     Verb {
         name: "discover",
         arguments: "",
-        help: "print the HTTP addresses of all servers, for --addr",
+        help: "print the HTTP addresses of all servers, for --addr\n\
+               Exit code: 0 if all have answered, 2 if not, 1 on an error.",
+        flags: &["addr", "send-token", "ssh-servers", "json"],
         run: |options| Ok(print_report(discover::report(&target(options)?, options.json)?)),
     },
     Verb {
         name: "record",
         arguments: "[flags]",
         help: "record the cluster without a screen, until it is stopped",
+        flags: &["addr", "recording"],
         run: |options| replay::record(&target(options)?.agents, options),
     },
     Verb {
         name: "replay",
         arguments: "FILE",
         help: "show a recording: a directory or one of its files",
+        flags: &["color", "ascii", "language", "mouse"],
         run: replay::replay,
     },
     Verb {
         name: "config",
         arguments: "",
         help: "print the default settings, as a console.toml with comments",
+        flags: &[],
         run: |_| {
             print(configuration::DEFAULTS);
             Ok(ExitCode::SUCCESS)
@@ -193,6 +239,7 @@ pub const VERBS: &[Verb] = &[
         name: "completion",
         arguments: "SHELL",
         help: "print the completions for bash, zsh or fish",
+        flags: &[],
         run: |options| {
             print(&completion::script(options.arguments.first().map_or("", String::as_str), &described_verbs())?);
             Ok(ExitCode::SUCCESS)
@@ -202,40 +249,14 @@ pub const VERBS: &[Verb] = &[
         name: "agent",
         arguments: "...",
         help: "run the built-in agent (see: console agent -help)",
+        flags: &[],
         run: refuse_demo,
     },
 ];
 
 /// The verbs, each with the first line of its help.
 fn described_verbs() -> Vec<completion::Verb> {
-    let first_line = |help: &'static str| help.lines().next().unwrap_or_default();
-    VERBS.iter().filter(|verb| !verb.name.is_empty()).map(|verb| (verb.name, first_line(verb.help))).collect()
-}
-
-fn help() -> String {
-    let mut text = "console: a live view of a Consul-compatible cluster\n\n".to_owned();
-    for (at, verb) in VERBS.iter().enumerate() {
-        let mut usage = ["console", verb.name, verb.arguments]
-            .iter()
-            .filter(|part| !part.is_empty())
-            .copied()
-            .collect::<Vec<_>>()
-            .join(" ");
-        let mut head = if at == 0 { "usage: " } else { "       " };
-        for line in verb.help.lines() {
-            text.push_str(&format!("{head}{usage:27}  {line}\n"));
-            usage.clear();
-            head = "       ";
-        }
-    }
-    text.push('\n');
-    text.push_str(&Options::help());
-    text.push_str(
-        "\n\
-         CONSUL_HTTP_SSL, CONSUL_HTTP_SSL_VERIFY and CONSUL_HTTP_AUTH work as with consul.\n\
-         Press ? in the console for its keys. Closing it does not affect the cluster.\n",
-    );
-    text
+    VERBS.iter().filter(|verb| !verb.name.is_empty()).map(|verb| (verb.name, verb.summary())).collect()
 }
 
 /// Runs a cluster of the bundled agent, and the screen on it.
@@ -271,7 +292,7 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
     }
     options.check_verb(verb.name)?;
     if options.help {
-        print(&help());
+        print(&if verb.name.is_empty() { help::of_program() } else { help::of_verb(verb) });
         return Ok(ExitCode::SUCCESS);
     }
     if options.version {
@@ -310,14 +331,33 @@ fn context_name<'a>(options: &'a Options, configuration: &'a Configuration) -> O
 /// The agents of a context, or of flags and environment; and whether it is read-only.
 fn cluster(options: &Options, configuration: &Configuration, context: Option<&str>) -> Result<(Vec<Settings>, bool)> {
     let Some(name) = context else {
-        return Ok((datacenters::agents(options, options.agents(Settings::from_environment()))?, false));
+        return Ok((prepare(options, options.agents(Settings::from_environment()))?, false));
     };
     if !options.addresses.is_empty() {
         bail!("--addr and --context cannot be used together");
     }
     let context = configuration.context(name)?;
     let of_context = Options { addresses: context.addresses.clone(), ..options.clone() };
-    Ok((datacenters::agents(options, of_context.agents(context.settings()))?, context.read_only))
+    Ok((prepare(options, of_context.agents(context.settings()))?, context.read_only))
+}
+
+/// Logs in to the hosts of `ssh://` addresses while `ssh` can still ask at the terminal, and finds the datacenter.
+fn prepare(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
+    let by_ssh: Vec<&Settings> = given.iter().filter(|agent| address::is_ssh(&agent.address)).collect();
+    if options.ssh_servers && by_ssh.len() < given.len() {
+        bail!("--ssh-servers needs addresses of the form ssh://USER@HOST");
+    }
+    let mut failures = Vec::new();
+    for agent in by_ssh {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        if let Err(failure) = runtime.block_on(Client::new(agent)?.log_in()) {
+            failures.push(format!("{}: {failure}", agent.address));
+        }
+    }
+    if !failures.is_empty() && failures.len() == given.len() {
+        bail!("{}", failures.join("\n"));
+    }
+    datacenters::agents(options, given)
 }
 
 fn run_screen(options: &Options) -> Result<ExitCode> {

@@ -1,5 +1,6 @@
 //! Agents that the console connects to, and the state of each connection. Plain data.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,18 @@ pub struct Identity {
     pub version: String,
     /// Advertised address without a port.
     pub address: String,
+}
+
+/// The way from an address to the agent that answers there.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Route {
+    /// The agent itself listens at the address.
+    #[default]
+    Direct,
+    /// A tunnel or a proxy is between. It has led to one agent so far, and may lead to another one next.
+    Proxy,
+    /// The address has answered as each of these nodes.
+    Balancer(BTreeSet<String>),
 }
 
 /// Where an agent looks for its pools: addresses, and entries such as `provider=aws …`.
@@ -102,6 +115,7 @@ pub enum ConnectionError {
     TlsExpected,
     /// The TLS handshake or the certificate check failed, with the library's error text.
     TlsFailed(String),
+    NoClientCertificate,
     /// Every endpoint returned 403: the token is missing or lacks permissions.
     Forbidden,
     /// The agent does not know the token. Holds its response, such as `ACL not found`.
@@ -135,6 +149,7 @@ impl ConnectionError {
             Self::NotAnAgent(said) => ("is not a Consul agent: {why}", said),
             Self::TlsExpected => ("expects TLS: use https:// or CONSUL_HTTP_SSL=true", ""),
             Self::TlsFailed(why) => ("failed the TLS handshake: {why}", why),
+            Self::NoClientCertificate => ("demands a client certificate: give --client-cert and --client-key", ""),
             Self::Forbidden => ("answers 403: the token lacks permissions (CONSUL_HTTP_TOKEN)", ""),
             Self::UnknownToken(said) => ("answers 403: {why}", said),
             Self::Other(why) => ("{why}", why),

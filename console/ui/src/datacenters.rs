@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use shared_client::{Client, Settings};
+use shared_client::{Client, Settings, address};
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_text::format;
 
 use crate::client::datacenters;
+use crate::model::discovery::Discover;
 use crate::observe::Target;
 use crate::options::Options;
 use crate::status::Report;
@@ -21,7 +22,7 @@ pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Re
         bail!("datacenters takes one service at most")
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
-    let reading = async { datacenters::read(&Client::new(agent)?, &arguments.concat(), REQUEST_LIMIT).await };
+    let reading = async { datacenters::read(&Client::new(agent)?.gateway(), &arguments.concat(), REQUEST_LIMIT).await };
     let all = runtime.block_on(reading).wrap_err_with(|| format!("list the datacenters at {}", agent.address))?;
     let lines = datacenters::lines(&all);
     let text = match is_json {
@@ -31,17 +32,13 @@ pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Re
     Ok(Report { text, code: if lines.iter().all(|(mark, _)| *mark == Mark::Good) { 0 } else { 2 } })
 }
 
-/// Whether the agents have credentials that only they may get.
-pub(crate) fn keeps_token(options: &Options, agents: &[Settings]) -> bool {
-    !options.send_token
-        && agents.iter().any(|it| it.token.is_some() || it.token_file.is_some() || it.basic_auth.is_some())
+/// Whether the console may connect to the servers of another datacenter as it does to this agent.
+fn may_connect(options: &Options, agent: &Settings) -> bool {
+    let has_credentials = agent.token.is_some() || agent.token_file.is_some() || agent.basic_auth.is_some();
+    options.discover() == Discover::WithToken || !(has_credentials || address::is_ssh(&agent.address))
 }
 
-pub(crate) fn needs_consent(name: &str) -> String {
-    t!("the servers of {name} would get the token: start with --send-token", name)
-}
-
-/// The agents to connect to: the given ones, or the servers that they name for another `--datacenter`.
+/// The agents to connect to. For another `--datacenter` these are its servers, or else the given ones with `?dc=`.
 pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
     let (Some(name), Some(agent)) = (&options.datacenter, given.first()) else { return Ok(given) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
@@ -53,13 +50,11 @@ pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Sett
         Some(_) => {}
         None => bail!("there is no datacenter {name:?}; {} knows {}", agent.address, format::clean(&names.join(", "))),
     }
-    if keeps_token(options, &given) {
-        bail!(needs_consent(name));
+    if may_connect(options, agent) {
+        let servers = runtime.block_on(datacenters::servers(agent, name, REQUEST_LIMIT)).unwrap_or_default();
+        if runtime.block_on(datacenters::is_any_in_reach(&servers, name, REQUEST_LIMIT)) {
+            return Ok(servers);
+        }
     }
-    let servers = runtime.block_on(datacenters::servers(agent, name, REQUEST_LIMIT));
-    let servers = servers.wrap_err_with(|| format!("ask {} for the servers of {name}", agent.address))?;
-    if servers.is_empty() {
-        bail!("{name} lists no servers: the token needs service:read on consul, and node:read");
-    }
-    Ok(servers)
+    Ok(given.iter().map(|agent| agent.at(address::with_datacenter(&agent.address, name))).collect())
 }

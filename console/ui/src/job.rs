@@ -6,6 +6,10 @@ use shared_cluster::mark::Mark;
 /// One step of a [task](crate::model::task). It may take many requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Job {
+    /// Fails unless the token may transfer the leadership.
+    AuthorizeTransfer,
+    /// Looks for new evidence that all servers follow the leader. Without it, the outcome has [`Mark::Quiet`].
+    RollCall,
     /// Transfers the leadership to the voter with this Raft ID.
     Transfer {
         to: String,

@@ -12,7 +12,7 @@ use shared_events::{Event, Level};
 use shared_time::WallTime;
 
 use crate::change_request::{AddressProbe, ProbeResult, Response};
-use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination};
+use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination, Route};
 use crate::job::{Details, Job, Lookup, Outcome};
 use crate::polled::Polled;
 
@@ -33,6 +33,12 @@ pub enum Msg {
     NotSuspended { at: WallTime },
     /// New connection state of one agent. Sent on every change, retries included.
     Connection { agent: AgentId, at: WallTime, state: ConnectionState },
+    /// The way to the agent, found at each new connection.
+    Route { agent: AgentId, at: WallTime, route: Route },
+    /// Result of [`Effect::Authorize`].
+    Authorized { agent: AgentId, can_write: bool },
+    /// A result of [`Effect::WatchAllocations`]; `None` while the agent does not report them.
+    Allocations { agent: AgentId, count: Option<u64> },
     /// The agent responded without sending an event: a keep-alive comment or any HTTP response.
     Contact { agent: AgentId, at: WallTime, rtt_us: Option<u64> },
     /// One event from the stream of a Quorate agent, in order. Covers the opening snapshot and live events.
@@ -78,6 +84,7 @@ impl Msg {
     pub fn at(&self) -> Option<WallTime> {
         match self {
             Self::Connection { at, .. }
+            | Self::Route { at, .. }
             | Self::Contact { at, .. }
             | Self::Event { at, .. }
             | Self::Frame { at, .. }
@@ -452,7 +459,7 @@ pub enum Effect {
     Attach(AgentId),
     /// Poll what these agents see of the cluster, and no others.
     Compare(Vec<AgentId>),
-    /// Find the HTTP addresses of these servers, at the port of this agent.
+    /// Find the HTTP addresses of these servers: at the port of this agent, or through it.
     Discover { agent: AgentId, servers: Vec<ListedServer>, with_token: bool },
     /// Find out whether these ports accept connections. The result is a [`Msg::RaftPorts`].
     ProbeRaftPorts(Vec<RaftPort>),
@@ -463,8 +470,13 @@ pub enum Effect {
     /// Set the minimum level of log events in the stream. Only Quorate agents support it; the monitor stream of
     /// HashiCorp's agents always runs at debug.
     LogLevel(Level),
-    /// Send a change request. The response is a [`Msg::Answered`] with the same `id`.
-    Send { id: u64, to: Destination, request: ChangeRequest },
+    /// Send a change request. The response is a [`Msg::Answered`] with the same `id`. With `node`, it is sent only if
+    /// it is certain to arrive at the agent of that node.
+    Send { id: u64, to: Destination, node: Option<String>, request: ChangeRequest },
+    /// Ask whether the token may change anything. `node` is that of the agent.
+    Authorize { agent: AgentId, node: String },
+    /// Poll Go's count of allocations at these agents, and no others.
+    WatchAllocations(Vec<AgentId>),
     /// Run a job through this agent. The result is a [`Msg::JobDone`].
     Run { agent: AgentId, job: Job },
     /// The result is a [`Msg::LookedUp`]. A newer lookup cancels the previous one.

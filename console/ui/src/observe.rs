@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use color_eyre::eyre::{Result, WrapErr, bail};
+use color_eyre::eyre::{OptionExt, Result, WrapErr, bail};
 use shared_client::Settings;
 use shared_cluster::raft::Leader;
 use shared_cluster::server::ServerRow;
 use shared_time::WallTime;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::client::{Client, QUEUE_CAPACITY, REQUEST_TIMEOUT};
 use crate::clock;
@@ -140,9 +140,35 @@ impl Observer {
         true
     }
 
+    /// Follows the cluster while requests of the caller run. Cancels them as soon as `is_wanted` fails.
+    pub fn follow_during<T>(
+        &mut self,
+        requests: impl Future<Output = T>,
+        is_wanted: impl Fn(&Self) -> bool,
+    ) -> Option<T> {
+        let mut requests = std::pin::pin!(requests);
+        loop {
+            let result = self.runtime.block_on(async { timeout(TICK, &mut requests).await });
+            if !self.next(Instant::now()) {
+                self.refresh();
+            }
+            if !is_wanted(self) {
+                return None;
+            }
+            if let Ok(result) = result {
+                return Some(result);
+            }
+        }
+    }
+
     /// Whether this endpoint has answered, or refused to.
     pub fn has_seen(&self, source: Source) -> bool {
         self.seen.contains(&source)
+    }
+
+    /// The HTTP client of the agent in use.
+    pub fn http(&self) -> Result<shared_client::Client> {
+        self.client.http(self.model.active).ok_or_eyre("no agent is configured")
     }
 
     /// Runs a request of the caller.
@@ -175,7 +201,7 @@ impl Observer {
     }
 
     /// Every server has reported or is known to be out of reach.
-    fn has_all_reports(&self) -> bool {
+    pub fn has_all_reports(&self) -> bool {
         let Model { agents, discovery, .. } = &self.model;
         let is_settled = |agent: &Agent| {
             let has_failed =

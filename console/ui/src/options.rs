@@ -11,6 +11,7 @@ use shared_text::Language;
 
 use crate::model::Colors;
 use crate::model::discovery::Discover;
+use crate::model::rollout::RestartOptions;
 use crate::secret::Secret;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -35,7 +36,9 @@ pub struct Options {
     /// The token may go to servers that the member list names.
     pub send_token: bool,
     pub no_discover: bool,
-    /// Its servers are connected to, instead of the given agents.
+    /// The console may log in to those servers, as it does to the given host.
+    pub ssh_servers: bool,
+    /// The datacenter to show instead of that of the given agents.
     pub datacenter: Option<String>,
     /// The number of datacenters in the demo.
     pub datacenters: Option<u8>,
@@ -53,6 +56,7 @@ pub struct Options {
     pub timeout: Option<Duration>,
     /// The command that restarts a server.
     pub exec: Option<String>,
+    pub trust_command: bool,
     /// How far a report reaches back.
     pub since: Option<Duration>,
     /// The given flags that only some verbs obey, each with these verbs.
@@ -73,7 +77,6 @@ pub struct Flag {
     pub name: &'static str,
     /// Placeholder of the value; `None` for a switch.
     pub value: Option<&'static str>,
-    /// One or two lines.
     pub help: &'static str,
     /// The verbs that obey it; empty for a flag that all accept.
     verbs: &'static [&'static str],
@@ -116,6 +119,7 @@ pub const FLAGS: &[Flag] = &[
         "addr",
         "HOST:PORT",
         "HTTP address of an agent  [$CONSUL_HTTP_ADDR, 127.0.0.1:8500]\n\
+         also https://HOST/PATH, unix://PATH, or ssh://USER@HOST[/https][/PORT]\n\
          repeat it to name more agents, which take over if the first one fails",
         |options, value| {
             options.addresses.push(parse_address(value)?);
@@ -173,7 +177,7 @@ pub const FLAGS: &[Flag] = &[
         options.config = Some(value.into());
         Ok(())
     }),
-    flag("datacenter", "NAME", "connect to the servers of this datacenter, which the agent names", |options, value| {
+    flag("datacenter", "NAME", "show this datacenter, at its servers or through the agent", |options, value| {
         options.datacenter = Some(value.to_owned());
         Ok(())
     }),
@@ -184,6 +188,7 @@ pub const FLAGS: &[Flag] = &[
     })
     .only(&["demo"]),
     switch("send-token", "also send the token to the servers that the member list names", sets!(send_token)),
+    switch("ssh-servers", "with ssh://, log in to the other servers too, and send them the token", sets!(ssh_servers)),
     switch("no-discover", "connect to the given addresses only, not to the other servers", sets!(no_discover)),
     flag("color", "WHEN", "auto, always, never, 16 or 256  [auto]", |options, value| {
         options.colors = parse_colors(value)?;
@@ -247,7 +252,7 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "timeout",
         "AGE",
-        "wait: give up after 90s or 10m; restart: the same for each step  [5m]",
+        "wait: give up after this time, such as 90s or 10m  [5m]\nrestart: stop when one step takes this long  [5m]",
         |options, value| {
             options.timeout = Some(parse_duration(value)?);
             Ok(())
@@ -265,6 +270,12 @@ pub const FLAGS: &[Flag] = &[
             options.exec = Some(value.to_owned());
             Ok(())
         },
+    )
+    .only(&["restart", ""]),
+    switch(
+        "trust-command",
+        "restart: where a restart cannot be seen, take the end of the command for it",
+        sets!(trust_command),
     )
     .only(&["restart", ""]),
     flag("since", "AGE", "report: begin this long ago, such as 30m or 2d  [1h]", |options, value| {
@@ -316,8 +327,9 @@ impl Options {
             options.arguments.extend(parsed.rest().first().cloned());
             rest = parsed.rest().iter().skip(1).cloned().collect();
         }
-        if options.no_discover && options.send_token {
-            bail!("--send-token is for the servers that --no-discover leaves out; remove one of the two");
+        if options.no_discover && (options.send_token || options.ssh_servers) {
+            let flag = if options.send_token { "--send-token" } else { "--ssh-servers" };
+            bail!("{flag} is for the servers that --no-discover leaves out; remove one of the two");
         }
         Ok(options)
     }
@@ -335,32 +347,17 @@ impl Options {
         self.timeout.unwrap_or(Duration::from_secs(300))
     }
 
-    pub fn timeout_us(&self) -> u64 {
-        u64::try_from(self.timeout().as_micros()).unwrap_or(u64::MAX)
+    pub fn restart(&self) -> RestartOptions {
+        let limit_us = u64::try_from(self.timeout().as_micros()).unwrap_or(u64::MAX);
+        RestartOptions { command: self.exec.clone(), limit_us, trusts_command: self.trust_command }
     }
 
     pub fn discover(&self) -> Discover {
-        match (self.no_discover, self.send_token) {
+        match (self.no_discover, self.send_token || self.ssh_servers) {
             (true, _) => Discover::Off,
             (false, false) => Discover::WithoutToken,
             (false, true) => Discover::WithToken,
         }
-    }
-
-    /// The flags as the help prints them, one or more lines each.
-    pub fn help() -> String {
-        let usage =
-            |flag: &Flag| format!("--{}{}", flag.name, flag.value.map_or(String::new(), |value| format!(" {value}")));
-        let width = FLAGS.iter().map(|flag| usage(flag).len()).max().unwrap_or(0);
-        let mut text = String::new();
-        for flag in FLAGS {
-            let mut head = usage(flag);
-            for line in flag.help.lines() {
-                text.push_str(&format!("  {head:width$}  {line}\n"));
-                head.clear();
-            }
-        }
-        text
     }
 
     /// The agents to connect to: one for each `--addr`, or the one that `environment` names. Flags win over the
@@ -396,14 +393,16 @@ impl Options {
 /// Adds Consul's HTTP port to an address without a port. With a scheme, the scheme's port applies.
 fn with_port(address: &str) -> String {
     let (scheme, host) = match address.split_once("://") {
+        Some(("ssh", _)) => return address.to_owned(),
         Some((scheme, host)) => (format!("{scheme}://"), host),
         None => (String::new(), address),
     };
-    let is_bare_v6 = host.matches(':').count() > 1 && !host.starts_with('[');
+    let (host, rest) = host.split_at(host.find(['/', '?', '#']).unwrap_or(host.len()));
+    let is_bare_v6 = host.matches(':').count() > 1 && !host.contains(['[', '@']);
     let has_no_port = if host.starts_with('[') { host.ends_with(']') } else { !host.contains(':') };
     match () {
-        () if is_bare_v6 => format!("{scheme}[{host}]:8500"),
-        () if has_no_port && scheme.is_empty() => format!("{host}:8500"),
+        () if is_bare_v6 => format!("{scheme}[{host}]:8500{rest}"),
+        () if has_no_port && scheme.is_empty() => format!("{host}:8500{rest}"),
         () => address.to_owned(),
     }
 }
@@ -506,6 +505,10 @@ mod tests {
             ("[::1]", "[::1]:8500"),
             ("[::1]:2", "[::1]:2"),
             ("https://h", "https://h"),
+            ("h/consul", "h:8500/consul"),
+            ("h#srv-2", "h:8500#srv-2"),
+            ("https://me:secret@h:1/a:b", "https://me:secret@h:1/a:b"),
+            ("ssh://me@fd00::2", "ssh://me@fd00::2"),
         ] {
             assert_eq!(with_port(address), expected);
         }

@@ -22,6 +22,8 @@ use crate::platform::Termination;
 use crate::update::task;
 
 const PERIOD: Duration = Duration::from_millis(100);
+/// The time for a login by ssh and a first request at each server.
+const DISCOVERY_LIMIT: Duration = Duration::from_secs(10);
 
 /// Exit codes: 0 when all servers are done, 2 if it has stopped. Fails if it cannot begin.
 pub fn run(target: &Target, options: &Options) -> Result<ExitCode> {
@@ -29,18 +31,26 @@ pub fn run(target: &Target, options: &Options) -> Result<ExitCode> {
         bail!("restart needs --exec COMMAND, or a terminal at which you confirm each server");
     }
     let mut observer = Observer::quorum(target)?;
-    let mut rollout = Rollout::plan(&observer.model, &options.arguments, options.exec.clone(), options.timeout_us())?;
+    observer.follow_until(clock::after(DISCOVERY_LIMIT), Observer::has_all_reports);
+    let mut rollout = Rollout::plan(&observer.model, &options.arguments, options.restart())?;
     rollout.is_attached = true;
     let mut termination = observer.block_on(async { Termination::new() }).wrap_err("listen for signals")?;
     let mut run = TaskRun::new(Task::Restart, None);
     run.step(clock::now(), Mark::Quiet, format!("to restart: {}", rollout.remaining().join(" ")));
+    if let Some(warning) = rollout.trust_warning() {
+        run.step(clock::now(), Mark::Warning, warning);
+    }
     observer.model.task = Some(TaskRun { rollout: Some(rollout), ..run });
-    let (mut printed, mut answer, mut is_stopping) = (0, None, false);
+    let mut printed = 0;
+    let mut answer = None;
     while let Some(run) = &observer.model.task {
         run.steps.iter().skip(printed).for_each(|step| print(step, options.json));
         printed = run.steps.len();
         match &run.state {
             TaskState::Ended { has_failed: false, .. } => break,
+            TaskState::Ended { .. } if run.rollout.as_ref().is_some_and(|it| it.needs_authorization) => {
+                return Ok(ExitCode::FAILURE);
+            }
             TaskState::Ended { has_failed: true, .. } => {
                 let remaining = run.rollout.as_ref().map(Rollout::remaining).unwrap_or_default();
                 if !remaining.is_empty() {
@@ -63,12 +73,10 @@ pub fn run(target: &Target, options: &Options) -> Result<ExitCode> {
         }
         match answer.take_if(|answer| answer.is_finished()).map(|answer| answer.join().unwrap_or(false)) {
             Some(true) => drop(task::proceed(&mut observer.model)),
-            Some(false) => is_stopping = true,
+            Some(false) => task::stop(&mut observer.model),
             None => {}
         }
-        // A running command is not cut short: it may be in the middle of an upgrade.
-        is_stopping |= observer.block_on(async { termination.requested().now_or_never().is_some() });
-        if is_stopping {
+        if observer.block_on(async { termination.requested().now_or_never().is_some() }) {
             task::stop(&mut observer.model);
         }
         observer.follow_until(clock::after(PERIOD), |_| false);

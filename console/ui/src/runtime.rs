@@ -27,7 +27,7 @@ use crate::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
 use crate::options::Options;
 use crate::platform::{self, SignalAction, Signals, StarReport};
 use crate::terminal::{self, Guard};
-use crate::{clock, datacenters, editor, keymap, recording, token_prompt, update, view};
+use crate::{clock, editor, keymap, recording, token_prompt, update, view};
 
 /// Shortest time between two frames while the operator presses keys, and otherwise.
 const FRAME_TIME_TYPING: Duration = Duration::from_millis(16);
@@ -56,8 +56,6 @@ pub struct Launch {
     /// Why the configuration file was not used, or a datacenter was not opened.
     pub fault: Option<String>,
     pub recording: RecordingSource,
-    /// The agents have a token that must not go to the servers of another datacenter.
-    pub keeps_token: bool,
 }
 
 impl Launch {
@@ -71,9 +69,8 @@ impl Launch {
         look.mark_colors = configuration.colors;
         let mut preferences = configuration.preferences.clone();
         preferences.mouse |= options.mouse;
-        (preferences.restart_command, preferences.restart_limit_us) = (options.exec.clone(), options.timeout_us());
+        preferences.restart = options.restart();
         Self {
-            keeps_token: datacenters::keeps_token(options, &agents),
             agents,
             look,
             read_only: options.read_only || configuration.read_only,
@@ -186,7 +183,6 @@ struct Console<'s> {
     /// A key of this burst was refused. The remaining ones are dropped.
     is_refused: bool,
     is_closed: bool,
-    keeps_token: bool,
     next: Option<Next>,
 }
 
@@ -241,7 +237,6 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
         is_burst: false,
         is_refused: false,
         is_closed: false,
-        keeps_token: launch.keeps_token,
         next: None,
     };
     console.run().await?;
@@ -328,7 +323,8 @@ impl Console<'_> {
     fn draw(&mut self) -> Result<()> {
         self.model.dirty = false;
         self.has_drawn_data |= self.model.has_data();
-        let effects = update::refresh_derived(&mut self.model);
+        let mut effects = update::refresh_derived(&mut self.model);
+        effects.extend(update::permissions::request(&mut self.model));
         self.perform(effects)?;
         let model = &self.model;
         let mut hidden_lines = 0;
@@ -441,9 +437,6 @@ impl Console<'_> {
                 Some(Effect::Quit) => self.is_closed = true,
                 Some(Effect::OpenContext(name)) => (self.next, self.is_closed) = (Some(Next::Context(name)), true),
                 Some(Effect::OpenDatacenter(name)) if self.model.datacenter.as_ref() == Some(&name) => {}
-                Some(Effect::OpenDatacenter(name)) if self.keeps_token => {
-                    self.handle(Msg::Unbound { text: datacenters::needs_consent(&name) })?;
-                }
                 Some(Effect::OpenDatacenter(name)) => {
                     (self.next, self.is_closed) = (Some(Next::Datacenter(name)), true)
                 }

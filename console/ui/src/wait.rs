@@ -7,7 +7,6 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 use shared_client::Client;
 use shared_cluster::quorum::{Quorum, Verdict};
-use shared_cluster::server::settling_us;
 use shared_text::format::{self, clean};
 
 use crate::client::REQUEST_TIMEOUT;
@@ -17,6 +16,7 @@ use crate::model::Model;
 use crate::msg::Source;
 use crate::observe::{Observer, Target};
 use crate::options::Options;
+use crate::roll_call::{self, Wanted};
 use crate::status::{Report, are_votes_known};
 
 const PERIOD: Duration = Duration::from_millis(200);
@@ -35,12 +35,11 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
     let (began, deadline) = (clock::now(), clock::after(options.timeout()));
     let clients = target.agents.iter().map(Client::new).collect::<Result<Vec<_>, _>>()?;
     let mut observer = Observer::unconnected(target)?;
-    let mut held_since = None;
     loop {
         observer.follow_until(clock::after(PERIOD), |_| false);
         let mut states = Vec::new();
         if options.leader || options.can_lose.is_some() {
-            states.push(servers(&observer.model, options.can_lose)?);
+            states.push(confirmed_servers(&mut observer, options.can_lose)?);
         }
         if let Some(name) = &options.service {
             let limit = Duration::from_micros(deadline.micros_since(clock::now())).clamp(PERIOD * 5, REQUEST_TIMEOUT);
@@ -51,12 +50,9 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
                 if is_partial { state + "; ACLs hide those without service:read and node:read" } else { state },
             ));
         }
-        let (now, holds) = (clock::now(), states.iter().all(|(holds, _)| *holds));
-        held_since = held_since.or(Some(now)).filter(|_| holds);
-        // The first reports may be from before a server stopped.
-        let settling = options.can_lose.map_or(0, |_| settling_us(&observer.model.servers));
-        // A condition that holds at the time-out gets its time to settle.
-        if now >= deadline && !holds || held_since.is_some_and(|since| now.micros_since(since) >= settling) {
+        let now = clock::now();
+        let holds = states.iter().all(|(holds, _)| *holds);
+        if holds || now >= deadline {
             let state = states.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("; ");
             let waited_ms = now.micros_since(began) / 1_000;
             let text = match (options.json, holds) {
@@ -66,6 +62,20 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
             };
             return Ok(Report { text, code: if holds { 0 } else { 2 } });
         }
+    }
+}
+
+/// The reports may be from before a server stopped, so a condition that holds by them needs a roll call too.
+fn confirmed_servers(observer: &mut Observer, can_lose: Option<usize>) -> Result<State> {
+    let reported = servers(&observer.model, can_lose)?;
+    if !reported.0 {
+        return Ok(reported);
+    }
+    let client = observer.http()?;
+    let holds = |observer: &Observer| servers(&observer.model, can_lose).is_ok_and(|(holds, _)| holds);
+    match observer.follow_during(roll_call::take(&client, Wanted::Spare(can_lose.unwrap_or(0))), holds) {
+        Some(Err(unconfirmed)) => Ok((false, unconfirmed.to_string())),
+        Some(Ok(())) | None => servers(&observer.model, can_lose),
     }
 }
 
@@ -96,7 +106,11 @@ fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
 async fn service(clients: &[Client], name: &str, wanted: usize, limit: Duration) -> Result<State> {
     let mut state = String::new();
     for client in clients {
-        let request = client.get(&format!("/v1/health/service/{name}")).query("passing", "").within(limit);
+        let request = client
+            .get(&format!("/v1/health/service/{name}"))
+            .query("passing", "")
+            .query("consistent", "")
+            .within(limit);
         match request.json::<Vec<IgnoredAny>>().await {
             Ok(passing) => {
                 let count = format::counted(passing.len(), "passing instance");

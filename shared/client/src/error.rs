@@ -30,6 +30,9 @@ pub enum Error {
     /// The agent or the client library would normalize the path.
     #[error("the path {0} has an empty, \".\" or \"..\" segment, which the HTTP API does not take")]
     Path(String),
+    /// The agent would ignore `?dc=`, and answer or act for its own datacenter. Nothing was sent.
+    #[error("{path} is not forwarded to another datacenter: give the address of an agent in {datacenter}")]
+    NotForwarded { path: String, datacenter: String },
     /// No response, or an incomplete one.
     #[error("{method} \"{url}\": {failure}")]
     Request { method: &'static str, url: String, failure: Failure },
@@ -91,6 +94,12 @@ pub enum Failure {
     NotTls,
     /// The server's certificate is not trusted.
     Certificate(String),
+    /// The server ended the TLS session, for this reason.
+    Alert(String),
+    /// The server asked for a client certificate, got none, and ended the connection.
+    NoClientCertificate,
+    /// The tunnel failed, in the words of `ssh`.
+    Ssh(String),
     /// The server closed the connection without a response.
     Closed,
     /// The server does not speak HTTP.
@@ -110,6 +119,12 @@ impl fmt::Display for Failure {
             Self::TimedOut => write!(f, "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"),
             Self::NotTls => write!(f, "http: server gave HTTP response to HTTPS client"),
             Self::Certificate(reason) => write!(f, "x509: {reason}"),
+            Self::Alert(reason) => write!(f, "remote error: tls: {reason}"),
+            Self::NoClientCertificate => write!(
+                f,
+                "remote error: tls: it demands a client certificate: set CONSUL_CLIENT_CERT and CONSUL_CLIENT_KEY"
+            ),
+            Self::Ssh(reason) => write!(f, "ssh: {reason}"),
             Self::Closed => write!(f, "EOF"),
             Self::NotHttp(reason) => write!(f, "net/http: HTTP/1.x transport connection broken: {reason}"),
             Self::Broken(reason) => write!(f, "{reason}"),
@@ -194,9 +209,7 @@ impl Failure {
                 "certificate signed by unknown authority, or with an RSA key below 2,048 bits".to_owned(),
             ),
             Tls::InvalidCertificate(other) => Self::Certificate(format!("certificate {}", explain_certificate(other))),
-            Tls::AlertReceived(alert) => {
-                Self::Broken(format!("remote error: tls: {}", explain_alert(*alert, "the client certificate")))
-            }
+            Tls::AlertReceived(alert) => Self::Alert(explain_alert(*alert, "the client certificate")),
             other => Self::Broken(other.to_string()),
         }
     }

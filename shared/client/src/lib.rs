@@ -3,43 +3,45 @@
 //! A [`Client`] is built from [`Settings`] and makes a [`Request`], which returns an [`Answer`]. Requests have a time
 //! limit and bodies a size limit, except for streams, which are read in chunks. Redirects are not followed.
 
+pub mod address;
 pub mod blocking;
 mod error;
 pub mod identity;
 mod large_json;
+mod scope;
 mod settings;
 pub mod sse;
+mod ssh;
 #[cfg(test)]
 mod tests;
 mod tls_failure;
+mod transport;
 pub mod verifier;
 pub mod x509;
 
-use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 pub use error::{Error, Failure, FileError};
-use identity::IdentityError;
-use reqwest::Method;
 use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderName, HeaderValue};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::sign::SingleCertAndKey;
+use reqwest::{Method, StatusCode};
+use scope::Scope;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 pub use settings::{ADDRESS_DEFAULT, Settings, ca_files};
 use shared_api::query;
 use shared_go::url;
-use shared_text::encoding;
 pub use tls_failure::{explain_alert, explain_certificate};
-use verifier::Verifier;
+use transport::Transport;
 
 /// Longer than an agent takes for a write that waits for a leader, or for a join with several addresses.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for a user to answer the questions of `ssh`.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
+/// Connections that are tried until a load balancer leads to the wanted node.
+pub const BALANCER_ATTEMPTS_MAX: usize = 32;
 /// Large enough for the export of a large KV tree, and small enough to protect the memory.
 const BODY_BYTES_MAX: usize = 512 << 20;
 /// The part of an error response that is read.
@@ -48,17 +50,17 @@ const ERROR_BYTES_MAX: usize = 64 << 10;
 /// A client of one agent. Clones are cheap and share connections.
 #[derive(Clone, Debug)]
 pub struct Client {
-    http: reqwest::Client,
+    transport: Arc<Transport>,
+    address: String,
+    scope: Scope,
     /// The base URL: `http://127.0.0.1:8500`, or `unix:///path`.
     base: String,
     /// The base URL in messages. Consul: the path of a Unix socket stands for the host.
     shown: String,
     /// The base URL of requests. Has the host name of `tls_server_name`, if that is set.
     target: String,
-    host: String,
-    port: u16,
-    /// The path of the agent's Unix socket.
-    socket: Option<String>,
+    /// The path under which a proxy serves the API, or empty.
+    prefix: String,
     basic_auth: Option<(String, String)>,
 }
 
@@ -69,41 +71,18 @@ impl Client {
         let (scheme, authority) = settings.endpoint()?;
         let base = format!("{scheme}://{authority}");
         let url = reqwest::Url::parse(&base).map_err(|e| Error::Settings(format!("parse \"{base}\": {e}")))?;
-        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let port = url.port_or_known_default().unwrap_or(80);
-        let mut builder = reqwest::Client::builder()
-            .redirect(reqwest::redirect::Policy::none())
-            .tls_info(true)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_keepalive(Duration::from_secs(30))
-            .default_headers(headers(token.as_deref())?);
-        if host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
-            // Like Go, uses no proxy for loopback addresses.
-            builder = builder.no_proxy();
-        }
-        builder = builder.tls_backend_preconfigured(tls(settings, scheme == "https")?);
-        let mut target = base.clone();
-        // A URL with an IP address would lead there. The verifier checks that kind of name.
-        if let (Some(name), "https") = (settings.server_name().filter(|name| name.parse::<IpAddr>().is_err()), scheme) {
-            target = format!("https://{name}:{port}");
-            builder = builder.resolve_to_addrs(name, &resolve(&host, port));
-        }
-        let socket = settings.unix_socket().map(str::to_owned);
-        let (mut base, mut shown) = (base.clone(), base);
-        if let Some(path) = &socket {
-            if cfg!(not(unix)) {
-                return Err(Error::Settings(format!(
-                    "cannot use the Unix socket {path} on this system: give host:port"
-                )));
-            }
-            #[cfg(unix)]
-            {
-                builder = builder.unix_socket(path.clone());
-            }
-            (base, shown) = (format!("unix://{path}"), format!("http://{}", url::query(path)));
-        }
-        let http = builder.build().map_err(|e| Error::Settings(innermost(&e)))?;
-        Ok(Self { http, base, shown, target, host, port, socket, basic_auth: settings.basic_auth.clone() })
+        let scope = Scope::of(&settings.address)?;
+        let transport = Arc::new(Transport::new(settings, &url, token.as_deref())?);
+        let prefix = url.path().trim_end_matches('/').to_owned();
+        let target = match &transport.alias {
+            Some((name, _)) => format!("https://{name}:{}{prefix}", transport.port),
+            None => base.clone(),
+        };
+        let is_tcp = settings.unix_socket().is_none() && transport.tunnel.is_none();
+        let base = if is_tcp { base } else { address::gateway(&settings.address).to_owned() };
+        let shown = settings.unix_socket().map_or_else(|| base.clone(), |path| format!("http://{}", url::query(path)));
+        let address = settings.address.clone();
+        Ok(Self { transport, address, scope, base, shown, target, prefix, basic_auth: settings.basic_auth.clone() })
     }
 
     /// The base URL: `http://127.0.0.1:8500`, or `unix:///path`.
@@ -113,7 +92,39 @@ impl Client {
 
     /// The host of the agent's address, without brackets.
     pub fn host(&self) -> &str {
-        &self.host
+        &self.transport.host
+    }
+
+    /// The address of the settings, with its node or datacenter.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// A client for the agent of this node, through the same connections.
+    #[must_use]
+    pub fn for_node(&self, node: &str) -> Self {
+        Self { address: address::with_node(&self.address, node), scope: Scope::node(node), ..self.clone() }
+    }
+
+    /// A client for whichever agent answers, through the same connections.
+    #[must_use]
+    pub fn gateway(&self) -> Self {
+        Self { address: address::gateway(&self.address).to_owned(), scope: Scope::AnyAgent, ..self.clone() }
+    }
+
+    pub fn port(&self) -> u16 {
+        self.transport.port
+    }
+
+    /// Opens the ssh tunnel, if the address has one. Only here may `ssh` ask at the terminal.
+    pub async fn log_in(&self) -> Result<(), Failure> {
+        let Some(tunnel) = &self.transport.tunnel else { return Ok(()) };
+        tunnel.open(ssh::Prompts::Allowed, LOGIN_TIMEOUT).await
+    }
+
+    /// Makes later requests open new connections, which a load balancer may lead to other agents.
+    pub fn reconnect(&self) {
+        self.transport.reconnect();
     }
 
     pub fn get(&self, path: &str) -> Request<'_> {
@@ -146,78 +157,6 @@ impl Client {
             limit: Some(TIMEOUT_DEFAULT),
         }
     }
-}
-
-fn headers(token: Option<&str>) -> Result<HeaderMap, Error> {
-    let mut headers = HeaderMap::new();
-    if let Some(token) = token {
-        let mut value = HeaderValue::from_str(token)
-            .map_err(|_| Error::Settings("the token holds characters that no header can carry".to_owned()))?;
-        value.set_sensitive(true);
-        headers.insert(HeaderName::from_static(query::TOKEN), value);
-    }
-    Ok(headers)
-}
-
-fn tls(settings: &Settings, is_tls: bool) -> Result<rustls::ClientConfig, Error> {
-    let mut cas = Vec::new();
-    for (path, pem) in settings.ca_certificates()? {
-        let found: Vec<_> = CertificateDer::pem_slice_iter(&pem).flatten().collect();
-        if found.is_empty() {
-            return Err(Error::File { what: settings.ca_error_prefix(), cause: no_pem(&path, pem) });
-        }
-        cas.extend(found);
-    }
-    let identity = settings.identity()?;
-    let trust = match (is_tls, settings.is_verified) {
-        // Does not read the host's certificates for plain HTTP.
-        (false, _) => Verifier::with_roots([]),
-        (true, false) => Verifier::insecure(),
-        (true, true) if cas.is_empty() => Verifier::system(),
-        (true, true) => Verifier::with_roots(cas),
-    };
-    let trust = match settings.server_name().and_then(|name| name.parse::<IpAddr>().ok()) {
-        Some(address) => trust.for_name(ServerName::from(address)),
-        None => trust,
-    };
-    let builder = Arc::new(trust).into_config();
-    let mut config = match identity.filter(|_| is_tls) {
-        None => builder.with_no_client_auth(),
-        Some(pem) => {
-            let identity = identity::load(&pem, &pem).map_err(|error| {
-                let [key, certificate] =
-                    [&settings.client_key, &settings.client_cert].map(|file| file.clone().unwrap_or_default());
-                let cause = match error {
-                    IdentityError::NoCertificate => no_pem(&certificate, pem.clone()).to_string(),
-                    IdentityError::NoKey => format!("{error} in: {}", key.display()),
-                    IdentityError::OtherKey => format!("{} is not the key of {}", key.display(), certificate.display()),
-                    _ => format!("{} with the key {}: {error}", certificate.display(), key.display()),
-                };
-                Error::Settings(format!("load client certificate: {cause}"))
-            })?;
-            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
-        }
-    };
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(config)
-}
-
-fn no_pem(path: &Path, content: Vec<u8>) -> FileError {
-    FileError::NoPem { path: path.to_owned(), fault: encoding::decode(content).err() }
-}
-
-/// Resolves a host name. Blocks.
-fn resolve(host: &str, port: u16) -> Vec<SocketAddr> {
-    use std::net::ToSocketAddrs;
-    (host, port).to_socket_addrs().map(Iterator::collect).unwrap_or_default()
-}
-
-fn innermost(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    cause.to_string()
 }
 
 /// A request that is not sent yet.
@@ -311,33 +250,46 @@ impl Request<'_> {
         while self.method == Method::GET && self.path.contains("//") {
             self.path = self.path.replace("//", "/");
         }
-        let path_and_query = self.path_and_query();
-        let shown = format!("{}{path_and_query}", self.client.shown);
-        let url = reqwest::Url::parse(&format!("{}{path_and_query}", self.client.target))
-            .map_err(|e| Error::Settings(format!("parse \"{shown}\": {e}")))?;
-        if url.path() != self.path || self.path.contains("//") {
-            return Err(Error::Path(self.path));
-        }
         let client = self.client;
-        let mut request = client.http.request(self.method, url).headers(self.headers);
+        let is_for_node = client.scope.apply(&self.method, &mut self.path, &mut self.parameters)?;
+        if !is_for_node {
+            return self.send_once().await;
+        }
+        // An agent refuses a request for another node before any work, so even a write may be repeated.
+        for _ in 1..BALANCER_ATTEMPTS_MAX {
+            let answer = scope::relayed(self.send_once().await)?;
+            if answer.response.status() != StatusCode::MISDIRECTED_REQUEST {
+                return Ok(answer);
+            }
+            client.reconnect();
+        }
+        scope::relayed(self.send_once().await)
+    }
+
+    async fn send_once(&mut self) -> Result<Answer, Error> {
+        let client = self.client;
+        let path_and_query = self.path_and_query();
+        let shown = format!("{}{path_and_query}", client.shown);
+        let url = reqwest::Url::parse(&format!("{}{path_and_query}", client.target))
+            .map_err(|e| Error::Settings(format!("parse \"{shown}\": {e}")))?;
+        if url.path().strip_prefix(&client.prefix) != Some(&self.path) || self.path.contains("//") {
+            return Err(Error::Path(self.path.clone()));
+        }
+        let mut request = client.transport.pool()?.request(self.method.clone(), url).headers(self.headers.clone());
         if let Some((user, password)) = &client.basic_auth {
             request = request.basic_auth(user, Some(password));
         }
         if let Some(limit) = self.limit {
             request = request.timeout(limit);
         }
-        if let Some(file) = self.file {
+        if let Some(file) = self.file.take() {
             request = request.body(tokio::fs::File::from_std(file));
         } else if !self.body.is_empty() {
-            request = request.body(self.body);
+            request = request.body(self.body.clone());
         }
-        match request.send().await {
+        match client.transport.send(request, self.limit).await {
             Ok(response) => Ok(Answer { response, verb: self.verb, url: shown }),
-            Err(error) => {
-                let address = client.first_address().await;
-                let failure = Failure::from_chain(&error, &address, &client.host);
-                Err(Error::Request { method: self.verb, url: shown, failure })
-            }
+            Err(failure) => Err(Error::Request { method: self.verb, url: shown, failure }),
         }
     }
 
@@ -358,25 +310,6 @@ impl Request<'_> {
             Ok(answer) => answer.json().await.map(Some),
             Err(Error::Status { code: 404, .. }) => Ok(None),
             Err(error) => Err(error),
-        }
-    }
-}
-
-impl Client {
-    /// The address that a connection tries first, for error messages.
-    async fn first_address(&self) -> String {
-        if let Some(path) = &self.socket {
-            return path.clone();
-        }
-        let named = shared_go::addr::host_port(&self.host, self.port);
-        if self.host.parse::<std::net::IpAddr>().is_ok() {
-            return named;
-        }
-        let found =
-            tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::lookup_host((self.host.as_str(), self.port))).await;
-        match found {
-            Ok(Ok(mut addresses)) => addresses.next().map_or(named, |first| first.to_string()),
-            _ => named,
         }
     }
 }
@@ -402,6 +335,11 @@ impl Answer {
     /// The agent's certificate in DER, with HTTPS.
     pub fn peer_certificate(&self) -> Option<&[u8]> {
         self.response.extensions().get::<reqwest::tls::TlsInfo>()?.peer_certificate()
+    }
+
+    /// The other end of the connection, if that is TCP.
+    pub fn peer_address(&self) -> Option<SocketAddr> {
+        self.response.remote_addr()
     }
 
     /// `X-Consul-Index`.

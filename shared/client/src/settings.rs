@@ -10,7 +10,7 @@ use shared_go::os::OpenError;
 use shared_go::strconv::to_bool;
 use shared_text::encoding;
 
-use super::{Error, FileError};
+use super::{Error, FileError, address, ssh};
 
 /// The default address of an agent's HTTP API.
 pub const ADDRESS_DEFAULT: &str = "127.0.0.1:8500";
@@ -23,7 +23,7 @@ const CA_BYTES_MAX: u64 = 4 << 20;
 /// The settings of a [`super::Client`]. Files are read when the client is built. `Debug` shows no secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// `host:port`, optionally with `http://` or `https://` in front, or `unix:///path` for a Unix socket.
+    /// In one of the forms of [`address`].
     pub address: String,
     /// Uses TLS even when the address has no scheme.
     pub is_tls: bool,
@@ -99,27 +99,41 @@ impl Settings {
         }
     }
 
-    /// The path of the agent's Unix socket, if the address is one.
-    pub(super) fn unix_socket(&self) -> Option<&str> {
-        self.address.strip_prefix("unix://").filter(|path| !path.is_empty())
+    /// The same settings for another address.
+    #[must_use]
+    pub fn at(&self, address: impl Into<String>) -> Self {
+        Self { address: address.into(), ..self.clone() }
     }
 
-    /// The scheme and the authority: `http`, `127.0.0.1:8500`. Those for a Unix socket only fill the request's header.
+    pub(super) fn ssh(&self) -> Result<Option<ssh::Destination>, Error> {
+        address::is_ssh(&self.address).then(|| ssh::Destination::parse(&self.address, self.is_tls)).transpose()
+    }
+
+    /// The path of the agent's Unix socket, if the address is one.
+    pub(super) fn unix_socket(&self) -> Option<&str> {
+        address::gateway(&self.address).strip_prefix("unix://").filter(|path| !path.is_empty())
+    }
+
+    /// The scheme, and the authority with a proxy's path: `http`, `127.0.0.1:8500`. Those for a Unix socket only fill
+    /// the request's header.
     pub(super) fn endpoint(&self) -> Result<(&'static str, String), Error> {
         if self.unix_socket().is_some() {
             return Ok(("http", "localhost".to_owned()));
         }
+        if let Some(ssh) = self.ssh()? {
+            return Ok((if ssh.is_tls { "https" } else { "http" }, format!("127.0.0.1:{}", ssh.port)));
+        }
+        let address = address::gateway(&self.address);
         let scheme = if self.is_tls { "https" } else { "http" };
-        let (scheme, authority) = match self.address.split_once("://") {
-            None => (scheme, self.address.as_str()),
+        let (scheme, authority) = match address.split_once("://") {
+            None => (scheme, address),
             Some(("http", authority)) => (scheme, authority),
             Some(("https", authority)) => ("https", authority),
             Some((other, _)) => return Err(Error::Scheme(other.to_owned())),
         };
         let authority = authority.trim_end_matches('/');
-        if authority.contains('/') {
-            let address = &self.address;
-            return Err(Error::Settings(format!("the address {address} has a path: give scheme, host and port alone")));
+        if authority.contains('?') {
+            return Err(Error::Settings("the address of an agent takes no other parameter than ?dc=NAME".to_owned()));
         }
         // An empty host is the local one, as in Go.
         let is_port = authority.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok());
@@ -261,11 +275,10 @@ mod tests {
         check_endpoint("http://h:1/", true, Ok(("https", "h:1")));
         check_endpoint("https://[::1]:2", false, Ok(("https", "[::1]:2")));
         check_endpoint(":8500", false, Ok(("http", "127.0.0.1:8500")));
-        check_endpoint(
-            "http://h:1/p/",
-            false,
-            Err("the address http://h:1/p/ has a path: give scheme, host and port alone"),
-        );
+        check_endpoint("http://h:1/p/", false, Ok(("http", "h:1/p")));
+        check_endpoint("h:1/p?dc=far", false, Ok(("http", "h:1/p")));
+        check_endpoint("h:1?token=x", false, Err("the address of an agent takes no other parameter than ?dc=NAME"));
+        check_endpoint("ssh://me@h/https", false, Ok(("https", "127.0.0.1:8501")));
         check_endpoint("ftp://h", false, Err("Unknown protocol scheme: ftp"));
         check_endpoint("unix:///run/x", true, Ok(("http", "localhost")));
         check_endpoint("unix://", false, Err("Unknown protocol scheme: unix"));

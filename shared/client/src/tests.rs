@@ -156,3 +156,49 @@ fn null_decodes_as_an_empty_list_or_map() {
     assert!(map.expect("a map").is_empty());
     server.join().expect("the server");
 }
+
+const OK: &str = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+
+#[test]
+fn path_node_and_datacenter_of_an_address_apply_to_its_requests() {
+    for (suffix, path, expected) in [
+        ("/consul/", "/v1/kv/a", "/consul/v1/kv/a"),
+        ("/a b/c", "/v1/kv/a", "/a%20b/c/v1/kv/a"),
+        ("/consul#a/b c", "/v1/agent/self", "/consul/v1/node/a%2Fb%20c/agent/self"),
+        ("#a", "/v1/kv/a", "/v1/kv/a"),
+        ("?dc=far", "/v1/kv/a", "/v1/kv/a?dc=far"),
+    ] {
+        let (address, server) = serve(vec![OK]);
+        run(client(&format!("http://{address}{suffix}")).get(path).send()).expect("an answer");
+        let request = server.join().expect("the server").remove(0);
+        assert!(request.starts_with(&format!("GET {expected} HTTP")), "{request}");
+    }
+}
+
+#[test]
+fn a_change_that_would_hit_the_agents_own_datacenter_is_not_sent() {
+    for path in ["/v1/agent/force-leave/a", "/v1/operator/raft/transfer-leader"] {
+        let error = run(client("127.0.0.1:1?dc=far").put(path).send()).expect_err("a refusal");
+        assert!(matches!(error, Error::NotForwarded { .. }), "{error}");
+    }
+}
+
+#[test]
+fn a_request_that_another_node_refused_is_sent_again_up_to_a_limit() {
+    let refusal = "HTTP/1.1 421 Misdirected Request\r\nContent-Length: 0\r\n\r\n";
+    for (scripts, expected) in [(vec![refusal, refusal, OK], 200), (vec![refusal; BALANCER_ATTEMPTS_MAX], 421)] {
+        let (address, _) = serve(scripts);
+        let answer = run(client(&format!("{address}#a")).put("/v1/agent/leave").send_any());
+        assert_eq!(answer.expect("an answer").status(), expected);
+    }
+}
+
+#[test]
+fn a_refusal_of_the_agent_between_is_not_that_of_the_node() {
+    let refusal = "HTTP/1.1 502 Bad Gateway\r\nX-Quorate-Relay-Error: refused\r\nContent-Length: 0\r\n\r\n";
+    let (address, server) = serve(vec![refusal]);
+    let ask = || run(client(&format!("{address}#a")).get("/v1/agent/self").send()).expect_err("no answer");
+    assert!(matches!(ask().failure(), Some(Failure::Refused { .. })));
+    server.join().expect("the server");
+    assert!(matches!(ask().failure(), Some(Failure::Unreachable { .. })));
+}

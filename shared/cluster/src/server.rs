@@ -349,13 +349,6 @@ fn outsider(raft: &ObservedRaft, member: &LanMember<'_>) -> ServerRow {
     }
 }
 
-/// How long the rows must stay healthy until none of them can date from before a restart: a round of autopilot, and
-/// for servers that do not report themselves also the time in which it notices their silence.
-pub fn settling_us(servers: &[ServerRow]) -> u64 {
-    let is_first_hand = |row: &ServerRow| row.up != Some(true) || matches!(row.evidence, Evidence::Itself(_));
-    if servers.iter().all(is_first_hand) { 2_500_000 } else { AUTOPILOT_DELAY_US + 1_000_000 }
-}
-
 /// The longest time since last contact among the live followers.
 pub fn longest_contact_ms(servers: &[ServerRow]) -> Option<u64> {
     let is_follower = |row: &&ServerRow| matches!(row.role, ServerRole::Follower | ServerRole::Learner);

@@ -7,14 +7,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use shared_api::query;
 use shared_client::{Answer, Client, Error, Request};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 
 use super::Periods;
+use super::agent_self::parse_identity;
 use super::request_error::{RequestError, poll_error};
+use super::vantage::Vantage;
 use crate::clock;
-use crate::connection::{AgentId, ConnectionError, ConnectionState, Listing};
+use crate::connection::{AgentId, ConnectionError, ConnectionState, Identity, Listing, Route};
 use crate::msg::{CatalogPurpose, CatalogWatch, Msg, PollError, Source, StreamFrame};
 use crate::polled::Polled;
 
@@ -39,6 +42,12 @@ impl<T: DeserializeOwned + Send + 'static> Rows<T> {
     }
 }
 
+impl<T> From<T> for Rows<T> {
+    fn from(data: T) -> Self {
+        Self { data, is_filtered: false }
+    }
+}
+
 impl<T: Default> Rows<T> {
     /// Status 404, which Consul also answers if ACLs hide all keys of a folder.
     pub(super) fn missing(answer: &Answer) -> Self {
@@ -53,7 +62,9 @@ fn is_filtered(answer: &Answer) -> bool {
 #[derive(Debug)]
 pub(super) struct AgentSession {
     agent: AgentId,
-    http: Client,
+    vantage: Vantage,
+    /// The nodes that have answered on this connection. A second one ends it.
+    nodes: watch::Sender<BTreeSet<String>>,
     messages: mpsc::Sender<Msg>,
     refresh: watch::Receiver<u64>,
     interest: watch::Receiver<CatalogWatch>,
@@ -79,7 +90,8 @@ impl AgentSession {
     ) -> Self {
         Self {
             agent,
-            http,
+            vantage: Vantage::of_one_agent(http),
+            nodes: watch::Sender::default(),
             messages,
             refresh,
             interest,
@@ -91,9 +103,51 @@ impl AgentSession {
         }
     }
 
-    /// Another client for the same agent, with another token.
-    pub(super) fn set_http(&mut self, http: Client) {
-        self.http = http;
+    /// Begins a new connection.
+    pub(super) fn set_vantage(&mut self, vantage: Vantage) {
+        self.vantage = vantage;
+        self.nodes.send_replace(BTreeSet::new());
+    }
+
+    pub(super) fn http(&self) -> &Client {
+        &self.vantage.client
+    }
+
+    pub(super) fn route(&self) -> &Route {
+        &self.vantage.route
+    }
+
+    /// See [`Vantage::intermediary`].
+    pub(super) fn intermediary(&self) -> Option<&Identity> {
+        self.vantage.intermediary.as_ref()
+    }
+
+    /// The nodes behind the address, if it is a balancer.
+    pub(super) fn balanced_nodes(&self) -> BTreeSet<String> {
+        let nodes = self.nodes.borrow();
+        match self.route() {
+            Route::Balancer(known) => known.clone(),
+            _ if nodes.len() > 1 => nodes.clone(),
+            _ => BTreeSet::new(),
+        }
+    }
+
+    /// Fails if this response of `/v1/agent/self` is from another node than the earlier ones.
+    pub(super) fn check_node(&self, response: &Value) -> Result<(), ConnectionError> {
+        self.nodes.send_modify(|nodes| nodes.extend(parse_identity(response).map(|identity| identity.node)));
+        if self.nodes.borrow().len() > 1 {
+            return Err(ConnectionError::Other("now answers as another node".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Completes only if this endpoint's responses, which do not name their node, are all from one agent.
+    pub(super) async fn attributable(&self, source: Source) {
+        if self.intermediary().is_some() {
+            // The other polls end the connection if the queue is full.
+            let _ = self.report_poll_error(source, PollError::NotOffered).await;
+            std::future::pending::<()>().await;
+        }
     }
 
     /// The configured polling period of an endpoint.
@@ -115,12 +169,12 @@ impl AgentSession {
     }
 
     pub(super) fn get(&self, path: &str) -> Request<'_> {
-        self.http.get(path)
+        self.http().get(path)
     }
 
     /// `host:port` of an agent that is reached without TLS.
     pub(super) fn plain_authority(&self) -> Option<&str> {
-        self.http.base().strip_prefix("http://")
+        self.http().base().strip_prefix("http://")?.split('/').next()
     }
 
     /// Waits for one of the shared connections. Dropping the permit releases it.

@@ -26,8 +26,6 @@ const CHECKS_MAX: usize = 5_000;
 
 /// Reports the check policies of `node` until the task is aborted.
 pub(super) async fn follow(settings: Settings, agent: AgentId, node: String, messages: mpsc::Sender<Msg>) {
-    // This address comes from gossip, not from the operator, so it does not get the operator's token.
-    let settings = Settings { token: None, token_file: None, basic_auth: None, ..settings };
     let Ok(client) = Client::new(&settings) else { return };
     loop {
         tokio::time::sleep(SELECTION_DELAY).await;

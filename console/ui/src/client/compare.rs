@@ -1,18 +1,20 @@
 //! Polls what single agents see of the cluster, to compare them. Both kinds of agent answer these requests from their
 //! own state, also without a leader.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
 use shared_api::operator::RaftConfiguration;
-use shared_client::{Client, Error, Request, Settings};
+use shared_client::{Client, Error, Request, Settings, address};
 use tokio::sync::mpsc;
 
 use super::agent_self::{parse_identity, parse_raft_stats};
 use super::agent_session::REQUEST_TIMEOUT;
 use super::request_error::classify;
+use super::vantage::Vantage;
 use crate::clock;
 use crate::connection::{AgentId, ConnectionError};
 use crate::msg::Msg;
@@ -25,8 +27,18 @@ const LARGE_POOL: usize = 2_000;
 /// Reports the view of one agent until the task is aborted.
 pub(super) async fn follow(settings: Settings, agent: AgentId, messages: mpsc::Sender<Msg>) {
     let Ok(client) = Client::new(&settings) else { return };
+    let client = match Vantage::find(&client, &BTreeSet::new()).await {
+        Ok(Vantage { intermediary: Some(_), .. }) => {
+            Err(ConnectionError::Other("is not the address of one agent".into()))
+        }
+        Ok(vantage) => Ok(vantage.client),
+        Err(_) => Ok(client),
+    };
     loop {
-        let view = fetch(&client).await;
+        let view = match &client {
+            Ok(client) => fetch(client).await,
+            Err(error) => Err(error.clone()),
+        };
         let is_large = view.as_ref().is_ok_and(|view| view.members.len() > LARGE_POOL);
         let polled = Polled::View(Box::new(view));
         if messages.send(Msg::Polled { agent, at: clock::now(), polled }).await.is_err() {
@@ -50,13 +62,14 @@ async fn fetch(client: &Client) -> Result<AgentView, ConnectionError> {
     let configuration = client.get("/v1/operator/raft/configuration").query("stale", "");
     let configuration: Option<RaftConfiguration> = get(configuration).await.ok();
     let catalog = client.get("/v1/catalog/services").query("stale", "").within(REQUEST_TIMEOUT).send_any().await;
+    let is_own_catalog = address::node(client.address()).is_none();
     Ok(AgentView {
         identity,
         stats,
         members: members.unwrap_or_default(),
         leader,
         servers: configuration.map(|configuration| configuration.servers),
-        catalog_index: catalog.ok().and_then(|answer| answer.index()),
+        catalog_index: catalog.ok().filter(|_| is_own_catalog).and_then(|answer| answer.index()),
     })
 }
 

@@ -12,7 +12,7 @@ use shared_cluster::mark::Mark;
 use shared_text::format;
 use tokio::time::Instant;
 
-use super::discovery::{at_host, settings_for};
+use super::discovery::{anonymous, at_host};
 use super::request_error::classify;
 use super::survey::ALIVE;
 
@@ -84,7 +84,7 @@ async fn lag(client: &Client, status: &Replication, limit: Duration) -> Option<u
 /// empty if one of them got an answer; or `None` if the HTTP port of each is out of reach.
 pub(super) async fn reverse_error(servers: &[Settings], name: &str, home: &str, limit: Duration) -> Option<String> {
     let ask = async |server: &Settings| {
-        let client = Client::new(&settings_for(server, &server.address, false)).ok()?;
+        let client = Client::new(&anonymous(server.clone())).ok()?;
         let names = client.get("/v1/catalog/datacenters").within(limit).json::<Vec<String>>();
         let leader = client.get("/v1/status/leader").query("dc", home).within(limit).json::<String>();
         let (names, leader) = tokio::join!(names, leader);
@@ -102,6 +102,16 @@ pub fn lines(all: &[Datacenter]) -> Vec<(Mark, String)> {
         (mark, format!("{:width$}  {}", format::clean(&it.name), format::clean(&summary)))
     };
     all.iter().map(line).collect()
+}
+
+/// Whether an agent of this datacenter answers at one of these addresses.
+pub async fn is_any_in_reach(servers: &[Settings], name: &str, limit: Duration) -> bool {
+    let is_in_reach = async |server: &Settings| {
+        let Ok(client) = Client::new(&anonymous(server.clone())) else { return false };
+        let names = client.get("/v1/catalog/datacenters").within(limit).json::<Vec<String>>().await;
+        names.is_ok_and(|names| names.first().is_some_and(|own| own == name))
+    };
+    join_all(servers.iter().map(is_in_reach)).await.contains(&true)
 }
 
 /// The servers of a datacenter, at the port of the agent with these settings.

@@ -14,7 +14,7 @@ use super::agent_self::parse_identity;
 use super::agent_session::{AgentSession, REQUEST_TIMEOUT};
 use super::event_stream::{self, StreamPosition, is_event_stream};
 use super::poll::{self, FirstAnswers};
-use super::request_error::{classify, summary, unknown_token};
+use super::request_error::{RequestError, classify, summary, unknown_token};
 use crate::connection::ConnectionError;
 
 pub(super) enum DetectedAgent {
@@ -32,6 +32,17 @@ pub(super) async fn detect(
     position: &StreamPosition,
     level: Level,
 ) -> Result<DetectedAgent, ConnectionError> {
+    if session.intermediary().is_some() {
+        let members = match poll::read_members(session).await {
+            Err(RequestError::Connection(reason)) => return Err(reason),
+            members => members.ok(),
+        };
+        // Reports why nothing answers behind it.
+        if members.is_none() {
+            session.get("/v1/status/leader").within(REQUEST_TIMEOUT).send().await.map_err(|error| classify(&error))?;
+        }
+        return Ok(DetectedAgent::HashiCorp(FirstAnswers { agent_self: None, members }));
+    }
     let mut stream = pin!(event_stream::open(session, position, level));
     let mut others = pin!(async { tokio::join!(detect_hashicorp(session), poll::read_members(session)) });
     let mut others_answer = None;

@@ -1,22 +1,27 @@
 //! Finds the HTTP addresses of servers that only the member list names.
 //!
 //! The list has no HTTP port, so the port of the agent in use is tried. An address of the list may be anybody's: it
-//! gets the token only if the operator agreed to that.
+//! gets the token only if the operator agreed to that. A server that does not answer there is asked through the agent
+//! in use: Quorate's agents relay reads, and a balancer leads to each server in turn.
 
 use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
-use serde_json::Value;
-use shared_client::{ADDRESS_DEFAULT, Client, Settings};
+pub(super) use shared_client::address::at_host;
+use shared_client::{Client, Settings, address};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::agent_self::parse_identity;
 use super::agent_session::REQUEST_TIMEOUT;
 use super::request_error::classify;
+use super::route::{self, Sample};
 use crate::clock;
-use crate::connection::ConnectionError;
+use crate::connection::{ConnectionError, Route};
 use crate::msg::{DiscoveredServer, ListedServer, Msg, RaftPort};
 
 /// Servers asked at once.
@@ -24,14 +29,38 @@ const SERVERS_MAX: usize = 32;
 /// A host that is in reach accepts or refuses within this time.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks each server for its name, at the port of the agent with these settings.
+/// Finds a way to each server, from the agent with these settings.
 pub async fn find(agent: &Settings, servers: Vec<ListedServer>, with_token: bool) -> Vec<DiscoveredServer> {
-    let asked = servers.into_iter().take(SERVERS_MAX).map(|ListedServer { node, host }| async move {
-        let address = at_host(&agent.address, &host);
-        let error = ask(&settings_for(agent, &address, with_token), &node).await.err();
-        DiscoveredServer { node, address, error }
-    });
-    join_all(asked).await
+    join_all(servers.iter().take(SERVERS_MAX).map(|server| find_one(agent, server, with_token))).await
+}
+
+/// Prefers the server's own address, which still works when the agent in use has failed.
+async fn find_one(agent: &Settings, server: &ListedServer, with_token: bool) -> DiscoveredServer {
+    let ListedServer { node, host } = server;
+    let mut direct = pin!(ask_directly(agent, server, with_token));
+    let through = ask_through(agent, node).map(|sample| sample.map(Arc::new)).shared();
+    let (direct, is_relayed) = tokio::select! {
+        direct = &mut direct => {
+            let is_relayed = direct.is_err() && through.clone().await.is_some();
+            (direct, is_relayed)
+        }
+        Some(sample) = through.clone() => {
+            let patience = if address::is_ssh(&agent.address) {
+                REQUEST_TIMEOUT
+            } else if host.parse().is_ok_and(|ip| sample.listens_at(ip)) {
+                PROBE_TIMEOUT
+            } else {
+                Duration::ZERO
+            };
+            let direct = timeout(patience, direct).await.unwrap_or(Err(ConnectionError::TimedOut));
+            let is_relayed = direct.is_err();
+            (direct, is_relayed)
+        }
+    };
+    if is_relayed {
+        return DiscoveredServer { node: node.clone(), address: address::with_node(&agent.address, node), error: None };
+    }
+    DiscoveredServer { node: node.clone(), address: at_host(&agent.address, host), error: direct.err() }
 }
 
 /// Connects to each Raft port and closes the connection without a byte, which no server logs.
@@ -52,57 +81,53 @@ pub(super) async fn probe(ports: Vec<RaftPort>) -> Msg {
 
 /// The settings of an agent for an address from the member list.
 pub(super) fn settings_for(agent: &Settings, address: &str, with_token: bool) -> Settings {
-    let settings = Settings { address: address.to_owned(), ..agent.clone() };
-    match with_token {
-        true => settings,
-        false => Settings { token: None, token_file: None, basic_auth: None, ..settings },
+    let is_through_agent = address::gateway(address) == address::gateway(&agent.address);
+    if with_token || is_through_agent {
+        return agent.at(address);
     }
+    anonymous(agent.at(address))
 }
 
-async fn ask(settings: &Settings, node: &str) -> Result<(), ConnectionError> {
-    let client = Client::new(settings).map_err(|error| classify(&error))?;
-    let request = client.get("/v1/agent/self").within(REQUEST_TIMEOUT);
-    let response: Value = request.json().await.map_err(|error| classify(&error))?;
-    match parse_identity(&response) {
-        Some(identity) if identity.node == node => Ok(()),
-        Some(identity) => Err(ConnectionError::Other(format!("is the agent of {}", identity.node))),
-        None => Err(ConnectionError::NotAnAgent("/v1/agent/self has no datacenter".to_owned())),
-    }
+pub(super) fn anonymous(settings: Settings) -> Settings {
+    Settings { token: None, token_file: None, basic_auth: None, ..settings }
 }
 
-/// Replaces the host of an agent's address, and keeps scheme and port. A Unix socket has neither.
-pub(super) fn at_host(address: &str, host: &str) -> String {
-    let address = if address.starts_with("unix://") { ADDRESS_DEFAULT } else { address };
-    let (scheme, authority) = match address.split_once("://") {
-        Some((scheme, authority)) => (format!("{scheme}://"), authority),
-        None => (String::new(), address),
-    };
-    let authority = authority.trim_end_matches('/');
-    let port = authority.rsplit_once(':').map(|(_, port)| port).filter(|port| port.parse::<u16>().is_ok());
-    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-    match port {
-        Some(port) => format!("{scheme}{host}:{port}"),
-        None => format!("{scheme}{host}"),
+/// The settings for the agent on another host. Logging in there by ssh needs the same consent as the token.
+pub(super) fn settings_at_host(agent: &Settings, host: &str, with_token: bool) -> Result<Settings, ConnectionError> {
+    if address::is_ssh(&agent.address) && !with_token {
+        return Err(ConnectionError::Unreachable("ssh is used for other hosts only with --ssh-servers".to_owned()));
+    }
+    if host.parse::<IpAddr>().is_err() {
+        return Err(ConnectionError::Other("is no IP address".to_owned()));
+    }
+    Ok(settings_for(agent, &at_host(&agent.address, host), with_token))
+}
+
+async fn ask_directly(agent: &Settings, server: &ListedServer, with_token: bool) -> Result<(), ConnectionError> {
+    let client = Client::new(&settings_at_host(agent, &server.host, with_token)?).map_err(|error| classify(&error))?;
+    let found = route::sample(&client, REQUEST_TIMEOUT).await?.identity.node;
+    if found == server.node { Ok(()) } else { Err(ConnectionError::Other(format!("is the agent of {found}"))) }
+}
+
+async fn ask_through(agent: &Settings, node: &str) -> Option<Sample> {
+    // A node of this name in the agent's own datacenter would answer.
+    if address::datacenter(&agent.address).is_some() {
+        return None;
+    }
+    let client = Client::new(agent).ok()?.gateway();
+    match route::sample(&client.for_node(node), REQUEST_TIMEOUT).await {
+        Ok(sample) => Some(sample).filter(|sample| sample.identity.node == node),
+        Err(ConnectionError::Refused | ConnectionError::TimedOut) => None,
+        Err(_) => match route::find(&client).await.ok()? {
+            (Route::Balancer(_), _) => route::sample_node(&client, node).await.ok(),
+            _ => None,
+        },
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn scheme_and_port_of_the_known_agent_are_kept() {
-        for (address, host, expected) in [
-            ("127.0.0.1:8500", "10.0.0.2", "10.0.0.2:8500"),
-            ("https://consul.example:8501/", "10.0.0.2", "https://10.0.0.2:8501"),
-            ("https://consul.example", "10.0.0.2", "https://10.0.0.2"),
-            ("[::1]:8500", "fd00::2", "[fd00::2]:8500"),
-            ("unix:///run/consul.sock", "10.0.0.2", "10.0.0.2:8500"),
-            (":8500", "10.0.0.2", "10.0.0.2:8500"),
-        ] {
-            assert_eq!(at_host(address, host), expected);
-        }
-    }
 
     #[test]
     fn the_token_is_sent_only_if_the_operator_agreed() {

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
 use shared_client::sse::{self, Item, Parser};
 use shared_client::{Answer, Error, Failure};
 use shared_events::{Body, Event, Framing, KINDS, LAGGED, Level, LogEvent, RESET, SNAPSHOT_END};
@@ -276,14 +277,14 @@ async fn ping(session: &AgentSession) -> ConnectionError {
         let chunks_before = session.stream_chunks();
         let response = async {
             let answer = session.send(session.get("/v1/agent/self").within(PING_TIMEOUT)).await?;
-            // The connection can only be reused after the body was read.
-            answer.json::<serde::de::IgnoredAny>().await
+            answer.json::<Value>().await
         };
-        if let Err(error) = response.await
-            && classify(&error) == ConnectionError::TimedOut
-            && session.stream_chunks() == chunks_before
-        {
-            return ConnectionError::TimedOut;
+        let is_silent =
+            |error: &Error| classify(error) == ConnectionError::TimedOut && session.stream_chunks() == chunks_before;
+        match response.await {
+            Ok(response) if let Err(reason) = session.check_node(&response) => return reason,
+            Err(error) if is_silent(&error) => return ConnectionError::TimedOut,
+            _ => {}
         }
         sleep_or_refresh(PING_INTERVAL, &mut refresh).await;
     }

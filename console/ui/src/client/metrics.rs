@@ -16,6 +16,7 @@ const SYNCS: [&str; 3] = [".raft.leader.dispatchLog", ".raft.rpc.appendEntries.s
 
 pub(super) async fn follow(session: &AgentSession) -> ConnectionError {
     session.catalog_wanted().await;
+    session.attributable(Source::Metrics).await;
     let mut timer = PollTimer::new(session, Source::Metrics, Duration::from_secs(INTERVAL_S.into()));
     loop {
         let outcome = async {

@@ -41,8 +41,8 @@ const POLLED_PATHS: [&str; 14] = [
     "/v1/status/leader",
     "/v1/status/peers",
 ];
-/// One endpoint per service.
-const POLLED_PREFIX: &str = "/v1/health/service/";
+/// One endpoint per service, and those of other nodes.
+const POLLED_PREFIXES: [&str; 2] = ["/v1/health/service/", "/v1/node/"];
 
 /// Selects the log lines to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +54,7 @@ pub(super) enum Lines {
 
 /// Reports log lines, and opens the stream again whenever it ends.
 pub(super) async fn follow(session: &AgentSession, selected: Lines) -> ConnectionError {
+    session.attributable(Source::Monitor).await;
     let mut backoff = Backoff::default();
     let mut rng = SmallRng::from_os_rng();
     let mut refresh = session.refresh_signal();
@@ -160,7 +161,7 @@ pub(super) fn is_own_request(line: &str) -> bool {
     let path = path.trim_start_matches('"');
     let end = path.find([' ', '?', '"']).unwrap_or(path.len());
     let path = &path[..end];
-    POLLED_PATHS.contains(&path) || path.starts_with(POLLED_PREFIX)
+    POLLED_PATHS.contains(&path) || POLLED_PREFIXES.iter().any(|prefix| path.starts_with(prefix))
 }
 
 #[cfg(test)]

@@ -4,15 +4,17 @@
 //! Quorate agents report elections in their event stream. Of HashiCorp's agents the log is read, and their own Raft
 //! state is polled.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use serde_json::Value;
+use shared_client::address;
 
 use super::agent_self::{parse_identity, parse_raft_stats};
 use super::agent_session::AgentSession;
 use super::event_stream::{self, PING_TIMEOUT, StreamPosition, is_event_stream};
 use super::request_error::classify;
-use super::{detect, metrics, monitor, poll};
+use super::{detect, metrics, monitor, poll, route};
 use crate::connection::{AgentKind, ConnectionError, ConnectionState};
 use crate::polled::Polled;
 
@@ -21,6 +23,9 @@ const STATS_PERIOD: Duration = Duration::from_secs(1);
 
 /// Reports the elections of this server until the connection is lost, and returns the reason.
 pub(super) async fn follow(session: &AgentSession, position: &mut StreamPosition) -> ConnectionError {
+    if session.intermediary().is_some() {
+        return ConnectionError::Other("is not the address of one server".to_owned());
+    }
     let answer = match event_stream::open_elections(session, position).await {
         Ok(answer) => answer,
         Err(error) => return classify(&error),
@@ -36,8 +41,13 @@ pub(super) async fn follow(session: &AgentSession, position: &mut StreamPosition
         }
         return event_stream::follow_elections(session, answer, position).await;
     }
+    let is_unknown_path = answer.status() == 404;
     // Closes the connection.
     drop(answer);
+    if let Some(node) = address::node(session.http().address()).filter(|_| is_unknown_path) {
+        let Err(reason) = behind_balancer(session, node).await;
+        return reason;
+    }
     let response = match detect::detect_hashicorp(session).await {
         Ok(Some(response)) => response,
         // Without the node's name its log cannot be attributed.
@@ -55,6 +65,20 @@ pub(super) async fn follow(session: &AgentSession, position: &mut StreamPosition
     }
 }
 
+/// Reports the Raft state of one of HashiCorp's servers from those responses of a balancer that name it.
+async fn behind_balancer(session: &AgentSession, node: &str) -> Result<Infallible, ConnectionError> {
+    let balancer = session.http().gateway();
+    let first = route::sample_node(&balancer, node).await?;
+    session.report_state(ConnectionState::Observed { kind: AgentKind::HashiCorp }).await;
+    poll::report_self(session, &first.response).await?;
+    loop {
+        tokio::time::sleep(STATS_PERIOD).await;
+        if let Some(stats) = parse_raft_stats(&route::sample_node(&balancer, node).await?.response) {
+            session.report_polled(Polled::Stats(stats)).await?;
+        }
+    }
+}
+
 /// Ends when the server does not answer, so that its log is requested again as soon as it returns.
 async fn raft_state(session: &AgentSession) -> ConnectionError {
     loop {
@@ -63,6 +87,9 @@ async fn raft_state(session: &AgentSession) -> ConnectionError {
             Ok(response) => response,
             Err(error) => return classify(&error),
         };
+        if let Err(reason) = session.check_node(&response) {
+            return reason;
+        }
         if let Some(stats) = parse_raft_stats(&response)
             && let Err(reason) = session.report_polled(Polled::Stats(stats)).await
         {

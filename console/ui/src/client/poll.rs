@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
 use shared_api::registration::{UNREGISTERED, UNREGISTERED_META};
+use shared_client::address;
 use shared_events::consul_server::ServerTags;
 use tokio::sync::Notify;
 
@@ -19,7 +20,7 @@ use super::agent_session::{AgentSession, REQUEST_TIMEOUT, Rows};
 use super::blocking_query::BlockingQuery;
 use super::poll_timer::PollTimer;
 use super::request_error::{RequestError, poll_error, unknown_token};
-use super::{access, key_values, metrics, monitor, selection, services};
+use super::{access, catalog_members, key_values, metrics, monitor, selection, services};
 use crate::connection::ConnectionError;
 use crate::msg::{CatalogPurpose, PollError, ServerKind, Source};
 use crate::polled::{CheckRow, Polled};
@@ -69,6 +70,9 @@ pub(super) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
 
 async fn report_first(session: &AgentSession, first: FirstAnswers) -> Result<(), ConnectionError> {
     match first.agent_self {
+        _ if let Some(identity) = session.intermediary() => {
+            session.report_polled(Polled::Identity(identity.clone())).await?;
+        }
         Some(response) => report_self(session, &response).await?,
         None => session.report_poll_error(Source::Identity, PollError::Forbidden).await?,
     }
@@ -96,7 +100,11 @@ async fn leader(session: &AgentSession) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::Leader, SECOND);
     loop {
         let outcome = async {
-            let address: String = session.fetch(session.get("/v1/status/leader")).await?;
+            let address: String = match session.fetch(session.get("/v1/status/leader")).await {
+                // The agent reaches no server, so its last answer no longer holds.
+                Err(RequestError::Endpoint(PollError::Failed)) if is_remote(session) => String::new(),
+                response => response?,
+            };
             let leader = Some(address).filter(|address| !address.is_empty());
             Ok(session.report_polled(Polled::Leader(leader)).await?)
         };
@@ -117,7 +125,8 @@ async fn members(session: &AgentSession, servers_changed: &Notify) -> Connection
                     servers_changed.notify_one();
                 }
                 servers = Some(current);
-                timer.set_period(if members.data.len() > LARGE_POOL { 5 * SECOND } else { SECOND });
+                let is_costly = members.data.len() > LARGE_POOL || is_remote(session);
+                timer.set_period(if is_costly { 5 * SECOND } else { SECOND });
                 session.report_rows(members, Polled::Members).await.map_err(RequestError::Connection)
             }
             Err(error) => Err(error),
@@ -143,6 +152,11 @@ async fn members(session: &AgentSession, servers_changed: &Notify) -> Connection
     }
 }
 
+/// Whether the data are another datacenter's, by `?dc=`.
+fn is_remote(session: &AgentSession) -> bool {
+    address::datacenter(session.http().address()).is_some()
+}
+
 fn server_statuses(members: &[AgentMember]) -> BTreeMap<String, u8> {
     let servers = members.iter().filter(|member| ServerTags::parse(&member.tags).is_some());
     servers.map(|server| (server.name.clone(), server.status)).collect()
@@ -151,10 +165,13 @@ fn server_statuses(members: &[AgentMember]) -> BTreeMap<String, u8> {
 /// A token that was deleted meanwhile ends the connection. Other endpoints cannot decide that: the servers do not
 /// know an agent's recovery token, which may read the members.
 pub(super) async fn read_members(session: &AgentSession) -> Result<Rows<Vec<AgentMember>>, RequestError> {
+    let refused = |error| unknown_token(&error).map_or_else(|| error.into(), RequestError::Connection);
+    if is_remote(session) {
+        return Ok(by_name(catalog_members::read(session.http(), REQUEST_TIMEOUT).await.map_err(refused)?.into()));
+    }
     let answer = session.send(session.get("/v1/agent/members").within(REQUEST_TIMEOUT)).await?;
     if !(200..300).contains(&answer.status()) {
-        let error = answer.into_error().await;
-        return Err(unknown_token(&error).map_or_else(|| error.into(), RequestError::Connection));
+        return Err(refused(answer.into_error().await));
     }
     Ok(by_name(Rows::read(answer).await?))
 }
@@ -266,13 +283,19 @@ fn without_nulls(value: Value) -> Value {
 /// Term, indexes and last contact of the agent's own Raft node, from `/v1/agent/self`. The shortest election timeout is a
 /// second, so at least one response of each leaderless period has the last contact with the old leader.
 async fn raft_stats(session: &AgentSession) -> ConnectionError {
+    session.attributable(Source::Stats).await;
     let mut timer = PollTimer::new(session, Source::Stats, SECOND);
     loop {
         // `follow` has just reported the first response.
         timer.sleep().await;
+        let response = session.fetch_shared::<Value>(session.get("/v1/agent/self")).await;
+        if let Ok(response) = &response
+            && let Err(reason) = session.check_node(response)
+        {
+            return reason;
+        }
         let outcome = async {
-            let response: Value = session.fetch_shared(session.get("/v1/agent/self")).await?;
-            match parse_raft_stats(&response) {
+            match parse_raft_stats(&response?) {
                 Some(stats) => Ok(session.report_polled(Polled::Stats(stats)).await?),
                 None => Ok(()),
             }
@@ -304,6 +327,7 @@ pub(super) async fn identity(session: &AgentSession) -> ConnectionError {
 }
 
 pub(super) async fn report_self(session: &AgentSession, response: &Value) -> Result<(), ConnectionError> {
+    session.check_node(response)?;
     if let Some(identity) = parse_identity(response) {
         session.report_polled(Polled::Identity(identity)).await?;
     }

@@ -22,6 +22,7 @@ impl From<Error> for RequestError {
     fn from(error: Error) -> Self {
         match &error {
             Error::Status { code, .. } => Self::Endpoint(poll_error(*code)),
+            Error::NotForwarded { .. } => Self::Endpoint(PollError::NotOffered),
             Error::Decode { .. } => Self::Endpoint(PollError::Failed),
             _ => Self::Connection(classify(&error)),
         }
@@ -54,6 +55,9 @@ pub(super) fn classify(error: &Error) -> ConnectionError {
             Failure::Certificate(reason) => {
                 ConnectionError::TlsFailed(format!("{reason}: set CONSUL_CACERT, or CONSUL_HTTP_SSL_VERIFY=false"))
             }
+            Failure::Alert(reason) => ConnectionError::TlsFailed(reason.clone()),
+            Failure::NoClientCertificate => ConnectionError::NoClientCertificate,
+            Failure::Ssh(_) => ConnectionError::Unreachable(failure.to_string()),
             Failure::Closed => ConnectionError::Ended,
             Failure::NotHttp(_) => ConnectionError::NotAnAgent("it does not speak HTTP".to_owned()),
             Failure::Broken(reason) => ConnectionError::Other(format!("connection failed: {reason}")),

@@ -6,19 +6,18 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::Value;
 use shared_api::query;
-use shared_client::Settings;
+use shared_client::{Client, Error, Settings, address};
 use shared_cluster::change_request::{ChangeRequest, JOIN_ADDRESSES_MAX, Method};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-use super::agent_self::parse_identity;
 use super::agent_session::REQUEST_TIMEOUT;
+use super::own_agent::{self, Uncertain};
 use super::request_error::classify;
-use super::{check_policies, compare, discovery, jobs, lookups};
+use super::{allocations, check_policies, compare, discovery, jobs, lookups, permissions};
 use crate::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
 use crate::clock;
 use crate::connection::{AgentId, ConnectionError, Destination};
@@ -50,6 +49,8 @@ pub(super) struct RequestTasks {
     new_key: jobs::NewKey,
     /// Tasks that poll the compared agents.
     compared: Vec<AbortHandle>,
+    /// Tasks that poll counts of allocations.
+    allocations: JoinSet<()>,
     /// The agent whose check policies are read, and the task that reads them.
     check_policies: Option<(NodeAgent, AbortHandle)>,
 }
@@ -66,6 +67,7 @@ impl RequestTasks {
             recordings: Vec::new(),
             new_key: jobs::NewKey::default(),
             compared: Vec::new(),
+            allocations: JoinSet::new(),
             check_policies: None,
         }
     }
@@ -79,13 +81,18 @@ impl RequestTasks {
         })
     }
 
-    /// Gives the first `count` agents another token, and returns their settings.
-    pub(super) fn authenticate(&mut self, count: usize, token: &Secret) -> &[Settings] {
-        let count = count.min(self.agents.len());
-        for agent in &mut self.agents[..count] {
-            (agent.token, agent.token_file) = (Some(token.reveal().to_owned()), None);
+    /// Gives another token to the first `count` agents and to those that are reached through them. Returns their
+    /// positions and settings.
+    pub(super) fn authenticate(&mut self, count: usize, token: &Secret) -> Vec<(usize, Settings)> {
+        let gateway = |agent: &Settings| address::gateway(&agent.address).to_owned();
+        let given: Vec<String> = self.agents.iter().take(count).map(gateway).collect();
+        let mut changed = Vec::new();
+        for (at, agent) in self.agents.iter_mut().enumerate().filter(|(_, agent)| given.contains(&gateway(agent))) {
+            agent.token = Some(token.reveal().to_owned());
+            agent.token_file = None;
+            changed.push((at, agent.clone()));
         }
-        &self.agents[..count]
+        changed
     }
 
     /// Adds an agent with the settings of another one, and returns its settings.
@@ -106,6 +113,27 @@ impl RequestTasks {
         }
     }
 
+    pub(super) fn watch_allocations(&mut self, agents: &[AgentId]) {
+        self.allocations = JoinSet::new();
+        for agent in agents {
+            if let Some(settings) = self.settings(*agent, None) {
+                self.allocations.spawn(allocations::follow(settings, *agent, self.messages.clone()));
+            }
+        }
+    }
+
+    /// Without a response, the last result stands.
+    pub(super) fn authorize(&mut self, agent: AgentId, node: String) {
+        self.reap();
+        let Some(Ok(client)) = self.settings(agent, None).as_ref().map(Client::new) else { return };
+        let messages = self.messages.clone();
+        self.tasks.spawn(async move {
+            if let Ok(can_write) = permissions::may_write(&client, &node).await {
+                let _ = messages.send(Msg::Authorized { agent, can_write }).await;
+            }
+        });
+    }
+
     pub(super) fn discover(&mut self, agent: AgentId, servers: Vec<ListedServer>, with_token: bool) {
         let Some(settings) = self.settings(agent, None) else { return };
         self.search(async move {
@@ -124,16 +152,16 @@ impl RequestTasks {
         self.searches.spawn(async move { drop(messages.send(result.await).await) });
     }
 
-    pub(super) fn send(&mut self, id: u64, to: &Destination, request: ChangeRequest) {
+    pub(super) fn send(&mut self, id: u64, to: &Destination, node: Option<String>, request: ChangeRequest) {
         self.reap();
         let (settings, messages) = (self.settings(to.agent, to.address.as_deref()), self.messages.clone());
         let is_full = self.tasks.len() >= TASKS_MAX;
         self.tasks.spawn(async move {
             let begun = clock::now();
             let response = match settings {
-                _ if is_full => not_sent(format!("was not asked: {TASKS_MAX} requests are already waiting")),
-                Some(settings) => send_change(&settings, &request).await,
-                None => not_sent("is not a configured agent".to_owned()),
+                _ if is_full => Response::NotSent(format!("{TASKS_MAX} requests are already waiting")),
+                Some(settings) => send_change(&settings, node.as_deref(), &request).await,
+                None => Response::NotSent("no agent is configured".to_owned()),
             };
             let at = clock::now();
             let _ = messages.send(Msg::Answered { id, at, took_us: at.micros_since(begun), response }).await;
@@ -180,7 +208,7 @@ impl RequestTasks {
         self.reap();
         let address = match &probe {
             AddressProbe::Gossip { .. } => None,
-            AddressProbe::Agent { address } => Some(address.clone()),
+            AddressProbe::Agent { address, .. } => Some(address.clone()),
         };
         let (settings, messages) = (self.settings(agent, address.as_deref()), self.messages.clone());
         self.probe = Some(self.tasks.spawn(async move {
@@ -189,7 +217,7 @@ impl RequestTasks {
                 AddressProbe::Gossip { addresses } => {
                     ProbeResult::Ports(join_all(addresses.iter().map(|address| probe_port(address))).await)
                 }
-                AddressProbe::Agent { .. } => probe_agent(settings).await,
+                AddressProbe::Agent { node, .. } => probe_agent(settings, node).await,
             };
             let _ = messages.send(Msg::Probed { at: clock::now(), probe, result }).await;
         }));
@@ -205,8 +233,13 @@ impl RequestTasks {
         }
         self.reap();
         let Some(agent) = agent else { return };
-        let Some(settings) = self.settings(agent.destination.agent, agent.destination.address.as_deref()) else {
-            return;
+        let Some(like) = self.agents.get(usize::from(agent.destination.agent.0)) else { return };
+        let address = agent.destination.address.as_deref().unwrap_or(&like.address);
+        let settings = match self.agents.iter().find(|known| known.address == address) {
+            Some(known) => known.clone(),
+            // Moving the cursor is no request to log in to a host.
+            None if address::is_ssh(address) => return,
+            None => discovery::settings_for(like, address, false),
         };
         let task = check_policies::follow(settings, agent.destination.agent, agent.node.clone(), self.messages.clone());
         self.check_policies = Some((agent.clone(), self.tasks.spawn(task)));
@@ -245,14 +278,16 @@ fn write_new_file(name: &str, text: &str) -> Result<PathBuf, SaveError> {
     Err(SaveError::TooMany { directory, name: name.to_owned() })
 }
 
-fn not_sent(reason: String) -> Response {
-    Response::NoAnswer(ConnectionError::Other(reason))
-}
-
-async fn send_change(settings: &Settings, change: &ChangeRequest) -> Response {
-    let client = match shared_client::Client::new(settings) {
-        Ok(client) => client,
-        Err(error) => return Response::NoAnswer(classify(&error)),
+async fn send_change(settings: &Settings, node: Option<&str>, change: &ChangeRequest) -> Response {
+    let client = match node {
+        Some(node) => match own_agent::reach(settings, node).await {
+            Ok((client, _)) => client,
+            Err(uncertain) => return Response::NotSent(uncertain.text(&settings.address, node)),
+        },
+        None => match Client::new(settings) {
+            Ok(client) => client,
+            Err(error) => return Response::NotSent(error.to_string()),
+        },
     };
     let (path, parameters) = change.request();
     let request = match change.method() {
@@ -271,6 +306,7 @@ async fn send_change(settings: &Settings, change: &ChangeRequest) -> Response {
             let text: String = answer.text().await.unwrap_or_default().chars().take(TEXT_MAX).collect();
             Response::Answered { status, text, warning }
         }
+        Err(error @ Error::NotForwarded { .. }) => Response::NotSent(error.to_string()),
         Err(error) => Response::NoAnswer(classify(&error)),
     }
 }
@@ -296,20 +332,14 @@ async fn probe_port(address: &str) -> Result<OpenPort, ConnectionError> {
     }
 }
 
-/// The identity of the agent that answers HTTP at this address.
-async fn probe_agent(settings: Option<Settings>) -> ProbeResult {
-    let client = match settings.map(|settings| shared_client::Client::new(&settings)) {
-        Some(Ok(client)) => client,
-        Some(Err(error)) => return ProbeResult::Unreachable(classify(&error)),
-        None => return ProbeResult::Unreachable(ConnectionError::Other("is not a configured agent".to_owned())),
+async fn probe_agent(settings: Option<Settings>, node: &str) -> ProbeResult {
+    let Some(settings) = settings else {
+        return ProbeResult::Unreachable(ConnectionError::Other("is not a configured agent".to_owned()));
     };
-    match client.get("/v1/agent/self").within(REQUEST_TIMEOUT).json::<Value>().await {
-        Ok(response) => match parse_identity(&response) {
-            Some(identity) => ProbeResult::Agent(identity),
-            None => {
-                ProbeResult::Unreachable(ConnectionError::NotAnAgent("/v1/agent/self has no datacenter".to_owned()))
-            }
-        },
-        Err(error) => ProbeResult::Unreachable(classify(&error)),
+    match own_agent::reach(&settings, node).await {
+        Ok((_, identity)) => ProbeResult::Agent(identity),
+        Err(Uncertain::OtherAgent(identity)) => ProbeResult::Agent(*identity),
+        Err(Uncertain::Proxy) => ProbeResult::Proxy,
+        Err(Uncertain::Unreachable(error)) => ProbeResult::Unreachable(error),
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use shared_client::address;
 use shared_events::MemberStatus;
 use shared_time::WallTime;
 
 use super::{Agent, Model};
-use crate::connection::{AgentId, ConnectionError, ConnectionState};
+use crate::connection::{AgentId, ConnectionError, ConnectionState, Route};
 use crate::msg::ListedServer;
 
 /// Whether the console connects to the other servers by itself.
@@ -56,22 +57,25 @@ pub fn unconnected(model: &Model) -> Vec<ListedServer> {
     listed(model, |agent| !matches!(agent.connection, ConnectionState::Unobserved { .. }))
 }
 
+/// The same, and the servers that are only read through another agent.
+pub fn without_own_connection(model: &Model) -> Vec<ListedServer> {
+    listed(model, |agent| !agent.is_relayed() && !matches!(agent.connection, ConnectionState::Unobserved { .. }))
+}
+
 /// Servers that are none of this console's agents, be they connected or not.
 pub fn undiscovered(model: &Model) -> Vec<ListedServer> {
     // An agent that was given by its IP address need not have named itself.
-    let is_at = |agent: &Agent, host: &str| {
-        let address = agent.address.rsplit("://").next().unwrap_or_default();
-        address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']) == host
+    let is_at = |agent: &Agent, server: &ListedServer| match address::node(&agent.address) {
+        Some(node) => node == server.node,
+        None => agent.route == Route::Direct && address::host(&agent.address) == server.host,
     };
     let mut servers = listed(model, |_| true);
-    servers.retain(|server| !model.agents.iter().any(|agent| is_at(agent, &server.host)));
+    servers.retain(|server| !model.agents.iter().any(|agent| is_at(agent, server)));
     servers
 }
 
 fn listed(model: &Model, counts: impl Fn(&Agent) -> bool) -> Vec<ListedServer> {
-    let is_known = |node: &str| {
-        model.agents.iter().any(|agent| counts(agent) && agent.identity.as_ref().is_some_and(|it| it.node == node))
-    };
+    let is_known = |node: &str| model.agents.iter().any(|agent| counts(agent) && agent.is_node(node));
     let members = model.members.lan().filter(|it| it.is_server() && it.state.status != MemberStatus::Left);
     let mut hosts: BTreeMap<&String, &str> = members.map(|it| (&it.state.name, it.state.address.as_str())).collect();
     // The token may hide members.

@@ -30,6 +30,7 @@ pub mod operation;
 pub mod palette;
 pub mod panes;
 pub mod post_mortem;
+pub mod process;
 pub mod raft;
 pub mod raft_metrics;
 pub mod recovery;
@@ -49,6 +50,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use panes::{Layout, Pane, RowCounts};
 use serde::{Deserialize, Serialize};
 use services::{HealthCounts, Service};
+use shared_client::address;
 use shared_cluster::impact::Impact;
 use shared_cluster::mark::Mark;
 use shared_cluster::quorum::Verdict;
@@ -57,7 +59,7 @@ use shared_cluster::timeline::Span;
 use shared_events::{CertificateExpiry, Event, Pool, Protection};
 use shared_time::WallTime;
 
-use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing, RetryJoin};
+use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing, RetryJoin, Route};
 use crate::job::{Details, Lookup};
 use crate::msg::{Action, CatalogWatch, DemoFault, PollError, Screen, Seek, Source};
 
@@ -106,9 +108,7 @@ pub struct Preferences {
     /// Names of the configured clusters, and the one in use.
     pub contexts: Vec<String>,
     pub context: Option<String>,
-    /// The values of `--exec` and `--timeout`, for a rolling restart.
-    pub restart_command: Option<String>,
-    pub restart_limit_us: u64,
+    pub restart: rollout::RestartOptions,
 }
 
 /// Capabilities of the terminal.
@@ -164,6 +164,38 @@ pub struct Agent {
     pub filtered: BTreeSet<Listing>,
     /// Found in the member list. Connected with the settings of another agent.
     pub discovered: Option<discovery::Discovered>,
+    pub route: Route,
+    /// Whether the token may change anything, and when that was last asked.
+    pub can_write: Option<bool>,
+    pub authorized_at: Option<WallTime>,
+    /// Go's count of allocations, during a rolling restart.
+    pub allocations: Option<u64>,
+}
+
+impl Agent {
+    pub fn is_balancer(&self) -> bool {
+        matches!(self.route, Route::Balancer(_))
+    }
+
+    /// It is read through another agent or a balancer.
+    pub fn is_relayed(&self) -> bool {
+        address::node(&self.address).is_some()
+    }
+
+    /// Whether it can be the agent in use.
+    pub fn can_be_used(&self) -> bool {
+        self.discovered.is_none() || !self.is_relayed()
+    }
+
+    /// Its data are those of another datacenter, by `?dc=`.
+    pub fn is_remote(&self) -> bool {
+        address::datacenter(&self.address).is_some()
+    }
+
+    /// Whether this node, and no other, answers at its address.
+    pub fn is_node(&self, node: &str) -> bool {
+        !self.is_balancer() && self.identity.as_ref().is_some_and(|identity| identity.node == node)
+    }
 }
 
 /// The events that a Quorate agent has buffered from before the console connected.
@@ -284,6 +316,8 @@ pub struct Model {
     /// Left out like `keys`: an undo holds a value.
     #[serde(skip)]
     pub task: Option<task::TaskRun>,
+    /// Last value sent with [`crate::msg::Effect::WatchAllocations`].
+    pub allocations_watch: Vec<AgentId>,
     pub status_message: Option<StatusMessage>,
     pub demo_faults: Vec<DemoFault>,
     pub tour: tour::Tour,

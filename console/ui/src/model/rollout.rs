@@ -3,17 +3,30 @@
 use serde::{Deserialize, Serialize};
 use shared_cluster::diagnosis::names;
 use shared_cluster::quorum::{Quorum, Verdict};
-use shared_cluster::server::{ServerRow, settling_us};
+use shared_cluster::server::ServerRow;
 use shared_text::{format, t};
 use shared_time::WallTime;
 
 use super::dialog::raft_servers::version_without_transfer;
+use super::process::{self, Process};
 use super::{Agent, Model};
-use crate::connection::AgentId;
 use crate::status::are_votes_known;
 
 /// Another server is down, not only late with a report, after this time.
 const TROUBLE_US: u64 = 3_000_000;
+/// A server whose old process is still healthy this long after its command has not been restarted.
+const UNCHANGED_US: u64 = 30_000_000;
+
+/// The values of `--exec`, `--timeout` and `--trust-command`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestartOptions {
+    /// Without a command, the operator restarts each server by hand.
+    pub command: Option<String>,
+    /// The limit of each step.
+    pub limit_us: u64,
+    /// Where a restart cannot be seen, the end of the command counts as one.
+    pub trusts_command: bool,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
@@ -21,30 +34,44 @@ pub struct Rollout {
     pending: Vec<(String, bool)>,
     /// The server whose restart has begun last, until it is back.
     current: Option<(String, bool)>,
-    /// The operator's command; without one, the operator restarts each server by hand.
-    pub command: Option<String>,
-    /// The limit of each step.
-    pub limit_us: u64,
+    pub options: RestartOptions,
+    /// The servers whose restart cannot be seen.
+    trusted: Vec<String>,
+    /// The leadership must be transferred, and the token is not known to permit that.
+    pub needs_authorization: bool,
+    /// The result of the last roll call, unless something has happened since.
+    roll_call: Option<RollCall>,
     /// The command gets the terminal.
     pub is_attached: bool,
     /// The leader and the other servers that were up when `current` began. They must stay as they are.
     leader: Option<String>,
     bystanders: Vec<String>,
     has_transferred: bool,
-    /// The start of the process of `current` before its restart, if its agent reports that.
-    started: Option<WallTime>,
-    /// `current` was seen down or with a new process.
+    /// The old process of `current`, if it is in sight.
+    process: Option<Process>,
+    /// `current` was seen with a new process.
     has_restarted: bool,
     waiting_since: Option<WallTime>,
-    steady_since: Option<WallTime>,
+    unchanged_since: Option<WallTime>,
     trouble_since: Option<WallTime>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RollCall {
+    Complete,
+    /// For this reason.
+    Incomplete(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Move {
     /// For this reason.
     Wait(String),
-    /// This server is back. Without `was_seen`, nothing has shown that it was away.
+    /// Check that the token may transfer the leadership later.
+    Authorize,
+    /// The reports may be from before a server stopped. The result goes to [`Rollout::roll_called`].
+    RollCall,
+    /// This server is back. Without `was_seen`, its restart is the operator's word.
     Returned {
         node: String,
         was_seen: bool,
@@ -74,6 +101,10 @@ pub enum PlanError {
     NoServer(String),
     #[error("{}", t!("the server {name} is refused: its name is no plain host name, or its address no IP address", name = format!("{:?}", .0)))]
     UnsafeName(String),
+    #[error("{}", t!("a restart of {names} cannot be seen from here. Connect to each server, with --send-token or with --addr ssh://HOST --ssh-servers; or add --trust-command if the command returns only after the restart", names = .0))]
+    OutOfSight(String),
+    #[error("{}", t!("this needs an agent of that datacenter: give its address with --addr"))]
+    OtherDatacenter,
 }
 
 /// Names come from gossip, and a command may hand them to another shell, as `ssh` does.
@@ -88,7 +119,10 @@ fn host(row: &ServerRow) -> Option<String> {
 
 impl Rollout {
     /// For these servers, or for all if there are none.
-    pub fn plan(model: &Model, nodes: &[String], command: Option<String>, limit_us: u64) -> Result<Self, PlanError> {
+    pub fn plan(model: &Model, nodes: &[String], options: RestartOptions) -> Result<Self, PlanError> {
+        if model.agent().is_some_and(Agent::is_remote) {
+            return Err(PlanError::OtherDatacenter);
+        }
         let peers = || model.servers.iter().filter(|row| row.in_raft);
         if peers().next().is_none() || !are_votes_known(model) {
             return Err(PlanError::VotersUnknown);
@@ -104,19 +138,30 @@ impl Rollout {
             return Err(PlanError::UnsafeName(row.name().to_owned()));
         }
         chosen.sort_by_key(|row| model.raft.leader_id() == Some(&row.id));
+        // A server that is down may come into sight while the restart waits for it.
+        let is_unseen = |row: &&&ServerRow| {
+            !process::is_in_sight(model, &row.node) && (options.trusts_command || row.up != Some(false))
+        };
+        let trusted: Vec<String> = chosen.iter().filter(is_unseen).map(|row| row.node.clone()).collect();
+        if !trusted.is_empty() && !options.trusts_command {
+            return Err(PlanError::OutOfSight(trusted.join(", ")));
+        }
+        let has_leader = chosen.iter().any(|row| model.raft.leader_id() == Some(&row.id));
         Ok(Self {
+            needs_authorization: has_leader && version_without_transfer(model).is_none(),
             pending: chosen.into_iter().map(|row| (row.node.clone(), row.vote == Some(true))).collect(),
             current: None,
-            command,
-            limit_us,
+            options,
+            trusted,
+            roll_call: None,
             is_attached: false,
             leader: None,
             bystanders: Vec::new(),
             has_transferred: false,
-            started: None,
+            process: None,
             has_restarted: false,
             waiting_since: None,
-            steady_since: None,
+            unchanged_since: None,
             trouble_since: None,
         })
     }
@@ -132,42 +177,73 @@ impl Rollout {
         pending.retain(|server| Some(server) != current.as_ref());
     }
 
-    /// Looks for a sign of the current restart, also while its command runs.
+    /// Names the servers for which the operator's word is taken.
+    pub fn trust_warning(&self) -> Option<String> {
+        let names = self.trusted.join(", ");
+        (!names.is_empty()).then(|| t!("a restart of {names} cannot be seen from here: the command is trusted", names))
+    }
+
+    pub fn roll_called(&mut self, result: RollCall) {
+        self.roll_call = Some(result);
+    }
+
+    /// Looks for the new process of the current server, also while its command runs.
     pub fn observe(&mut self, model: &Model) {
-        let Some((node, _)) = &self.current else { return };
-        let is_away =
-            |agent: &Agent| agent.lost_at.is_some() || self.started.is_some_and(|at| agent.started > Some(at));
-        let is_up = model.servers.iter().any(|row| row.node == *node && is_healthy(row));
-        self.has_restarted |= !is_up || agent_of(model, node).is_some_and(is_away);
+        let Some(((node, _), old)) = self.current.as_ref().zip(self.process.as_mut()) else { return };
+        match Process::of(model, node) {
+            Some(running) if running.replaces(old) => self.has_restarted = true,
+            Some(running) => *old = running,
+            None => self.unchanged_since = None,
+        }
     }
 
     /// Decides between two jobs.
     pub fn next(&mut self, model: &Model) -> Move {
+        if self.needs_authorization {
+            return Move::Authorize;
+        }
         let waited_us = model.now.micros_since(*self.waiting_since.get_or_insert(model.now));
+        let is_late = waited_us > self.options.limit_us;
+        let wait = |why: String| {
+            if is_late {
+                return Move::Stop(t!("{why}, after {time}", why, time = format::age_whole(waited_us)));
+            }
+            Move::Wait(why)
+        };
         if let Some(surprise) = self.surprise(model) {
             return Move::Stop(surprise);
         }
-        let obstacle = self.obstacle(model);
-        self.steady_since = self.steady_since.or(Some(model.now)).filter(|_| obstacle.is_none());
-        let steady_us = self.steady_since.map_or(0, |since| model.now.micros_since(since));
-        match obstacle {
-            Some(why) if waited_us > self.limit_us => {
-                return Move::Stop(t!("{why}, after {time}", why, time = format::age_whole(waited_us)));
-            }
-            Some(why) => return Move::Wait(why),
-            None if steady_us < settling_us(&model.servers) => return Move::Wait(String::new()),
-            None => {}
+        let roll_call = self.roll_call.take();
+        if let Some(why) = self.obstacle(model) {
+            self.unchanged_since = None;
+            return wait(why);
         }
-        if let Some((node, votes)) = self.current.take() {
-            if self.has_restarted || self.started.is_none() {
-                return Move::Returned { node, was_seen: self.has_restarted };
-            }
-            let why = t!("{node} has not been restarted: its process is the same", node);
-            self.pending.insert(0, (node, votes));
-            return Move::Stop(why);
+        if let Some(next) = self.await_new_process(model, is_late) {
+            return next;
         }
-        (self.waiting_since, self.steady_since) = (None, None);
+        match roll_call {
+            None => return Move::RollCall,
+            Some(RollCall::Incomplete(why)) => return wait(why),
+            Some(RollCall::Complete) => {}
+        }
+        if let Some((node, _)) = self.current.take() {
+            self.roll_call = Some(RollCall::Complete);
+            return Move::Returned { node, was_seen: self.has_restarted };
+        }
+        self.waiting_since = None;
         self.begin_next(model)
+    }
+
+    /// The move while the command has ended and its server still has the old process, which may stop at any moment.
+    fn await_new_process(&mut self, model: &Model, is_late: bool) -> Option<Move> {
+        let (node, votes) = self.current.clone().filter(|_| self.process.is_some() && !self.has_restarted)?;
+        let unchanged_us = model.now.micros_since(*self.unchanged_since.get_or_insert(model.now));
+        if unchanged_us < UNCHANGED_US && !is_late {
+            return Some(Move::Wait(t!("no new process of {node} was seen yet", node)));
+        }
+        let why = t!("{node} has not been restarted: no new process was seen", node);
+        self.pending.insert(0, (node, votes));
+        Some(Move::Stop(why))
     }
 
     fn begin_next(&mut self, model: &Model) -> Move {
@@ -188,7 +264,8 @@ impl Rollout {
         let others = model.servers.iter().filter(|row| row.node != next.0 && row.up == Some(true));
         self.bystanders = others.map(|row| row.node.clone()).collect();
         self.leader = Some(leader.to_owned()).filter(|_| !is_leading);
-        self.started = agent_of(model, &next.0).filter(|agent| agent.lost_at.is_none()).and_then(|agent| agent.started);
+        self.process = Process::of(model, &next.0);
+        self.unchanged_since = None;
         (self.current, self.has_restarted) = (Some(next.clone()), false);
         Move::Restart { node: next.0, address, is_leading }
     }
@@ -225,18 +302,19 @@ impl Rollout {
         // Also one that an earlier run has left behind.
         let missing =
             missing.or_else(|| model.servers.iter().find(|row| row.in_raft && !is_healthy(row)).map(ServerRow::name));
+        let mut pending = self.pending.iter().map(|(node, _)| node);
+        let unseen = pending.find(|node| !self.options.trusts_command && Process::of(model, node).is_none());
         match (model.verdict(), missing) {
             _ if !model.is_live() => Some(t!("no agent answers").to_owned()),
             (verdict, _) if verdict.has_writes() != Some(true) => Some(t!("there is no leader").to_owned()),
             (_, Some(node)) => Some(t!("{node} is not a healthy server yet", node)),
+            _ if let Some(node) = unseen => {
+                Some(t!("the process of {node} cannot be seen, which only --trust-command accepts", node))
+            }
             (Verdict::Ok(quorum), None) if quorum.spare() > 0 => None,
             _ => Some(t!("the cluster cannot lose a server").to_owned()),
         }
     }
-}
-
-fn agent_of<'a>(model: &'a Model, node: &str) -> Option<&'a Agent> {
-    (0..).zip(&model.agents).find(|(id, _)| model.node_of(AgentId(*id)) == node).map(|(_, agent)| agent)
 }
 
 fn is_healthy(row: &ServerRow) -> bool {

@@ -35,11 +35,13 @@ pub struct TaskRun {
     pub state: TaskState,
     pub steps: Vec<Step>,
     pub rollout: Option<Rollout>,
+    /// The operator wants no further job to begin.
+    pub is_stopping: bool,
 }
 
 impl TaskRun {
     pub fn new(task: Task, rollout: Option<Rollout>) -> Self {
-        Self { task, state: TaskState::Waiting, steps: Vec::new(), rollout }
+        Self { task, state: TaskState::Waiting, steps: Vec::new(), rollout, is_stopping: false }
     }
 
     pub fn has_ended(&self) -> bool {

@@ -366,11 +366,12 @@ fn next_level(model: &mut Model) -> Vec<Effect> {
 }
 
 fn next_agent(model: &mut Model) -> Vec<Effect> {
-    if model.agents.len() < 2 {
+    let count = model.agents.len();
+    let can_be_used = |at: &usize| model.agents[*at].can_be_used();
+    let Some(next) = (1..count).map(|step| (usize::from(model.active.0) + step) % count).find(can_be_used) else {
         palette::open(model, "context ");
         return Vec::new();
-    }
-    let next = (usize::from(model.active.0) + 1) % model.agents.len();
+    };
     model.active = AgentId(u8::try_from(next).unwrap_or(0));
     model.is_loading_snapshot = false;
     model.poll_errors.clear();

@@ -6,7 +6,7 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use super::log_entries;
-use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
+use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Route};
 use crate::model::event_log::{Kind, NewEntry};
 use crate::model::{Agent, Model};
 
@@ -26,6 +26,7 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
             }
             agent.last_contact = Some(at);
             agent.lost_at = None;
+            agent.authorized_at = None;
         }
         ConnectionState::Lost { .. } => agent.lost_at = agent.lost_at.or(Some(at)),
         ConnectionState::Observed { kind } => (agent.kind, agent.lost_at) = (Some(*kind), None),
@@ -99,9 +100,18 @@ fn update_witness(agent: &mut Agent, at: WallTime, state: &ConnectionState) {
         }
         ConnectionState::Lost { error, .. } | ConnectionState::Unobserved { error } => {
             agent.witness.iter_mut().for_each(|witness| witness.disconnect(at));
-            agent.refused_since = agent.refused_since.or(Some(at)).filter(|_| *error == ConnectionError::Refused);
+            // The refusal of a tunnel or a balancer says nothing about the node behind it.
+            let is_of_node = agent.route == Route::Direct || agent.is_relayed();
+            let has_refused = is_of_node && *error == ConnectionError::Refused;
+            agent.refused_since = agent.refused_since.or(Some(at)).filter(|_| has_refused);
         }
     }
+}
+
+pub(super) fn route_found(model: &mut Model, id: AgentId, route: Route) -> bool {
+    let Some(agent) = model.agent_mut(id) else { return false };
+    agent.route = route;
+    true
 }
 
 pub(super) fn contact(model: &mut Model, id: AgentId, at: WallTime, rtt_us: Option<u64>) -> bool {

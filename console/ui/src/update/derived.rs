@@ -58,6 +58,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         dialog::refresh(model);
         let mut effects = discovery::effects(model);
         effects.extend(task::advance(model));
+        effects.extend(task::watch_allocations(model));
         effects.extend(lookup::effects(model));
         if let Some(past) = &mut model.past {
             past.lookup.clone_from(&model.lookup);

@@ -1,6 +1,7 @@
 //! Adds the other servers of the member list to the agents of this console, and probes the Raft ports of those that
 //! stay out of reach.
 
+use shared_client::address;
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::{Leader, Peer};
 use shared_text::t;
@@ -21,7 +22,7 @@ const SERVERS_MAX: usize = 32;
 
 /// Asks the servers whose agents are not connected for their HTTP addresses, on a key.
 pub(super) fn begin(model: &mut Model, with_token: bool) -> Vec<Effect> {
-    let servers = discovery::unconnected(model);
+    let servers = discovery::without_own_connection(model);
     let text = match servers.as_slice() {
         _ if !model.members.known => t!("no member list yet").to_owned(),
         [] => t!("all running servers are connected").to_owned(),
@@ -43,8 +44,12 @@ pub(super) fn given_agent(model: &Model) -> AgentId {
 /// The requests that are due without a key.
 pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     let mut effects = connect(model);
-    if model.setup.discover != Discover::Off && model.is_live() && !model.is_loading_snapshot {
-        effects.extend(search(model));
+    let is_ready = model.setup.discover != Discover::Off && model.is_live() && !model.is_loading_snapshot;
+    let Some(agent) = model.agent().filter(|agent| is_ready && !agent.is_remote()) else { return effects };
+    // Behind ssh, the addresses of the servers mean other hosts here, or none.
+    let is_same_network = !address::is_ssh(&agent.address);
+    effects.extend(search(model));
+    if is_same_network {
         effects.extend(probe(model));
     }
     effects
@@ -126,6 +131,8 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
             _ if !is_asked && before.is_some_and(|before| before.error == error) => {}
             None => connected.push(node),
             Some(ConnectionError::Forbidden) if !with_token => refused.push(node),
+            // HTTP on loopback is the default, and no fault.
+            Some(_) if !is_asked => failed.push(t!("{node} is not connected: d tries again and says why", node)),
             Some(error) => failed.push(format!("{node}: {address} {}", error.text())),
         }
     }
@@ -137,7 +144,8 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
         texts.push(t!("{names}: needs a token, D sends this console's", names = names(refused.iter())));
     }
     texts.append(&mut failed);
-    let mark = if texts.len() == 1 && !connected.is_empty() { Mark::Good } else { Mark::Warning };
+    let failure = if is_asked { Mark::Warning } else { Mark::Quiet };
+    let mark = if texts.len() == 1 && !connected.is_empty() { Mark::Good } else { failure };
     for text in &texts {
         log_entries::console(model, at, mark, text.clone());
     }

@@ -27,6 +27,7 @@ mod palette;
 mod panes;
 mod past_events;
 mod paste;
+pub mod permissions;
 mod polled;
 mod raft_configuration;
 mod recovery;
@@ -142,6 +143,9 @@ fn apply(model: &mut Model, msg: Msg) {
         | Msg::ConfigurationFault { .. }
         | Msg::Resize { .. } => true,
         Msg::Connection { agent, at, state } => connection::state_changed(model, agent, at, state),
+        Msg::Route { agent, route, .. } => connection::route_found(model, agent, route),
+        Msg::Authorized { agent, can_write } => permissions::authorized(model, agent, can_write),
+        Msg::Allocations { agent, count } => task::allocations(model, agent, count),
         Msg::Contact { agent, at, rtt_us } => connection::contact(model, agent, at, rtt_us),
         Msg::Event { agent, at, event } => match is_from_active_agent(model, agent, at) {
             true => event::event(model, agent, at, *event),

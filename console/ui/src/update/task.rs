@@ -7,12 +7,13 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use super::{dialog, discovery};
+use crate::connection::AgentId;
 use crate::job::{Job, KeyringStep, Outcome};
-use crate::model::Model;
 use crate::model::dialog::{Dialog, tasks};
 use crate::model::event_log::{Kind, NewEntry};
-use crate::model::rollout::Move;
+use crate::model::rollout::{Move, RestartOptions, RollCall, Rollout};
 use crate::model::task::{TaskRun, TaskState};
+use crate::model::{Model, process};
 use crate::msg::Effect;
 
 /// Opens the dialog of a task, or that of the one that still runs.
@@ -75,6 +76,11 @@ fn end(model: &mut Model, has_failed: bool) {
 pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> bool {
     model.now = model.now.max(at);
     let state = model.task.as_ref().map(|run| run.state.clone());
+    if state == Some(TaskState::Running(Job::RollCall)) {
+        let result = outcome.into_iter().next().map_or(RollCall::Complete, |(_, why)| RollCall::Incomplete(why));
+        resume(model, |rollout| rollout.roll_called(result));
+        return true;
+    }
     let has_failed = outcome.iter().any(|(mark, _)| *mark == Mark::Failed);
     outcome.into_iter().for_each(|(mark, text)| step(model, mark, text));
     let ask = |question: &str, step| TaskState::Asking { question: question.to_owned(), job: Some(Job::Keyring(step)) };
@@ -87,8 +93,11 @@ pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
             let question = t!("Last: remove the other keys. An agent that is down now cannot return with its own.");
             set_state(model, ask(question, KeyringStep::RemoveOthers));
         }
+        Some(TaskState::Running(Job::AuthorizeTransfer)) => {
+            resume(model, |rollout| rollout.needs_authorization = false)
+        }
         Some(TaskState::Running(Job::Transfer { .. })) => set_state(model, TaskState::Waiting),
-        Some(TaskState::Running(Job::Exec { .. })) => restarted(model),
+        Some(TaskState::Running(Job::Exec { .. })) => resume(model, Rollout::restarted),
         Some(TaskState::Running(Job::Undo(_))) => {
             model.keys.undo = None;
             end(model, false);
@@ -98,9 +107,10 @@ pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
     true
 }
 
-fn restarted(model: &mut Model) {
+/// Gives the result of a step to the rolling restart, which then decides the next one.
+fn resume(model: &mut Model, apply: impl FnOnce(&mut Rollout)) {
     if let Some(rollout) = model.task.as_mut().and_then(|run| run.rollout.as_mut()) {
-        rollout.restarted();
+        apply(rollout);
     }
     set_state(model, TaskState::Waiting);
 }
@@ -109,18 +119,36 @@ fn restarted(model: &mut Model) {
 pub fn proceed(model: &mut Model) -> Vec<Effect> {
     match model.task.as_ref().map(|run| run.state.clone()) {
         Some(TaskState::Asking { job: Some(job), .. }) => return run(model, job),
-        Some(TaskState::Asking { job: None, .. }) => restarted(model),
+        Some(TaskState::Asking { job: None, .. }) => resume(model, Rollout::restarted),
         _ => {}
     }
     Vec::new()
 }
 
-/// Ends the task between two jobs.
+/// Ends the task, at once or after the running job: that may be in the middle of an upgrade.
 pub fn stop(model: &mut Model) {
-    if model.task.as_ref().is_some_and(|run| matches!(run.state, TaskState::Waiting | TaskState::Asking { .. })) {
+    let Some(run) = &mut model.task else { return };
+    run.is_stopping = true;
+    if matches!(run.state, TaskState::Waiting | TaskState::Asking { .. }) {
         step(model, Mark::Warning, t!("stopped by you").to_owned());
         end(model, true);
     }
+}
+
+/// Polls the processes of HashiCorp's servers during a rolling restart, and no longer.
+pub(super) fn watch_allocations(model: &mut Model) -> Option<Effect> {
+    let is_rolling = model.task.as_ref().is_some_and(|run| run.rollout.is_some() && !run.has_ended());
+    let wanted = if is_rolling { process::polled_agents(model) } else { Vec::new() };
+    if wanted == model.allocations_watch {
+        return None;
+    }
+    model.agents.iter_mut().for_each(|agent| agent.allocations = None);
+    model.allocations_watch.clone_from(&wanted);
+    Some(Effect::WatchAllocations(wanted))
+}
+
+pub(super) fn allocations(model: &mut Model, agent: AgentId, count: Option<u64>) -> bool {
+    model.agent_mut(agent).is_some_and(|agent| std::mem::replace(&mut agent.allocations, count) != count)
 }
 
 /// Lets a rolling restart go on.
@@ -129,22 +157,28 @@ pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
         run.rollout.iter_mut().for_each(|rollout| rollout.observe(model));
         model.task = Some(run);
     }
+    if model.task.as_ref().is_some_and(|run| run.is_stopping) {
+        stop(model);
+    }
     let waiting = model.task.as_ref().filter(|run| run.state == TaskState::Waiting);
     let Some(mut rollout) = waiting.and_then(|run| run.rollout.clone()) else { return Vec::new() };
     let next = rollout.next(model);
-    let (command, limit_us, is_attached) = (rollout.command.clone(), rollout.limit_us, rollout.is_attached);
+    let RestartOptions { command, limit_us, .. } = rollout.options.clone();
+    let is_attached = rollout.is_attached;
     let Some(task) = &mut model.task else { return Vec::new() };
     task.rollout = Some(rollout);
     match next {
         Move::Wait(why) => {
             let text = t!("waiting: {why}", why);
             let mut recent = task.steps.iter().rev().take_while(|step| step.mark == Mark::Quiet);
-            if !why.is_empty() && recent.all(|step| step.text != text) {
+            if recent.all(|step| step.text != text) {
                 step(model, Mark::Quiet, text);
             }
         }
+        Move::Authorize => return run(model, Job::AuthorizeTransfer),
+        Move::RollCall => return run(model, Job::RollCall),
         Move::Returned { node, was_seen: false } => {
-            step(model, Mark::Warning, t!("{node} is healthy, but no restart was seen: check its uptime", node));
+            step(model, Mark::Warning, t!("{node} is healthy; its restart is taken on trust", node));
         }
         Move::Returned { node, .. } => {
             step(model, Mark::Good, t!("{node} is healthy, and the cluster can lose a server", node))

@@ -16,7 +16,7 @@ use shared_text::{format, t};
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};
-use crate::change_request::{OpenPort, ProbeResult};
+use crate::change_request::{OpenPort, ProbeResult, proxy_refusal};
 use crate::model::dialog::{Dialog, Field, agent_address, gossip_address, tasks};
 use crate::model::members::Member;
 use crate::model::operation::{Operation, Step};
@@ -161,7 +161,7 @@ impl DialogView<'_> {
             return lines;
         }
         let (to, requests) = self.dialog.requests(self.scene.model);
-        let to = to.address.unwrap_or_else(|| agent_address(self.scene.model).to_owned());
+        let to = self.dialog.command_address(self.scene.model, &to);
         // A join without an address yet shows the start of its command.
         let no_address = ChangeRequest::Join { address: String::new(), wan: self.dialog.pool == Pool::Wan };
         let mut command = requests.first().unwrap_or(&no_address).shell(program, &to);
@@ -307,6 +307,7 @@ impl DialogView<'_> {
                 );
                 self.marked(Mark::Failed, &text)
             }
+            Some(ProbeResult::Proxy) => self.marked(Mark::Failed, &proxy_refusal(node)),
             Some(ProbeResult::Ports(_)) => Vec::new(),
         });
         lines

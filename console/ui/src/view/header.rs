@@ -2,12 +2,13 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_events::Pool;
 use shared_text::{format, t, translate};
 
 use super::Scene;
-use crate::connection::{AgentKind, ConnectionState};
+use crate::connection::{AgentKind, ConnectionState, Route};
 use crate::model::Recording;
 use crate::model::history::Moment;
 use crate::model::member::Member;
@@ -35,11 +36,18 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
     let columns = |pieces: &[Piece<'_>]| pieces.iter().map(|(text, _)| text_width::of(text)).sum::<usize>();
     let fits = |columns: usize, more: &str| columns + text_width::of(more) <= usize::from(room);
     let mut pieces = vec![piece(agent.address.clone(), text)];
-    if let Some(identity) = &agent.identity {
+    if agent.is_balancer() {
+        pieces.insert(0, piece(t!("via balancer "), text));
+    }
+    // Behind a balancer, only Quorate's agents can be told apart.
+    let is_one_node = !agent.is_balancer() || agent.kind == Some(AgentKind::Quorate);
+    if let Some(identity) = agent.identity.as_ref().filter(|_| is_one_node && !agent.is_remote()) {
         pieces.splice(..0, [piece(identity.node.clone(), strong), piece(" ", text)]);
     }
-    let has_several = model.agents.len() > 1;
-    let (number, total) = (model.active.0 + 1, model.agents.len());
+    let usable = |count| model.agents.iter().take(count).filter(|agent| agent.can_be_used()).count();
+    let number = usable(usize::from(model.active.0) + 1);
+    let total = usable(model.agents.len());
+    let has_several = total > 1;
     let short_position = if has_several { format!("  {number}/{total}") } else { String::new() };
     // Shown as long as possible, and never cut: a shortened number would name another agent.
     let datacenter = agent.identity.as_ref().map_or("", |identity| identity.datacenter.as_str());
@@ -69,6 +77,12 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
 fn describe_agent(scene: Scene<'_>) -> String {
     let Some(agent) = scene.model.agent() else { return String::new() };
     let Some(identity) = &agent.identity else { return String::new() };
+    if let Route::Balancer(nodes) = &agent.route {
+        return t!("answers as {nodes}", nodes = names(nodes.iter().map(String::as_str)));
+    }
+    if agent.is_remote() {
+        return t!("through {node}, members from the catalog", node = identity.node);
+    }
     let role = if identity.server { "server" } else { "client" };
     let api = identity.version.split(':').next().unwrap_or(&identity.version);
     match agent.kind {
@@ -108,8 +122,13 @@ fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
         ConnectionState::Live { .. } => (Mark::Good, t!("live {age}", age = age(agent.last_contact))),
         ConnectionState::Lost { .. } => (Mark::Failed, t!("lost {age}", age = age(agent.lost_at))),
     };
-    // Read-only or read-write.
-    pieces.push(piece(if model.setup.read_only { "ro  " } else { "rw  " }, faint));
+    let mode = match agent.can_write {
+        _ if model.setup.read_only => "ro  ",
+        Some(false) => "ro  ",
+        None if model.has_access_control() => "",
+        _ => "rw  ",
+    };
+    pieces.push(piece(mode, faint));
     pieces.push(piece(theme.glyph(mark), theme.mark(mark)));
     pieces.push(piece(format!(" {words}"), text));
     if let (ConnectionState::Live { .. }, Some(rtt), true) = (&agent.connection, agent.rtt_us, model.width >= 70) {

@@ -65,20 +65,22 @@ impl DialogView<'_> {
             "In this order, each when the cluster can lose one: {servers}",
             servers = rollout.remaining().join(", ")
         );
-        let how = match rollout.command {
+        let how = match rollout.options.command {
             Some(_) => t!("The command runs here for each server, without a terminal."),
             None => t!("Without a command, you restart each server by hand when asked."),
         };
         let example = format!("{} ssh {{node}} sudo systemctl restart consul", t!("For example:"));
-        vec![(Mark::Good, order), (Mark::Good, how.to_owned()), (Mark::Quiet, example)]
+        let mut notes = vec![(Mark::Good, order), (Mark::Good, how.to_owned()), (Mark::Quiet, example)];
+        notes.extend(rollout.trust_warning().map(|text| (Mark::Warning, text)));
+        notes
     }
 
     /// The steps, and the keys that work now.
     pub(super) fn task_progress(&self, run: &TaskRun) -> (Vec<Line>, Vec<Line>) {
         let mut footer = vec![Vec::new()];
         let keys = match &run.state {
-            TaskState::Running(_) => t!("running   esc hides this"),
-            TaskState::Waiting => t!("s stops   esc hides this"),
+            TaskState::Running(_) if run.rollout.is_none() || run.is_stopping => t!("running   esc hides this"),
+            TaskState::Running(_) | TaskState::Waiting => t!("s stops   esc hides this"),
             TaskState::Asking { question, .. } => {
                 footer.extend(self.marked(Mark::Candidate, question));
                 t!("y goes on   s stops   esc hides this")

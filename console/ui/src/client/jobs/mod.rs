@@ -15,11 +15,11 @@ use shared_client::{Client, Settings};
 use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
-use super::agent_self::parse_identity;
-use super::datacenters;
 use super::request_error::{classify, summary};
+use super::{datacenters, own_agent, permissions};
 use crate::job::{InstanceAt, Job, Outcome};
 use crate::platform::secret_file;
+use crate::roll_call::{self, Wanted};
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Far above the state that a server holds in memory.
@@ -56,6 +56,17 @@ pub async fn run(settings: &Settings, job: Job, new_key: &NewKey) -> Outcome {
     let outcome = async {
         let client = Client::new(settings)?;
         Ok::<_, JobError>(match job {
+            Job::AuthorizeTransfer => {
+                if !permissions::may_write_any(&client, &[("operator", "")]).await? {
+                    let text = t!("the token lacks operator:write, which the transfer of the leadership needs");
+                    return Err(JobError::Refused(text.to_owned()));
+                }
+                Vec::new()
+            }
+            Job::RollCall => match roll_call::take(&client, Wanted::All).await {
+                Ok(()) => Vec::new(),
+                Err(unconfirmed) => vec![(Mark::Quiet, unconfirmed.to_string())],
+            },
             Job::Transfer { to } => {
                 client.post("/v1/operator/raft/transfer-leader").query("id", to).send().await?;
                 good(t!("the leadership is transferred").to_owned())
@@ -128,13 +139,10 @@ async fn snapshot(client: &Client, path: String) -> Result<String, JobError> {
 async fn deregister(settings: &Settings, here: &Client, instance: &InstanceAt) -> Result<&'static str, JobError> {
     let InstanceAt { node, id, agent } = instance;
     if let Some(address) = agent {
-        let own = Client::new(&Settings { address: address.clone(), ..settings.clone() })?;
-        let get = |path| own.get(path).within(super::REQUEST_TIMEOUT).json::<Value>();
-        let itself = get("/v1/agent/self").await?;
-        if parse_identity(&itself).is_none_or(|identity| identity.node != *node) {
-            return Err(JobError::Refused(t!("{address} is not the agent of {node}", address, node)));
-        }
-        if get("/v1/agent/services").await?.get(id).is_some() {
+        let reached = own_agent::reach(&settings.at(address), node).await;
+        let (own, _) = reached.map_err(|uncertain| JobError::Refused(uncertain.text(address, node)))?;
+        let services: Value = own.get("/v1/agent/services").within(super::REQUEST_TIMEOUT).json().await?;
+        if services.get(id).is_some() {
             own.put(&format!("/v1/agent/service/deregister/{id}")).send().await?;
             return Ok(t!("deregistered at its agent; if a file defines it, it returns with the next reload"));
         }

@@ -8,6 +8,7 @@ pub mod tasks;
 
 use maintenance::ServiceInstance;
 use serde::{Deserialize, Serialize};
+use shared_client::{ADDRESS_DEFAULT, address};
 use shared_cluster::change_request::{ChangeRequest, join_addresses};
 use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::member::status_word;
@@ -20,7 +21,7 @@ use super::Model;
 use super::operation::Operation;
 use super::panes::Pane;
 use crate::change_request::{AddressProbe, ProbeResult};
-use crate::connection::{Destination, Identity};
+use crate::connection::{AgentKind, Destination, Identity, Route};
 use crate::job::InstanceAt;
 use crate::msg::Screen;
 
@@ -262,7 +263,9 @@ impl Dialog {
                     self.join_addresses().into_iter().map(|address| gossip_address(address, self.pool)).collect();
                 (!addresses.is_empty()).then_some(AddressProbe::Gossip { addresses })
             }
-            OperationKind::Leave | OperationKind::Maintain => Some(AddressProbe::Agent { address: address.to_owned() }),
+            OperationKind::Leave | OperationKind::Maintain => {
+                Some(AddressProbe::Agent { address: address.to_owned(), node: self.subject.clone() })
+            }
             _ => None,
         }
     }
@@ -379,6 +382,28 @@ impl Dialog {
         (to, vec![request])
     }
 
+    /// The node whose own agent must receive the requests, if not any agent will do.
+    pub fn recipient<'a>(&'a self, model: &'a Model) -> Option<&'a str> {
+        match self.kind {
+            OperationKind::Leave | OperationKind::Maintain => Some(&self.subject),
+            OperationKind::Join => Some(model.agent_node()),
+            _ => None,
+        }
+    }
+
+    /// The address for the shell command, which checks nothing: never that of a proxy before several agents.
+    pub fn command_address(&self, model: &Model, to: &Destination) -> String {
+        let given = to.address.as_deref().unwrap_or(agent_address(model));
+        let Some(node) = self.recipient(model) else { return given.to_owned() };
+        let proxy = model.agents.iter().find(|agent| agent.address == given && agent.route != Route::Direct);
+        match proxy {
+            _ if self.probe_result == Some(ProbeResult::Proxy) => ADDRESS_DEFAULT.to_owned(),
+            Some(agent) if agent.kind == Some(AgentKind::Quorate) => address::with_node(given, node),
+            Some(_) => ADDRESS_DEFAULT.to_owned(),
+            None => given.to_owned(),
+        }
+    }
+
     /// The agent at the entered address.
     fn node_agent(&self, model: &Model) -> Destination {
         let address = Some(self.address.trim().to_owned()).filter(|address| *address != agent_address(model));
@@ -403,22 +428,36 @@ pub fn gossip_address(address: &str, pool: Pool) -> String {
     }
 }
 
-/// Expected HTTP address of a node's agent: one given at the start, else the node's address with the port of the
-/// active agent.
+/// Expected HTTP address of a node's agent: that of a connected agent, of a balancer before it, or else the node's
+/// address with the port of the active agent. With the identity, if the agent is known to listen there itself.
 pub fn node_agent_address(model: &Model, node: &str) -> (String, Option<Identity>) {
-    let of = |agent: &&super::Agent| agent.identity.as_ref().is_some_and(|identity| identity.node == node);
-    if let Some(agent) = model.agents.iter().find(of) {
-        return (agent.address.clone(), agent.identity.clone());
+    let own = model.agents.iter().filter(|agent| agent.is_node(node) && agent.can_be_used());
+    if let Some(agent) = own.min_by_key(|agent| agent.route != Route::Direct) {
+        return (agent.address.clone(), agent.identity.clone().filter(|_| agent.route == Route::Direct));
     }
-    let address = agent_address(model);
-    let (scheme, rest) = match address.split_once("://") {
-        Some((scheme, rest)) => (format!("{scheme}://"), rest),
-        None => (String::new(), address),
-    };
-    let authority = rest.split('/').next().unwrap_or(rest);
-    let port = authority.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok()).unwrap_or(8500);
-    let host = model.members.find(Pool::Lan, node).map(|member| member.state.address.as_str()).unwrap_or_default();
-    (format!("{scheme}{}", shared_go::addr::host_port(host, port)), None)
+    let member = model.members.find(Pool::Lan, node);
+    let is_server = |node: &str| model.members.find(Pool::Lan, node).is_some_and(|member| member.is_server());
+    // The samples may have missed one of the servers.
+    let is_like = |other: &String| other == node || (is_server(other) && is_server(node));
+    if let Some(Route::Balancer(nodes)) = model.agent().map(|agent| &agent.route)
+        && nodes.iter().any(is_like)
+    {
+        return (agent_address(model).to_owned(), None);
+    }
+    let host = member.map(|member| member.state.address.as_str()).unwrap_or_default();
+    (address::at_host(agent_address(model), host), None)
+}
+
+/// Why the agent in use cannot take this operation, if it cannot.
+pub fn route_refusal(model: &Model, kind: OperationKind) -> Option<String> {
+    use OperationKind::{ForceLeave, Join, Prune, Transfer};
+    let agent = model.agent()?;
+    if agent.is_remote() && matches!(kind, Join | ForceLeave | Prune | Transfer) {
+        return Some(t!("this needs an agent of that datacenter: give its address with --addr").to_owned());
+    }
+    let is_uncertain = agent.route != Route::Direct && agent.kind == Some(AgentKind::HashiCorp);
+    let text = t!("a proxy may lead a join to any agent: use a node's own address or ssh://");
+    (kind == Join && is_uncertain).then(|| text.to_owned())
 }
 
 /// Why an operation is unavailable for this member, if it is.

@@ -12,7 +12,7 @@ use crate::job::{InstanceAt, Job, KeyringStep};
 use crate::model::Model;
 use crate::model::instances::Instance;
 use crate::model::panes::Pane;
-use crate::model::rollout::{PlanError, Rollout};
+use crate::model::rollout::{PlanError, RestartOptions, Rollout};
 
 /// The title, the label of the text field if there is one, and the word on the button.
 pub fn words(task: Task) -> (&'static str, Option<&'static str>, &'static str) {
@@ -37,7 +37,7 @@ pub fn subject(model: &Model, task: Task) -> Result<(String, String), &'static s
     let time = time.split('.').next().unwrap_or_default().replace(':', "-");
     let key = || model.keys.selected().map(str::to_owned).ok_or(t!("no key or folder is selected"));
     Ok(match task {
-        Task::Restart => (String::new(), model.setup.preferences.restart_command.clone().unwrap_or_default()),
+        Task::Restart => (String::new(), model.setup.preferences.restart.command.clone().unwrap_or_default()),
         Task::Snapshot => (String::new(), format!("snapshot-{time}Z.snap")),
         Task::RotateKey | Task::Datacenters => Default::default(),
         Task::Deregister if instances(model).is_empty() => {
@@ -80,7 +80,7 @@ pub fn instances(model: &Model) -> Vec<InstanceAt> {
 pub fn rollout(model: &Model, dialog: &Dialog) -> Result<Rollout, PlanError> {
     let remaining = model.task.as_ref().and_then(|run| run.rollout.as_ref()).map(Rollout::remaining);
     let command = Some(dialog.address.trim().to_owned()).filter(|command| !command.is_empty());
-    Rollout::plan(model, &remaining.unwrap_or_default(), command, model.setup.preferences.restart_limit_us)
+    Rollout::plan(model, &remaining.unwrap_or_default(), RestartOptions { command, ..model.setup.preferences.restart })
 }
 
 pub fn blocked_reason(model: &Model, dialog: &Dialog, task: Task) -> Option<String> {

@@ -21,6 +21,9 @@ use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
 
 /// Opens the dialog of an operation for the selected row, or reports why that is impossible.
 pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
+    if let Some(why) = dialog::route_refusal(model, kind) {
+        return reject(model, why);
+    }
     match kind {
         OperationKind::Transfer | OperationKind::RemovePeer => return open_raft_dialog(model, kind),
         OperationKind::CreateKey | OperationKind::WriteKey | OperationKind::DeleteKey => {
@@ -336,7 +339,13 @@ fn send(model: &mut Model) -> Vec<Effect> {
     }
     let (to, requests) = dialog.requests(model);
     dialog.operation_id = Some(model.operations.next_id());
-    let begin = |request| Effect::Send { id: operation::begin(model, &dialog, &to, &request), to: to.clone(), request };
+    let node = dialog.recipient(model).map(str::to_owned);
+    let begin = |request| Effect::Send {
+        id: operation::begin(model, &dialog, &to, &request),
+        to: to.clone(),
+        node: node.clone(),
+        request,
+    };
     let effects = requests.into_iter().map(begin).collect();
     dialog.focus = Field::Cancel;
     model.overlay_top = 0;

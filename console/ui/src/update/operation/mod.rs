@@ -92,6 +92,11 @@ pub(super) fn answered(model: &mut Model, id: u64, at: WallTime, took_us: u64, r
             operation.end(at, Mark::Failed, t!("refused: {status} {text}", status, text));
             (Level::Warn, Mark::Failed, format!("{line} → {status}, {took}: {text}"))
         }
+        Response::NotSent(why) => {
+            let text = t!("not sent: {why}", why);
+            operation.end(at, Mark::Failed, text.clone());
+            (Level::Warn, Mark::Failed, format!("{line} → {text}"))
+        }
         Response::NoAnswer(error) => {
             // The connection may have failed after the request was received.
             let text = t!("no response: {address} {error}; the change may still happen", address, error = error.text());

@@ -1,0 +1,58 @@
+//! The way for a change that concerns the agent that receives it: leave, join, maintenance, deregistration.
+//!
+//! Quorate's agents refuse a request that names another node. Others get it only at an address of their own.
+
+use shared_client::{Client, Settings, address};
+use shared_text::t;
+
+use super::request_error::classify;
+use super::route;
+use crate::change_request::proxy_refusal;
+use crate::connection::{ConnectionError, Identity, Route};
+
+/// Why a request might not arrive at the wanted agent.
+#[derive(Debug)]
+pub(super) enum Uncertain {
+    OtherAgent(Box<Identity>),
+    Proxy,
+    Unreachable(ConnectionError),
+}
+
+impl Uncertain {
+    pub(super) fn text(&self, address: &str, node: &str) -> String {
+        match self {
+            Self::OtherAgent(_) => t!("{address} is not the agent of {node}", address, node),
+            Self::Proxy => format!("{address}: {}", proxy_refusal(node)),
+            Self::Unreachable(error) => format!("{address} {}", error.text()),
+        }
+    }
+}
+
+/// A client whose requests below `/v1/agent` reach the agent of `node` or none, and that agent.
+pub(super) async fn reach(settings: &Settings, node: &str) -> Result<(Client, Identity), Uncertain> {
+    let connect = |settings: &Settings| Client::new(settings).map_err(|error| Uncertain::Unreachable(classify(&error)));
+    let mut client = connect(settings)?;
+    if address::node(&settings.address).is_some() {
+        // An agent relays reads only.
+        client = client.gateway();
+    }
+    let (route, first) = route::find(&client).await.map_err(Uncertain::Unreachable)?;
+    let is_balancer = matches!(route, Route::Balancer(_));
+    if !is_balancer && first.identity.node != node {
+        return Err(Uncertain::OtherAgent(Box::new(first.identity)));
+    }
+    if route::takes_node_names(&client, &first.identity.node).await {
+        let own = if is_balancer { route::sample_node(&client, node).await } else { Ok(first) };
+        return Ok((client.for_node(node), own.map_err(Uncertain::Unreachable)?.identity));
+    }
+    if route != Route::Direct {
+        return Err(Uncertain::Proxy);
+    }
+    if let Some(peer) = first.peer {
+        // The next lookup of a name may give another host.
+        let tls_server_name = settings.tls_server_name.clone().or_else(|| Some(client.host().to_owned()));
+        let address = address::at_host(&settings.address, &peer.ip().to_string());
+        client = connect(&Settings { tls_server_name, ..settings.at(address) })?;
+    }
+    Ok((client, first.identity))
+}

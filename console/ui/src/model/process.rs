@@ -1,0 +1,55 @@
+//! Tells one process of a server from the next, for a rolling restart.
+//!
+//! A lost connection or a failed health check is no such sign: the old process may still run, and stop later.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Agent, Model};
+use crate::connection::{AgentId, AgentKind};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Process {
+    /// The boot ID in the events of one of Quorate's agents.
+    Boot(String),
+    /// Go's count of allocations in one of HashiCorp's agents.
+    Allocations(u64),
+}
+
+impl Process {
+    /// The running process of this node, if it is known.
+    pub fn of(model: &Model, node: &str) -> Option<Self> {
+        model.agents.iter().filter(|agent| shows_process_of(agent, node)).find_map(|agent| {
+            if agent.kind == Some(AgentKind::HashiCorp) {
+                return agent.allocations.map(Self::Allocations);
+            }
+            let witness = agent.witness.as_ref().filter(|witness| witness.is_current(model.now))?;
+            Some(Self::Boot(witness.event.as_ref()?.boot.to_string()))
+        })
+    }
+
+    pub fn replaces(&self, earlier: &Self) -> bool {
+        match (self, earlier) {
+            (Self::Allocations(count), Self::Allocations(earlier)) => count < earlier,
+            _ => self != earlier,
+        }
+    }
+}
+
+/// HashiCorp's metrics do not name their node, so those from a balancer are of no use.
+fn shows_process_of(agent: &Agent, node: &str) -> bool {
+    agent.is_node(node) && (agent.kind == Some(AgentKind::Quorate) || !agent.is_relayed())
+}
+
+/// Whether a restart of this node can be seen.
+pub fn is_in_sight(model: &Model, node: &str) -> bool {
+    model.agents.iter().any(|agent| shows_process_of(agent, node))
+}
+
+/// The agents whose allocations must be polled: one for each server, since two polls may overtake each other.
+pub fn polled_agents(model: &Model) -> Vec<AgentId> {
+    let agent_of = |node: &str| {
+        let is_it = |agent: &Agent| agent.kind == Some(AgentKind::HashiCorp) && shows_process_of(agent, node);
+        u8::try_from(model.agents.iter().position(is_it)?).ok().map(AgentId)
+    };
+    model.servers.iter().filter_map(|row| agent_of(&row.node)).collect()
+}

@@ -1,0 +1,270 @@
+//! Tunnels by the user's own `ssh`, to agents that listen on loopback.
+//!
+//! A process has one tunnel for each destination. Its local end is a Unix socket in a private directory, so that other
+//! users of this machine cannot reach the agent. A request starts `ssh` again if it has ended.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::address::{self, Parts};
+use super::{Error, Failure};
+
+/// Far above the servers of a datacenter, and the nodes that an operator changes in a session.
+const TUNNELS_MAX: usize = 256;
+const POLL_PERIOD: Duration = Duration::from_millis(10);
+/// The error of an `ssh` stands this long before the next one starts: hosts ban clients with many failed logins.
+const RESTART_PAUSE: Duration = Duration::from_secs(5);
+/// `ssh` logs a line for each connection that fails. A longer log is emptied.
+const LOG_BYTES_MAX: u64 = 64 << 10;
+/// Reads the process ID of each `ssh`. Its input ends when this process does, even by SIGKILL.
+#[cfg(unix)]
+const WATCHDOG: &str = r#"pid=; while read -r line; do pid=$line; done; [ -z "$pid" ] || kill "$pid"; rm -r "$1""#;
+
+static TUNNELS: Mutex<BTreeMap<Destination, Arc<Tunnel>>> = Mutex::new(BTreeMap::new());
+
+/// `ssh://[USER@]HOST[:PORT][/https][/PORT]`
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Destination {
+    user: Option<String>,
+    host: String,
+    ssh_port: Option<u16>,
+    pub(super) is_tls: bool,
+    /// The agent's port on 127.0.0.1 of the host.
+    pub(super) port: u16,
+}
+
+impl Destination {
+    pub(super) fn parse(address: &str, is_tls: bool) -> Result<Self, Error> {
+        let invalid = |part: &str| {
+            Error::Settings(format!("invalid {part} in an ssh address: use ssh://[USER@]HOST[:PORT][/https][/PORT]"))
+        };
+        let Parts { user, host, port, path, .. } = address::parts(address);
+        if !is_plain(host, "-_.:") {
+            return Err(invalid("host"));
+        }
+        if user.is_some_and(|user| !is_plain(user, "-_.@")) {
+            return Err(invalid("user"));
+        }
+        let ssh_port = port.map(str::parse).transpose().map_err(|_| invalid("port"))?;
+        let after_https = path.strip_prefix("/https");
+        let is_tls = is_tls || after_https.is_some();
+        let port = match after_https.unwrap_or(path) {
+            "" if is_tls => 8501,
+            "" => 8500,
+            rest => rest.strip_prefix('/').and_then(|port| port.parse().ok()).ok_or_else(|| invalid("path"))?,
+        };
+        Ok(Self { user: user.map(str::to_owned), host: host.to_owned(), ssh_port, is_tls, port })
+    }
+}
+
+/// Hosts come from gossip, and a `ProxyCommand` hands them to a shell.
+fn is_plain(name: &str, punctuation: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || punctuation.contains(c);
+    !name.is_empty() && !name.starts_with('-') && name.chars().all(is_allowed)
+}
+
+/// Whether `ssh` may ask at the terminal for a password or about a host key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Prompts {
+    Allowed,
+    Refused,
+}
+
+#[derive(Debug)]
+pub(super) struct Tunnel {
+    destination: Destination,
+    directory: PathBuf,
+    processes: Mutex<Processes>,
+}
+
+#[derive(Debug)]
+struct Processes {
+    watchdog: Child,
+    ssh: Option<Child>,
+    started: Option<Instant>,
+}
+
+impl Processes {
+    fn set_ssh(&mut self, ssh: Option<Child>) -> io::Result<()> {
+        let pid = ssh.as_ref().map(|ssh| ssh.id().to_string()).unwrap_or_default();
+        self.ssh = ssh;
+        self.watchdog.stdin.as_mut().map_or(Ok(()), |input| writeln!(input, "{pid}"))
+    }
+}
+
+impl Tunnel {
+    /// Does not start `ssh` yet.
+    pub(super) fn to(destination: Destination) -> Result<Arc<Self>, Error> {
+        let mut tunnels = TUNNELS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(tunnel) = tunnels.get(&destination) {
+            return Ok(tunnel.clone());
+        }
+        if tunnels.len() >= TUNNELS_MAX {
+            return Err(Error::Settings(format!("{TUNNELS_MAX} ssh tunnels are open: start this program again")));
+        }
+        let tunnel = Self::prepare(destination.clone())
+            .map_err(|error| Error::Settings(format!("prepare the ssh tunnel to {}: {error}", destination.host)))?;
+        Ok(tunnels.entry(destination).or_insert(Arc::new(tunnel)).clone())
+    }
+
+    #[cfg(unix)]
+    fn prepare(destination: Destination) -> io::Result<Self> {
+        use std::os::unix::fs::PermissionsExt;
+        use std::os::unix::process::CommandExt;
+
+        let private = fs::Permissions::from_mode(0o700);
+        let directory = tempfile::Builder::new().prefix("quorate-ssh-").permissions(private).tempdir()?;
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", WATCHDOG, "sh"]).arg(directory.path());
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        // The signals of the terminal must not end it first.
+        let watchdog = command.process_group(0).spawn()?;
+        let processes = Mutex::new(Processes { watchdog, ssh: None, started: None });
+        Ok(Self { destination, directory: directory.keep(), processes })
+    }
+
+    #[cfg(not(unix))]
+    fn prepare(_: Destination) -> io::Result<Self> {
+        Err(io::Error::other("this system has no Unix sockets: use ssh -L"))
+    }
+
+    pub(super) fn socket(&self) -> PathBuf {
+        self.directory.join("agent")
+    }
+
+    fn log(&self) -> PathBuf {
+        self.directory.join("log")
+    }
+
+    /// Waits until `ssh` has logged in. After a timeout it goes on trying, for the next request.
+    pub(super) async fn open(&self, prompts: Prompts, limit: Duration) -> Result<(), Failure> {
+        let not_run = |error| Failure::Ssh(format!("cannot run ssh: {error}"));
+        let deadline = Instant::now() + limit;
+        self.start_if_due(prompts).map_err(not_run)?;
+        while self.is_running().map_err(not_run)? {
+            if self.socket().exists() {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                return Err(Failure::TimedOut);
+            }
+            sleep(POLL_PERIOD).await;
+        }
+        Err(Failure::Ssh(self.last_line(0).unwrap_or_else(|| "the session has ended".to_owned())))
+    }
+
+    fn is_running(&self) -> io::Result<bool> {
+        let mut processes = self.processes.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(ssh) = &mut processes.ssh
+            && ssh.try_wait()?.is_some()
+        {
+            processes.set_ssh(None)?;
+        }
+        Ok(processes.ssh.is_some())
+    }
+
+    fn start_if_due(&self, prompts: Prompts) -> io::Result<()> {
+        if self.is_running()? {
+            return Ok(());
+        }
+        let mut processes = self.processes.lock().unwrap_or_else(PoisonError::into_inner);
+        if processes.started.is_some_and(|at| at.elapsed() < RESTART_PAUSE) {
+            return Ok(());
+        }
+        // The socket of the last session would pass for a login.
+        let _ = fs::remove_file(self.socket());
+        let log = File::options().create(true).append(true).open(self.log())?;
+        log.set_len(0)?;
+        let ssh = self.command(prompts).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?;
+        processes.started = Some(Instant::now());
+        processes.set_ssh(Some(ssh))
+    }
+
+    fn command(&self, prompts: Prompts) -> Command {
+        let Destination { user, host, ssh_port, port, .. } = &self.destination;
+        let mut command = Command::new("ssh");
+        command.args(["-N", "-L", &format!("{}:127.0.0.1:{port}", self.socket().display())]);
+        // A shared master connection would keep the forwarding after this process.
+        command.args(["-oControlPath=none", "-oLogLevel=INFO", "-oConnectTimeout=10", "-oServerAliveInterval=5"]);
+        if prompts == Prompts::Refused {
+            command.arg("-oBatchMode=yes");
+        }
+        if let Some(user) = user {
+            command.args(["-l", user]);
+        }
+        if let Some(ssh_port) = ssh_port {
+            command.args(["-p", &ssh_port.to_string()]);
+        }
+        command.args(["--", host]);
+        command
+    }
+
+    /// The end of the log before a request, for [`Self::failure_since`].
+    pub(super) fn log_position(&self) -> u64 {
+        let bytes = fs::metadata(self.log()).map_or(0, |log| log.len());
+        if bytes > LOG_BYTES_MAX && File::create(self.log()).is_ok() { 0 } else { bytes }
+    }
+
+    /// The cause of a broken connection: only the log of `ssh` says what happened at the other end.
+    pub(super) fn failure_since(&self, position: u64) -> Option<Failure> {
+        let line = self.last_line(position)?;
+        let Destination { host, port, .. } = &self.destination;
+        if line.ends_with("connect failed: Connection refused") {
+            return Some(Failure::Refused { address: format!("127.0.0.1:{port} on {host}") });
+        }
+        if line.contains("administratively prohibited") {
+            return Some(Failure::Ssh(format!("{host} forbids the forwarding: set AllowTcpForwarding in its sshd")));
+        }
+        Some(Failure::Ssh(line))
+    }
+
+    fn last_line(&self, position: u64) -> Option<String> {
+        let log = fs::read(self.log()).ok()?;
+        let text = String::from_utf8_lossy(log.get(usize::try_from(position).ok()?..)?);
+        let line = text.lines().map(str::trim).rfind(|line| !line.is_empty())?;
+        Some(shared_text::format::clean(line.trim_start_matches("ssh: ")).to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_path_names_the_port_of_the_agent() {
+        for (address, expected) in [
+            ("ssh://h", (None, false, 8500)),
+            ("ssh://me@h:2222/", (Some(2222), false, 8500)),
+            ("ssh://me@corp@[fd00::2]/18500", (None, false, 18500)),
+            ("ssh://h/https", (None, true, 8501)),
+            ("ssh://h/https/443#srv-2", (None, true, 443)),
+        ] {
+            let found = Destination::parse(address, false).expect(address);
+            assert_eq!((found.ssh_port, found.is_tls, found.port), expected, "{address}");
+        }
+    }
+
+    #[test]
+    fn options_and_shell_text_never_reach_ssh() {
+        for (address, part) in [
+            ("ssh://-oProxyCommand=x", "host"),
+            ("ssh://a;b", "host"),
+            ("ssh://$(x)", "host"),
+            ("ssh://me@", "host"),
+            ("ssh://-x@h", "user"),
+            ("ssh://me:password@h", "user"),
+            ("ssh://h:x", "port"),
+            ("ssh://h/consul", "path"),
+        ] {
+            let error = Destination::parse(address, false).expect_err(address).to_string();
+            assert!(error.starts_with(&format!("invalid {part} in")), "{address}: {error}");
+        }
+    }
+}
