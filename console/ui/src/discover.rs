@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::client::find_servers;
 use crate::connection::ConnectionError;
+use crate::model::Agent;
 use crate::model::discovery::{Discover, unconnected};
 use crate::observe::{Observer, Target};
 use crate::status::Report;
@@ -38,6 +39,7 @@ pub fn report(target: &Target, is_json: bool) -> Result<Report> {
         return Ok(Report { text: format!("{:#}\n", serde_json::Value::from_iter(rows)), code });
     }
     let (node, address) = (model.agent_node(), &agent.address);
+    let node = if model.agent().is_some_and(Agent::is_balancer) { "(balancer)" } else { node };
     let mut text = format!("{address}  {node}\n");
     for server in &servers {
         let _ = match &server.error {

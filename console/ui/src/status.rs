@@ -119,7 +119,9 @@ fn to_text(model: &Model) -> String {
     for member in model.members.lan() {
         let state = &member.state;
         let (name, status, kind) = (&state.name, status_word(state.status), member.kind());
-        let _ = writeln!(text, "member  {name:name_width$}  {status:7}  {kind:6}  {}:{}", state.address, state.port);
+        // The catalog of another datacenter has no gossip ports.
+        let port = if state.port == 0 { String::new() } else { format!(":{}", state.port) };
+        let _ = writeln!(text, "member  {name:name_width$}  {status:7}  {kind:6}  {}{port}", state.address);
     }
     text
 }

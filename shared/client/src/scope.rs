@@ -7,9 +7,22 @@ use super::{Answer, Error, Failure, address};
 
 const AGENT: &str = "/v1/agent/";
 /// Reads outside of [`AGENT`] that each server answers from its own view.
-const OWN_VIEWS: [&str; 2] = ["/v1/status/", "/v1/operator/raft/configuration"];
-/// Consul: the agent transfers the leadership of its own datacenter, whatever `?dc=` says.
-const TRANSFER: &str = "/v1/operator/raft/transfer-leader";
+const OWN_VIEWS: [&str; 4] =
+    ["/v1/status/", "/v1/operator/raft/configuration", "/v1/catalog/node/", "/v1/catalog/services"];
+/// Consul: these reads ignore `?dc=`.
+const LOCAL_READS: [&str; 2] = [AGENT, "/v1/operator/keyring"];
+/// Consul: only these writes obey `?dc=`. Others, such as a transfer of the leadership, hit the agent's own datacenter.
+const FORWARDED_WRITES: [&str; 9] = [
+    "/v1/event/fire/",
+    "/v1/internal/acl/authorize",
+    "/v1/kv/",
+    "/v1/operator/autopilot/configuration",
+    "/v1/operator/raft/peer",
+    "/v1/query",
+    "/v1/session/",
+    "/v1/snapshot",
+    "/v1/txn",
+];
 
 #[derive(Clone, Debug)]
 pub(super) enum Scope {
@@ -40,14 +53,18 @@ impl Scope {
         path: &mut String,
         parameters: &mut Vec<(String, String)>,
     ) -> Result<bool, Error> {
-        let has_datacenter = parameters.iter().any(|(name, _)| name == "dc");
-        let is_own_view = method == Method::GET && !has_datacenter && OWN_VIEWS.iter().any(|it| path.starts_with(it));
+        let has = |wanted: &str| parameters.iter().any(|(name, _)| name == wanted);
+        let has_datacenter = has("dc");
+        let can_be_relayed = method == Method::GET && !has_datacenter && !has("index");
+        let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
+        let is_forwarded = if method == Method::GET { !is_in(&LOCAL_READS) } else { is_in(&FORWARDED_WRITES) };
+        let is_own_view = can_be_relayed && is_in(&OWN_VIEWS);
         match self {
             Self::Node(node) if path.starts_with(AGENT) || is_own_view => {
                 path.insert_str("/v1".len(), &format!("/node/{node}"));
                 return Ok(true);
             }
-            Self::Datacenter(name) if path.starts_with(AGENT) || path == TRANSFER => {
+            Self::Datacenter(name) if !is_forwarded => {
                 return Err(Error::NotForwarded { path: path.clone(), datacenter: name.clone() });
             }
             Self::Datacenter(name) if !has_datacenter => parameters.push(("dc".to_owned(), name.clone())),

@@ -177,7 +177,9 @@ fn path_node_and_datacenter_of_an_address_apply_to_its_requests() {
 
 #[test]
 fn a_change_that_would_hit_the_agents_own_datacenter_is_not_sent() {
-    for path in ["/v1/agent/force-leave/a", "/v1/operator/raft/transfer-leader"] {
+    for path in
+        ["/v1/agent/force-leave/a", "/v1/operator/raft/transfer-leader", "/v1/catalog/deregister", "/v1/acl/token"]
+    {
         let error = run(client("127.0.0.1:1?dc=far").put(path).send()).expect_err("a refusal");
         assert!(matches!(error, Error::NotForwarded { .. }), "{error}");
     }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
 use shared_api::operator::RaftConfiguration;
-use shared_client::{Client, Error, Request, Settings, address};
+use shared_client::{Client, Error, Request, Settings};
 use tokio::sync::mpsc;
 
 use super::agent_self::{parse_identity, parse_raft_stats};
@@ -62,14 +62,13 @@ async fn fetch(client: &Client) -> Result<AgentView, ConnectionError> {
     let configuration = client.get("/v1/operator/raft/configuration").query("stale", "");
     let configuration: Option<RaftConfiguration> = get(configuration).await.ok();
     let catalog = client.get("/v1/catalog/services").query("stale", "").within(REQUEST_TIMEOUT).send_any().await;
-    let is_own_catalog = address::node(client.address()).is_none();
     Ok(AgentView {
         identity,
         stats,
         members: members.unwrap_or_default(),
         leader,
         servers: configuration.map(|configuration| configuration.servers),
-        catalog_index: catalog.ok().filter(|_| is_own_catalog).and_then(|answer| answer.index()),
+        catalog_index: catalog.ok().and_then(|answer| answer.index()),
     })
 }
 

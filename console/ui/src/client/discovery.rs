@@ -21,7 +21,7 @@ use super::agent_session::REQUEST_TIMEOUT;
 use super::request_error::classify;
 use super::route::{self, Sample};
 use crate::clock;
-use crate::connection::{ConnectionError, Route};
+use crate::connection::ConnectionError;
 use crate::msg::{DiscoveredServer, ListedServer, Msg, RaftPort};
 
 /// Servers asked at once.
@@ -118,10 +118,7 @@ async fn ask_through(agent: &Settings, node: &str) -> Option<Sample> {
     match route::sample(&client.for_node(node), REQUEST_TIMEOUT).await {
         Ok(sample) => Some(sample).filter(|sample| sample.identity.node == node),
         Err(ConnectionError::Refused | ConnectionError::TimedOut) => None,
-        Err(_) => match route::find(&client).await.ok()? {
-            (Route::Balancer(_), _) => route::sample_node(&client, node).await.ok(),
-            _ => None,
-        },
+        Err(_) => route::sample_node(&client, node).await.ok(),
     }
 }
 

@@ -52,7 +52,8 @@ pub(super) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
         reason = members(session, &servers_changed) => reason,
         reason = coordinates(session) => reason,
         reason = registrations(session) => reason,
-        reason = raft_configuration(session, &servers_changed, true) => reason,
+        // Quorate's agents up to 0.2.0 have only the addresses of remote servers in a stale answer.
+        reason = raft_configuration(session, &servers_changed, !is_remote(session)) => reason,
         reason = autopilot(session) => reason,
         reason = raft_stats(session) => reason,
         reason = checks(session) => reason,

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use serde_json::Value;
 use shared_client::{BALANCER_ATTEMPTS_MAX, Client, address};
+use tokio::time::{sleep, timeout};
 
 use super::agent_self::parse_identity;
 use super::agent_session::REQUEST_TIMEOUT;
@@ -18,7 +20,11 @@ use crate::connection::{ConnectionError, Identity, Route};
 /// New connections that test an address for a balancer. Later polls find one that they miss.
 const SAMPLES: usize = 6;
 /// A balancer may hold a connection for seconds while it tries an agent that is down.
-const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Once a balancer is recognised, its other nodes are awaited this long.
+const LATE_SAMPLE: Duration = Duration::from_millis(500);
+/// An address that answers as the same node this often in a row leads to no other one.
+const REPEATS_MAX: usize = 10;
 /// The longest pause between two attempts. Callers in step would get the same agent of a round robin each time.
 const JITTER_MS_MAX: u64 = 20;
 
@@ -48,19 +54,20 @@ pub(super) async fn find(client: &Client) -> Result<(Route, Sample), ConnectionE
     if address::node(client.address()).is_some() {
         return Ok((Route::Proxy, first));
     }
-    let is_direct = is_own_listener(client, &first);
-    // A name may have several addresses, and the host of ssh may run a balancer at the agents' port.
-    let is_one_socket = first.peer.is_some() && client.host().parse::<IpAddr>().is_ok();
     let mut nodes = BTreeSet::from([first.identity.node.clone()]);
-    if !(is_direct && is_one_socket) {
+    if !is_one_agent(client, &first) {
         let others = (0..SAMPLES).map(|_| async {
             client.reconnect();
-            sample(client, SAMPLE_TIMEOUT).await
+            sample(client, REQUEST_TIMEOUT).await
         });
-        nodes.extend(join_all(others).await.into_iter().flatten().map(|other| other.identity.node));
+        let mut others: FuturesUnordered<_> = others.collect();
+        let patience = |found: usize| if found > 1 { LATE_SAMPLE } else { REQUEST_TIMEOUT };
+        while let Ok(Some(other)) = timeout(patience(nodes.len()), others.next()).await {
+            nodes.extend(other.ok().map(|other| other.identity.node));
+        }
     }
     let route = match nodes.len() {
-        1 if is_direct => Route::Direct,
+        1 if is_own_listener(client, &first) => Route::Direct,
         1 => Route::Proxy,
         _ => Route::Balancer(nodes),
     };
@@ -76,16 +83,28 @@ pub(super) async fn takes_node_names(client: &Client, node: &str) -> bool {
 pub(super) async fn sample_node(balancer: &Client, node: &str) -> Result<Sample, ConnectionError> {
     let mut rng = SmallRng::from_os_rng();
     let attempts = async {
+        let mut others = Vec::new();
         for _ in 0..BALANCER_ATTEMPTS_MAX {
             match sample(balancer, SAMPLE_TIMEOUT).await {
                 Ok(found) if found.identity.node == node => return Some(found),
+                Ok(found) if is_one_agent(balancer, &found) => return None,
+                Ok(found) => others.push(found.identity.node),
+                Err(ConnectionError::Refused | ConnectionError::Forbidden | ConnectionError::UnknownToken(_)) => {
+                    return None;
+                }
+                Err(_) => balancer.reconnect(),
+            }
+            match others.iter().rev().take_while(|other| Some(*other) == others.last()).count() {
+                0 | 1 => {}
+                REPEATS_MAX.. => return None,
+                // It balances connections, not requests.
                 _ => balancer.reconnect(),
             }
-            tokio::time::sleep(Duration::from_millis(rng.random_range(0..JITTER_MS_MAX))).await;
+            sleep(Duration::from_millis(rng.random_range(0..JITTER_MS_MAX))).await;
         }
         None
     };
-    let found = tokio::time::timeout(REQUEST_TIMEOUT, attempts).await.ok().flatten();
+    let found = timeout(REQUEST_TIMEOUT, attempts).await.ok().flatten();
     found.ok_or_else(|| ConnectionError::Unreachable("the balancer does not lead to this node".to_owned()))
 }
 
@@ -117,6 +136,12 @@ impl Sample {
             is_bound || (has_wildcard && is_advertised)
         }
     }
+}
+
+/// A name may have several addresses, and the host of ssh may run a balancer at the agents' port.
+fn is_one_agent(client: &Client, sample: &Sample) -> bool {
+    let is_one_socket = sample.peer.is_some() && client.host().parse::<IpAddr>().is_ok();
+    is_one_socket && is_own_listener(client, sample)
 }
 
 fn is_own_listener(client: &Client, sample: &Sample) -> bool {
