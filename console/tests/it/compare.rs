@@ -47,7 +47,7 @@ fn comparisons(scenario: &mut Scenario) -> Vec<Vec<AgentId>> {
 #[test]
 fn split_shows_both_sides_and_which_one_can_elect() {
     let mut scenario = fixture::hashicorp_three();
-    scenario.press("7");
+    scenario.press("|");
     refresh_derived(&mut scenario.model);
     report(&mut scenario, 0, Ok(view(0, 3, Some(1), &[0, 1])));
     report(&mut scenario, 1, Ok(view(2, 2, Some(2), &[2])));

@@ -1,6 +1,6 @@
 //! The decisions of a rolling restart, played as messages.
 
-use console_ui::connection::{AgentId, AgentKind, Identity};
+use console_ui::connection::{AgentId, AgentKind, Identity, Route};
 use console_ui::job::{Job, Outcome};
 use console_ui::model::Agent;
 use console_ui::model::rollout::{PlanError, RestartOptions, Rollout};
@@ -214,4 +214,16 @@ fn the_permission_for_the_transfer_is_checked_first() {
     assert_eq!(restart.job(), Some(Job::AuthorizeTransfer));
     restart.finish(Mark::Failed);
     assert_eq!(restart.next_server(), None);
+}
+
+#[test]
+fn a_closed_port_shows_a_restart_only_if_it_is_the_servers_own() {
+    for (agent, route, next) in [(1, Route::Direct, Some("srv-3")), (1, Route::Proxy, None), (2, Route::Direct, None)] {
+        let mut restart = Restart::in_sight();
+        assert_eq!(restart.next_server().as_deref(), Some("srv-2"));
+        restart.scenario.send(Msg::Route { agent: AgentId(agent), at: t(restart.ms), route });
+        restart.scenario.send(Msg::PortClosed { agent: AgentId(agent) });
+        restart.finish(Mark::Good);
+        assert_eq!(restart.next_server().as_deref(), next);
+    }
 }

@@ -112,7 +112,7 @@ fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
     demo.press("C", "srv-2");
     demo.shows("waiting for the others to replace srv-2");
     demo.elect(0);
-    demo.shows("srv-1 leads the others, 7 compares both sides; C reconnects srv-2");
+    demo.shows("srv-1 leads the others, 6 compares both sides; C reconnects srv-2");
     demo.press("C", "srv-2");
     demo.shows("Try 3 of 3: a lost quorum; K kills srv-2");
     demo.press("K", "srv-2");

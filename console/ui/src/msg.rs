@@ -14,6 +14,8 @@ use shared_time::WallTime;
 use crate::change_request::{AddressProbe, ProbeResult, Response};
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination, Route};
 use crate::job::{Details, Job, Lookup, Outcome};
+use crate::model::discovery::Discover;
+use crate::model::doctor::Diagnosis;
 use crate::polled::Polled;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,8 +39,10 @@ pub enum Msg {
     Route { agent: AgentId, at: WallTime, route: Route },
     /// Result of [`Effect::Authorize`].
     Authorized { agent: AgentId, can_write: bool },
-    /// A result of [`Effect::WatchAllocations`]; `None` while the agent does not report them.
+    /// A result of [`Effect::WatchProcesses`]; `None` while the agent does not report them.
     Allocations { agent: AgentId, count: Option<u64> },
+    /// A result of [`Effect::WatchProcesses`]: the address refuses connections.
+    PortClosed { agent: AgentId },
     /// The agent responded without sending an event: a keep-alive comment or any HTTP response.
     Contact { agent: AgentId, at: WallTime, rtt_us: Option<u64> },
     /// One event from the stream of a Quorate agent, in order. Covers the opening snapshot and live events.
@@ -71,6 +75,9 @@ pub enum Msg {
     RaftPorts { at: WallTime, open: Vec<String>, closed: Vec<String> },
     /// Result of [`Effect::Edit`]: the new text, `None` if it is unchanged, or why nothing was edited.
     Edited { at: WallTime, result: Result<Option<String>, String> },
+    /// Result of [`Effect::Examine`].
+    #[serde(skip)]
+    Examined { at: WallTime, diagnosis: Diagnosis },
     /// Result of [`Effect::Run`].
     JobDone { at: WallTime, outcome: Outcome },
     /// Result of [`Effect::Lookup`].
@@ -433,6 +440,7 @@ pub enum Screen {
     Services,
     Events,
     Network,
+    Doctor,
     /// The key-value store.
     Keys,
     Metrics,
@@ -475,8 +483,10 @@ pub enum Effect {
     Send { id: u64, to: Destination, node: Option<String>, request: ChangeRequest },
     /// Ask whether the token may change anything. `node` is that of the agent.
     Authorize { agent: AgentId, node: String },
-    /// Poll Go's count of allocations at these agents, and no others.
-    WatchAllocations(Vec<AgentId>),
+    /// Watch the processes of these agents, and no others.
+    WatchProcesses(Vec<AgentId>),
+    /// Run the doctor on this agent and those given at the start.
+    Examine { agent: AgentId, discover: Discover },
     /// Run a job through this agent. The result is a [`Msg::JobDone`].
     Run { agent: AgentId, job: Job },
     /// The result is a [`Msg::LookedUp`]. A newer lookup cancels the previous one.

@@ -9,7 +9,6 @@ mod access;
 mod active_agent;
 mod agent_self;
 mod agent_session;
-mod allocations;
 mod backoff;
 mod blocking_query;
 mod catalog_members;
@@ -31,6 +30,7 @@ mod past_events;
 mod permissions;
 mod poll;
 mod poll_timer;
+mod process;
 mod request_error;
 mod requests;
 mod route;
@@ -174,7 +174,8 @@ impl Client {
             Effect::LogLevel(level) => drop(self.log_level.send_replace(level)),
             Effect::Send { id, to, node, request } => self.requests.send(id, &to, node, request),
             Effect::Authorize { agent, node } => self.requests.authorize(agent, node),
-            Effect::WatchAllocations(agents) => self.requests.watch_allocations(&agents),
+            Effect::WatchProcesses(agents) => self.requests.watch_processes(&agents),
+            Effect::Examine { agent, discover } => self.requests.examine(agent, self.configured, discover),
             Effect::Run { agent, job } => self.requests.run(agent, job),
             Effect::Lookup { agent, lookup } => self.requests.look_up(agent, lookup),
             Effect::Probe { agent, probe } => self.requests.probe(agent, probe),

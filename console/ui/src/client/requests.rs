@@ -17,12 +17,16 @@ use tokio::time::timeout;
 use super::agent_session::REQUEST_TIMEOUT;
 use super::own_agent::{self, Uncertain};
 use super::request_error::classify;
-use super::{allocations, check_policies, compare, discovery, jobs, lookups, permissions};
+use super::{check_policies, compare, discovery, jobs, lookups, permissions, process};
 use crate::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
 use crate::clock;
 use crate::connection::{AgentId, ConnectionError, Destination};
+use crate::doctor::{self, Examination};
 use crate::job::{Job, Lookup};
+use crate::model::discovery::Discover;
+use crate::model::doctor::Diagnosis;
 use crate::msg::{ListedServer, Msg, NodeAgent, RaftPort};
+use crate::observe::Target;
 use crate::secret::Secret;
 
 /// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
@@ -31,6 +35,8 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 const TASKS_MAX: usize = 16 + JOIN_ADDRESSES_MAX;
 /// Delay before an address is probed, so that it is not probed after each letter typed.
 const TYPING_PAUSE: Duration = Duration::from_millis(250);
+/// A login by ssh may take longer than one request.
+const PROBE_ATTEMPTS_MAX: usize = 3;
 /// Files with the same name, told apart by a number.
 const FILES_MAX: u32 = 100;
 /// Characters kept of a response.
@@ -41,7 +47,7 @@ pub(super) struct RequestTasks {
     agents: Vec<Settings>,
     messages: mpsc::Sender<Msg>,
     tasks: JoinSet<()>,
-    /// Searches for servers and probes of their ports. The model starts one at a time for each server.
+    /// Searches for servers, probes of their ports, and the doctor. The model starts one of each at a time.
     searches: JoinSet<()>,
     probe: Option<AbortHandle>,
     lookup: Option<AbortHandle>,
@@ -49,8 +55,8 @@ pub(super) struct RequestTasks {
     new_key: jobs::NewKey,
     /// Tasks that poll the compared agents.
     compared: Vec<AbortHandle>,
-    /// Tasks that poll counts of allocations.
-    allocations: JoinSet<()>,
+    /// Tasks that watch the processes of servers.
+    processes: JoinSet<()>,
     /// The agent whose check policies are read, and the task that reads them.
     check_policies: Option<(NodeAgent, AbortHandle)>,
 }
@@ -67,7 +73,7 @@ impl RequestTasks {
             recordings: Vec::new(),
             new_key: jobs::NewKey::default(),
             compared: Vec::new(),
-            allocations: JoinSet::new(),
+            processes: JoinSet::new(),
             check_policies: None,
         }
     }
@@ -113,11 +119,11 @@ impl RequestTasks {
         }
     }
 
-    pub(super) fn watch_allocations(&mut self, agents: &[AgentId]) {
-        self.allocations = JoinSet::new();
+    pub(super) fn watch_processes(&mut self, agents: &[AgentId]) {
+        self.processes = JoinSet::new();
         for agent in agents {
             if let Some(settings) = self.settings(*agent, None) {
-                self.allocations.spawn(allocations::follow(settings, *agent, self.messages.clone()));
+                self.processes.spawn(process::follow(settings, *agent, self.messages.clone()));
             }
         }
     }
@@ -176,6 +182,22 @@ impl RequestTasks {
         self.tasks.spawn(async move {
             let outcome = jobs::run(&settings, job, &new_key).await;
             let _ = messages.send(Msg::JobDone { at: clock::now(), outcome }).await;
+        });
+    }
+
+    /// Examines the cluster from the agent in use and the first `given` ones.
+    pub(super) fn examine(&mut self, in_use: AgentId, given: usize, discover: Discover) {
+        let in_use = usize::from(in_use.0);
+        let order = std::iter::once(in_use).chain((0..given).filter(|at| *at != in_use));
+        let target = Target { agents: order.filter_map(|at| self.agents.get(at).cloned()).collect(), discover };
+        let recordings = self.recordings.clone();
+        self.search(async move {
+            let diagnosis = match tokio::task::spawn_blocking(move || doctor::examine(&target, &recordings)).await {
+                Ok(Ok(Examination { findings, .. })) => Diagnosis::Made { findings, well: Vec::new() },
+                Ok(Err(error)) => Diagnosis::Failed(format!("{error:#}")),
+                Err(error) => Diagnosis::Failed(error.to_string()),
+            };
+            Msg::Examined { at: clock::now(), diagnosis }
         });
     }
 
@@ -336,7 +358,13 @@ async fn probe_agent(settings: Option<Settings>, node: &str) -> ProbeResult {
     let Some(settings) = settings else {
         return ProbeResult::Unreachable(ConnectionError::Other("is not a configured agent".to_owned()));
     };
-    match own_agent::reach(&settings, node).await {
+    let mut reached = own_agent::reach(&settings, node).await;
+    for _ in 1..PROBE_ATTEMPTS_MAX {
+        if matches!(reached, Err(Uncertain::Unreachable(ConnectionError::TimedOut))) {
+            reached = own_agent::reach(&settings, node).await;
+        }
+    }
+    match reached {
         Ok((_, identity)) => ProbeResult::Agent(identity),
         Err(Uncertain::OtherAgent(identity)) => ProbeResult::Agent(*identity),
         Err(Uncertain::Proxy) => ProbeResult::Proxy,

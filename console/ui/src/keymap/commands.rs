@@ -156,7 +156,9 @@ impl Command {
             Run::Action(Action::Show(Screen::Services)) => "catalog services".to_owned(),
             Run::Action(Action::Show(Screen::Events)) => "monitor".to_owned(),
             Run::Action(Action::Show(Screen::Network)) => "rtt NODE".to_owned(),
-            Run::Action(Action::ShowCompare) => return Some("console doctor".to_owned()),
+            Run::Action(Action::ShowCompare | Action::Show(Screen::Doctor)) => {
+                return Some("console doctor".to_owned());
+            }
             Run::Action(Action::Show(Screen::Metrics)) => return Some("console metrics".to_owned()),
             Run::Action(Action::Show(Screen::Access)) => return Some("console sessions, tokens, policies".to_owned()),
             Run::Action(Action::Show(Screen::Keys)) => "kv get -keys -separator=/".to_owned(),
@@ -280,6 +282,7 @@ fn show(row: &ScreenRow) -> Command {
 fn pane_words(pane: Pane) -> &'static str {
     match pane {
         Pane::Servers => t!("servers"),
+        Pane::Findings => t!("findings"),
         Pane::Attention => t!("attention"),
         Pane::Checks => t!("checks"),
         Pane::RecentEvents => t!("recent events"),

@@ -559,8 +559,8 @@ pub const TABLE: &[Binding] = &[
         valid: Valid::Always,
     },
     Binding {
-        keys: "7",
-        presses: &[c('7', Action::ShowCompare)],
+        keys: "|",
+        presses: &[c('|', Action::ShowCompare)],
         help: "compare two agents, on Network",
         footer: None,
         group: Group::Anywhere,

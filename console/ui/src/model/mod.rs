@@ -10,6 +10,7 @@ pub mod checks;
 pub mod compare;
 pub mod dialog;
 pub mod discovery;
+pub mod doctor;
 pub mod elections;
 pub mod event_log;
 pub mod export;
@@ -265,6 +266,8 @@ pub struct Model {
     /// Left out like `keys`.
     #[serde(skip)]
     pub access: access::Access,
+    #[serde(skip)]
+    pub doctor: doctor::Doctor,
     pub metrics: metrics::Metrics,
     /// The lookup for the open overlay, and its result once that has arrived. Left out like `keys`.
     #[serde(skip)]
@@ -316,8 +319,8 @@ pub struct Model {
     /// Left out like `keys`: an undo holds a value.
     #[serde(skip)]
     pub task: Option<task::TaskRun>,
-    /// Last value sent with [`crate::msg::Effect::WatchAllocations`].
-    pub allocations_watch: Vec<AgentId>,
+    /// Last value sent with [`crate::msg::Effect::WatchProcesses`].
+    pub process_watch: Vec<AgentId>,
     pub status_message: Option<StatusMessage>,
     pub demo_faults: Vec<DemoFault>,
     pub tour: tour::Tour,

@@ -19,6 +19,7 @@ pub enum Pane {
     Suspicions,
     RoundTrips,
     Compare,
+    Findings,
     Keys,
     /// The value of the selected key.
     Value,

@@ -49,7 +49,7 @@ pub struct Rollout {
     has_transferred: bool,
     /// The old process of `current`, if it is in sight.
     process: Option<Process>,
-    /// `current` was seen with a new process.
+    /// `current` was seen stopped, or with a new process.
     has_restarted: bool,
     waiting_since: Option<WallTime>,
     unchanged_since: Option<WallTime>,
@@ -142,7 +142,8 @@ impl Rollout {
         let is_unseen = |row: &&&ServerRow| {
             !process::is_in_sight(model, &row.node) && (options.trusts_command || row.up != Some(false))
         };
-        let trusted: Vec<String> = chosen.iter().filter(is_unseen).map(|row| row.node.clone()).collect();
+        let mut trusted: Vec<String> = chosen.iter().filter(is_unseen).map(|row| row.node.clone()).collect();
+        trusted.sort();
         if !trusted.is_empty() && !options.trusts_command {
             return Err(PlanError::OutOfSight(trusted.join(", ")));
         }
@@ -185,6 +186,10 @@ impl Rollout {
 
     pub fn roll_called(&mut self, result: RollCall) {
         self.roll_call = Some(result);
+    }
+
+    pub fn saw_stopped(&mut self, node: &str) {
+        self.has_restarted |= self.current.as_ref().is_some_and(|(current, _)| current == node);
     }
 
     /// Looks for the new process of the current server, also while its command runs.
@@ -308,9 +313,7 @@ impl Rollout {
             _ if !model.is_live() => Some(t!("no agent answers").to_owned()),
             (verdict, _) if verdict.has_writes() != Some(true) => Some(t!("there is no leader").to_owned()),
             (_, Some(node)) => Some(t!("{node} is not a healthy server yet", node)),
-            _ if let Some(node) = unseen => {
-                Some(t!("the process of {node} cannot be seen, which only --trust-command accepts", node))
-            }
+            _ if let Some(node) = unseen => Some(t!("the process of {node} is not known yet", node)),
             (Verdict::Ok(quorum), None) if quorum.spare() > 0 => None,
             _ => Some(t!("the cluster cannot lose a server").to_owned()),
         }

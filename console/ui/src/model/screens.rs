@@ -111,6 +111,15 @@ pub const SCREENS: &[ScreenRow] = &[
         history: Some(Kind::Gossip),
     },
     ScreenRow {
+        screen: Screen::Doctor,
+        key: '7',
+        title: "Doctor",
+        short_title: "Dr",
+        panes: &[Pane::Findings],
+        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Zoom],
+        history: None,
+    },
+    ScreenRow {
         screen: Screen::Keys,
         key: '8',
         title: "Keys",

@@ -118,7 +118,7 @@ impl Tour {
             }
             Self::Reconnect(node) => {
                 let name = successor(model, node).unwrap_or("?");
-                (t!("{name} leads the others, 7 compares both sides", name), undo(node, FaultKind::Isolated))
+                (t!("{name} leads the others, 6 compares both sides", name), undo(node, FaultKind::Isolated))
             }
             Self::LoseQuorum => match (killed_servers(model).count(), next_victim(model)) {
                 (0, Some(node)) => (t!("a lost quorum").to_owned(), Some(kill(node))),

@@ -4,7 +4,7 @@ use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_text::t;
 
-use super::{clipboard, compare, dialog, discovery, palette, panes, recovery};
+use super::{clipboard, compare, dialog, discovery, doctor, palette, panes, recovery};
 use crate::connection::AgentId;
 use crate::model::export::{self, Format};
 use crate::model::lists::{self, List};
@@ -28,11 +28,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::SelectRow { pane, at } => select_row(model, pane, at),
         Action::Open if model.overlay == Overlay::Columns => return change_list(model, action),
         Action::Save if model.overlay == Overlay::Export => return save_list(model),
-        Action::Open => {
-            if (panes::handler(model.pane()).open)(model) {
-                show(model, Overlay::Detail);
-            }
-        }
+        Action::Open => return open(model),
         Action::Left | Action::Right => move_sideways(model, action),
         Action::FilterOpen
         | Action::FilterChar(_)
@@ -56,6 +52,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         }
         Action::ZoomPane => model.zoomed = !model.zoomed,
         Action::NextValueFormat => model.keys.format = model.keys.format.next(),
+        Action::PollNow if model.screen == Screen::Doctor => model.doctor.is_wanted = true,
         Action::PollNow => return vec![Effect::PollNow(model.active)],
         Action::OtherAgent => return next_agent(model),
         Action::Datacenter => palette::open(model, "datacenter "),
@@ -103,7 +100,20 @@ fn mark(model: &mut Model) {
     panes::select(model, Motion::Down);
 }
 
+fn open(model: &mut Model) -> Vec<Effect> {
+    if model.pane() == Pane::Findings {
+        return doctor::open_subject(model);
+    }
+    if (panes::handler(model.pane()).open)(model) {
+        show(model, Overlay::Detail);
+    }
+    Vec::new()
+}
+
 fn show_screen(model: &mut Model, screen: Screen) {
+    if screen == Screen::Doctor {
+        doctor::opened(model);
+    }
     model.screen = screen;
     // The comparison has a key of its own.
     if model.pane() == Pane::Compare {

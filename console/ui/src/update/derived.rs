@@ -9,7 +9,7 @@ use shared_cluster::timeline::Phase;
 use shared_events::MemberStatus;
 use shared_text::t;
 
-use super::{catalog, compare, dialog, discovery, log_entries, lookup, operation, panes, task, tour};
+use super::{catalog, compare, dialog, discovery, doctor, log_entries, lookup, operation, panes, task, tour};
 use crate::model::list::SelectionMode;
 use crate::model::panes::{Layout, Pane};
 use crate::model::{Model, Overlay, attention, screens};
@@ -58,7 +58,8 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         dialog::refresh(model);
         let mut effects = discovery::effects(model);
         effects.extend(task::advance(model));
-        effects.extend(task::watch_allocations(model));
+        effects.extend(task::watch_processes(model));
+        effects.extend(doctor::examine(model));
         effects.extend(lookup::effects(model));
         if let Some(past) = &mut model.past {
             past.lookup.clone_from(&model.lookup);

@@ -12,6 +12,7 @@ mod connection;
 mod derived;
 mod dialog;
 mod discovery;
+mod doctor;
 mod election_cause;
 mod event;
 mod history;
@@ -145,6 +146,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::Connection { agent, at, state } => connection::state_changed(model, agent, at, state),
         Msg::Route { agent, route, .. } => connection::route_found(model, agent, route),
         Msg::Authorized { agent, can_write } => permissions::authorized(model, agent, can_write),
+        Msg::PortClosed { agent } => task::port_closed(model, agent),
         Msg::Allocations { agent, count } => task::allocations(model, agent, count),
         Msg::Contact { agent, at, rtt_us } => connection::contact(model, agent, at, rtt_us),
         Msg::Event { agent, at, event } => match is_from_active_agent(model, agent, at) {
@@ -163,6 +165,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::DemoDone { at, node, result, faults } => dialog::demo_done(model, at, &node, result, faults),
         Msg::Discovered { at, with_token, servers } => discovery::found(model, at, with_token, servers),
         Msg::RaftPorts { at, open, closed } => discovery::probed(model, at, open, closed),
+        Msg::Examined { at, diagnosis } => doctor::examined(model, at, diagnosis),
         Msg::JobDone { at, outcome } => task::job_done(model, at, outcome),
         Msg::LookedUp { lookup, details } => lookup::found(model, &lookup, details),
         Msg::Saved { at, result } => recovery::saved(model, at, result),

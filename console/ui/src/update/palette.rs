@@ -140,10 +140,7 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
 /// Shows a node, a service, or the first member with a status.
 fn goto(model: &mut Model, target: &str) -> Vec<Effect> {
     if let Some(key) = target.strip_prefix('/').filter(|_| model.services.find(target).is_none()) {
-        show(model, Screen::Keys);
-        let folder = key.trim_end_matches('/').rfind('/').map_or("", |at| &key[..=at]);
-        model.keys.open(folder, Some(key.to_owned()));
-        return refresh_derived(model);
+        return select_key(model, key);
     }
     let status = STATUSES.into_iter().find(|status| status_word(*status) == target);
     let with_status = status.and_then(|status| model.members.lan().find(|member| member.state.status == status));
@@ -163,7 +160,7 @@ fn show(model: &mut Model, screen: Screen) {
     model.focus.insert(screen, 0);
 }
 
-fn select_node(model: &mut Model, screen: Screen, node: &str) -> Vec<Effect> {
+pub(super) fn select_node(model: &mut Model, screen: Screen, node: &str) -> Vec<Effect> {
     show(model, screen);
     model.pinned_node = None;
     if screen == Screen::Raft {
@@ -185,10 +182,17 @@ fn select_node(model: &mut Model, screen: Screen, node: &str) -> Vec<Effect> {
     refresh_derived(model)
 }
 
-fn select_service(model: &mut Model, service: &str) -> Vec<Effect> {
+pub(super) fn select_service(model: &mut Model, service: &str) -> Vec<Effect> {
     show(model, Screen::Services);
     model.services.table.settings.filter.wipe();
     model.services.table.invalidate();
     model.services.table.list.selected = Some(service.to_owned());
+    refresh_derived(model)
+}
+
+pub(super) fn select_key(model: &mut Model, key: &str) -> Vec<Effect> {
+    show(model, Screen::Keys);
+    let folder = key.trim_end_matches('/').rfind('/').map_or("", |at| &key[..=at]);
+    model.keys.open(folder, Some(key.to_owned()));
     refresh_derived(model)
 }

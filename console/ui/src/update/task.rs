@@ -7,7 +7,7 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use super::{dialog, discovery};
-use crate::connection::AgentId;
+use crate::connection::{AgentId, Route};
 use crate::job::{Job, KeyringStep, Outcome};
 use crate::model::dialog::{Dialog, tasks};
 use crate::model::event_log::{Kind, NewEntry};
@@ -136,15 +136,25 @@ pub fn stop(model: &mut Model) {
 }
 
 /// Polls the processes of HashiCorp's servers during a rolling restart, and no longer.
-pub(super) fn watch_allocations(model: &mut Model) -> Option<Effect> {
+pub(super) fn watch_processes(model: &mut Model) -> Option<Effect> {
     let is_rolling = model.task.as_ref().is_some_and(|run| run.rollout.is_some() && !run.has_ended());
     let wanted = if is_rolling { process::polled_agents(model) } else { Vec::new() };
-    if wanted == model.allocations_watch {
+    if wanted == model.process_watch {
         return None;
     }
     model.agents.iter_mut().for_each(|agent| agent.allocations = None);
-    model.allocations_watch.clone_from(&wanted);
-    Some(Effect::WatchAllocations(wanted))
+    model.process_watch.clone_from(&wanted);
+    Some(Effect::WatchProcesses(wanted))
+}
+
+/// The port of a tunnel can close while the server runs.
+pub(super) fn port_closed(model: &mut Model, agent: AgentId) -> bool {
+    let is_own_port = model.agent_mut(agent).is_some_and(|agent| agent.route == Route::Direct);
+    let node = model.node_of(agent).to_owned();
+    if is_own_port && let Some(rollout) = model.task.as_mut().and_then(|run| run.rollout.as_mut()) {
+        rollout.saw_stopped(&node);
+    }
+    false
 }
 
 pub(super) fn allocations(model: &mut Model, agent: AgentId, count: Option<u64>) -> bool {

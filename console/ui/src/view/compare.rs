@@ -26,7 +26,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (model, theme) = (scene.model, scene.theme);
     let title = vec![piece(t!("Compare"), theme.part(Part::Strong)), piece(t!("  two agents"), theme.part(Part::Text))];
     let focused = scene.focused(Pane::Compare);
-    let hint = if focused { t!("v next agent") } else { t!("7 opens") };
+    let hint = if focused { t!("v next agent") } else { t!("| opens") };
     let panel = Panel { title, note: Vec::new(), hint, focused };
     let inner = panel.draw(theme, area, buf);
     let Some(other) = model.compare.other else {

@@ -66,6 +66,7 @@ fn details(scene: Scene<'_>) -> (String, Details) {
             let member = selected.and_then(|node| model.members.find(Pool::Lan, node));
             member.map_or_else(no_row, |member| member_details(scene, member))
         }
+        Pane::Findings => super::doctor::details(scene).unwrap_or_else(no_row),
         Pane::Attention => problem(scene),
         Pane::Checks => check(scene),
         Pane::Elections => model.raft.elections.selected().map_or_else(no_row, |it| election(scene, it)),

@@ -15,6 +15,7 @@ pub mod click;
 mod compare;
 mod detail;
 mod dialog;
+mod doctor;
 mod events;
 mod filter_line;
 mod footer;
@@ -151,6 +152,7 @@ fn screen(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Screen::Services => services::draw(scene, area, buf),
         Screen::Events => events::draw(scene, area, buf),
         Screen::Network => network::draw(scene, area, buf),
+        Screen::Doctor => doctor::draw(scene, area, buf),
         Screen::Metrics => metrics::draw(scene, area, buf),
         Screen::Access => access::draw(scene, area, buf),
         Screen::Keys => key_values::draw(scene, area, buf),
@@ -171,6 +173,7 @@ fn pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
         Pane::Suspicions => network::suspicions(scene, area, buf),
         Pane::RoundTrips => network::round_trips(scene, area, buf),
         Pane::Services | Pane::Instances => services::single_pane(scene, pane, area, buf),
+        Pane::Findings => doctor::findings(scene, area, buf),
         Pane::Metrics => metrics::draw(scene, area, buf),
         Pane::Sessions | Pane::Tokens | Pane::Policies | Pane::AuthMethods => {
             access::single_pane(scene, pane, area, buf)

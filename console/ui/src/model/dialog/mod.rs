@@ -397,7 +397,10 @@ impl Dialog {
         let Some(node) = self.recipient(model) else { return given.to_owned() };
         let proxy = model.agents.iter().find(|agent| agent.address == given && agent.route != Route::Direct);
         match proxy {
-            _ if self.probe_result == Some(ProbeResult::Proxy) => ADDRESS_DEFAULT.to_owned(),
+            // The dialog says to run it on the node's host.
+            _ if self.kind != OperationKind::Join && self.probe_result.is_some() && !self.is_target_verified() => {
+                ADDRESS_DEFAULT.to_owned()
+            }
             Some(agent) if agent.kind == Some(AgentKind::Quorate) => address::with_node(given, node),
             Some(_) => ADDRESS_DEFAULT.to_owned(),
             None => given.to_owned(),
@@ -499,7 +502,7 @@ pub fn selected_member(model: &Model) -> Option<String> {
         Pane::Checks => model.checks.selected().map(|check| check.node.clone()),
         Pane::Instances => model.instances.selected().map(|row| row.node.clone()),
         Pane::Sessions => model.access.selected_session(Pane::Sessions).map(|session| session.node.clone()),
-        Pane::Metrics | Pane::Tokens | Pane::Policies | Pane::AuthMethods => None,
+        Pane::Findings | Pane::Metrics | Pane::Tokens | Pane::Policies | Pane::AuthMethods => None,
         Pane::Elections | Pane::Events | Pane::RecentEvents | Pane::Services | Pane::Keys | Pane::Value => None,
     }
 }

@@ -7,6 +7,7 @@ pub mod checks;
 pub mod column;
 pub mod elections;
 pub mod events;
+pub mod findings;
 pub mod instances;
 pub mod keys;
 pub mod members;
@@ -39,6 +40,7 @@ pub fn of(pane: Pane) -> Option<&'static dyn List> {
         Pane::Attention => Some(&checks::AttentionRows),
         Pane::Checks => Some(&checks::CheckRows),
         Pane::Events => Some(&events::EventRows),
+        Pane::Findings => Some(&findings::FindingRows),
         Pane::Keys => Some(&keys::KeyRows),
         Pane::Sessions => Some(&access::SessionRows),
         Pane::Tokens => Some(&access::TokenRows),

@@ -2,6 +2,7 @@
 
 mod access;
 mod compare;
+mod doctor;
 mod events;
 mod key_values;
 mod members;
@@ -62,6 +63,7 @@ pub(super) fn handler(pane: Pane) -> &'static PaneHandler {
         Pane::Events => &events::EVENTS,
         Pane::Keys => &key_values::KEYS,
         Pane::Value => &key_values::VALUE,
+        Pane::Findings => &doctor::FINDINGS,
         Pane::Metrics => &PaneHandler::EMPTY,
         Pane::Sessions => &access::SESSIONS,
         Pane::Tokens => &access::TOKENS,
