@@ -348,6 +348,14 @@ impl Backend {
         }
     }
 
+    /// Returns the connections for a call to a server that bypasses the backend. It counts against a client's rate limit.
+    pub fn admit_call(&self) -> Result<&agent_rpc::Pool, Error> {
+        if !self.is_server() {
+            self.servers.count_request()?;
+        }
+        Ok(self.servers.connections())
+    }
+
     /// Limits the requests that a server takes from now on. None: no limits. Consul: clients ignore them.
     pub fn set_request_limits(&self, limits: Option<RequestLimits>) {
         if let Some(server) = &self.local {

@@ -151,7 +151,7 @@ impl ServerPool {
         Ok(self.lock().order.iter().map(|server| server.address).collect())
     }
 
-    fn count_request(&self) -> Result<(), Error> {
+    pub(super) fn count_request(&self) -> Result<(), Error> {
         metrics::counter!("consul.client.rpc").increment(1);
         if !self.0.rate.lock().take(clock::now()) {
             metrics::counter!("consul.client.rpc.exceeded").increment(1);

@@ -26,14 +26,24 @@ pub(super) enum Needs {
     OperatorWrite,
 }
 
+/// The token of a request that another agent relayed, as an extension. Empty: the anonymous token, and not this agent's
+/// `default` token, which is for its own clients.
+#[derive(Clone)]
+pub(super) struct RelayedToken(pub(super) Secret);
+
 /// The token that a request has; empty if there is none. Consul: in this order.
 pub(super) fn token<'a>(params: &'a Params, headers: &'a HeaderMap) -> &'a str {
+    params.non_empty("token").or_else(|| header_token(headers)).unwrap_or_default()
+}
+
+/// The token in `X-Consul-Token`, or else the bearer token.
+pub fn header_token(headers: &HeaderMap) -> Option<&str> {
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).filter(|text| !text.is_empty());
     let bearer = || {
         let (scheme, token) = header(AUTHORIZATION.as_str())?.split_once(' ')?;
         scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
     };
-    params.non_empty("token").or_else(|| header("x-consul-token")).or_else(bearer).unwrap_or_default()
+    header("x-consul-token").or_else(bearer)
 }
 
 impl ApiRequest {

@@ -11,6 +11,8 @@ use axum::http::StatusCode;
 use shared_acl::Denial;
 use shared_go::unmarshal::JsonError;
 
+use super::relay;
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("method {0} not allowed")]
@@ -22,6 +24,10 @@ pub(super) enum Error {
     EndpointBlocked,
     #[error("Access is restricted")]
     WriteRestricted,
+    #[error("This agent is {own:?} and {reason}. Nothing was done: send the request to the agent of {node:?}")]
+    Misdirected { own: String, node: String, reason: relay::Misdirected },
+    #[error("relay the request to {node:?}: {failure}")]
+    Relay { node: String, failure: relay::Failure },
     #[error("Missing {0}")]
     Missing(&'static str),
     #[error("Bad request: Must specify either ?id with the server's ID or ?address with IP:port of peer to remove")]
@@ -209,6 +215,8 @@ impl Error {
             | Self::UnknownSession(_)
             | Self::IntentionNotFound
             | Self::ConfigEntryNotFound(..) => StatusCode::NOT_FOUND,
+            Self::Misdirected { .. } => StatusCode::MISDIRECTED_REQUEST,
+            Self::Relay { .. } => StatusCode::BAD_GATEWAY,
             Self::CoordinatesDisabled | Self::AclsDisabled => StatusCode::UNAUTHORIZED,
             Self::Missing(_)
             | Self::MissingPeer

@@ -39,8 +39,10 @@ mod large_json;
 mod memory_budget;
 mod metrics;
 mod monitor;
+mod node_path;
 mod operator;
 mod prepared_query;
+mod relay;
 mod request;
 mod request_body;
 mod request_coalescing;
@@ -76,11 +78,13 @@ use axum::http::{HeaderName, HeaderValue};
 use futures_util::future::BoxFuture;
 use shared_go::network::Network;
 
+pub use self::access::header_token;
 pub use self::event_access::may_read as may_read_event;
 pub use self::health::render_instances;
 pub use self::https::Https;
 pub use self::memory_budget::MemoryBudget;
 pub use self::metrics::push_gauges;
+pub use self::relay::handler as relay_handler;
 pub use self::router::{Caller, Routes, Ui};
 pub use self::server::{serve, serve_unix};
 

@@ -210,6 +210,9 @@ pub(super) fn error(error: &ErrorResponse, allow: &str) -> Response {
     match &error.error {
         Error::MethodNotAllowed(_) => insert_allow(&mut response, allow),
         Error::MethodNotAllowedHere { allowed, .. } => insert_allow(&mut response, allowed),
+        Error::Relay { failure, .. } => {
+            response.headers_mut().insert(query::RELAY_ERROR, HeaderValue::from_static(failure.code()));
+        }
         _ => {}
     }
     response

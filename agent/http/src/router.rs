@@ -28,11 +28,11 @@ use shared_time::Moment;
 use tokio_util::sync::CancellationToken;
 use tower_service::Service as _;
 
-use super::access::Needs;
+use super::access::{Needs, RelayedToken};
 use super::endpoints::{ENDPOINTS, Endpoint, Flag, candidates};
 use super::error::Error;
 use super::request::{ApiRequest, Params, unescape_path};
-use super::{Context, access, response};
+use super::{Context, access, node_path, response};
 
 /// The routes of the API and the web view.
 pub struct Routes {
@@ -140,24 +140,30 @@ fn is_printable(path: &str) -> bool {
 
 impl Caller {
     /// Serves one request.
-    pub async fn respond(self, mut request: Request) -> Response {
+    pub async fn respond(self, request: Request) -> Response {
+        if request.uri().path().starts_with(node_path::NODE_PREFIX) {
+            return node_path::respond(self, request).boxed().await;
+        }
         let context = Arc::clone(&self.context);
         let response = match decode_path(&context, &request) {
-            ControlFlow::Continue(path) => {
-                // Go routes by the decoded path. The web view splits its own before it decodes the parts.
-                if path != request.uri().path() && !context.routes.is_ui(&path) {
-                    let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
-                    *request.uri_mut() =
-                        format!("{}{query}", url::path(&path)).parse().unwrap_or_else(|_| request.uri().clone());
-                }
-                request.extensions_mut().insert(DecodedPath(path));
-                request.extensions_mut().insert(self);
-                let Ok(response) = context.routes.router.clone().call(request).await;
-                response
-            }
+            ControlFlow::Continue(path) => self.route(request, path).await,
             ControlFlow::Break(response) => response,
         };
         with_configured_headers(&context, response)
+    }
+
+    /// Passes a request to the route of its decoded path.
+    pub(super) fn route(self, mut request: Request, path: String) -> impl Future<Output = Response> {
+        // Go routes by the decoded path. The web view splits its own before it decodes the parts.
+        if path != request.uri().path() && !self.context.routes.is_ui(&path) {
+            let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+            *request.uri_mut() =
+                format!("{}{query}", url::path(&path)).parse().unwrap_or_else(|_| request.uri().clone());
+        }
+        let mut router = self.context.routes.router.clone();
+        request.extensions_mut().insert(DecodedPath(path));
+        request.extensions_mut().insert(self);
+        router.call(request).map(|Ok(response)| response)
     }
 
     /// Serves a request for the endpoint with this index. `shared_watch` lets a blocking query share the watch of
@@ -183,7 +189,7 @@ impl Caller {
     }
 }
 
-fn with_configured_headers(context: &Context, mut response: Response) -> Response {
+pub(super) fn with_configured_headers(context: &Context, mut response: Response) -> Response {
     for (name, value) in &context.response_headers {
         response.headers_mut().insert(name, value.clone());
     }
@@ -191,7 +197,7 @@ fn with_configured_headers(context: &Context, mut response: Response) -> Respons
 }
 
 /// Returns the decoded path, or the response that Go's server gives before any handler.
-fn decode_path(context: &Context, request: &Request) -> ControlFlow<Response, String> {
+pub(super) fn decode_path(context: &Context, request: &Request) -> ControlFlow<Response, String> {
     if let Some((status, text)) = reject_head(request.version(), request.headers()) {
         let mut response = response::text(status, text);
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -235,7 +241,10 @@ async fn serve_endpoint(
     let log = RequestLog { method: parts.method.clone(), url, peer, started: clock::now() };
     // Distances change without a change of the store.
     let shared_watch = shared_watch.filter(|_| !params.has("near"));
-    let backend = context.backend.with_token(access::token(&params, &parts.headers));
+    let backend = match parts.extensions.get() {
+        Some(RelayedToken(secret)) => context.backend.with_sent_token(secret.as_str()),
+        None => context.backend.with_token(access::token(&params, &parts.headers)),
+    };
     let backend = match params.non_empty("dc") {
         Some(datacenter) if ENDPOINTS[at].takes_datacenter(&parts.method) => backend.in_datacenter(datacenter),
         _ => backend,
@@ -317,9 +326,8 @@ impl Drop for LatencyTimer {
 async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &RequestLog) -> Response {
     let method = &log.method;
     let endpoint = &ENDPOINTS[at];
-    let blocked = request.context.block_endpoints.iter().any(|prefix| path.starts_with(prefix.as_str()));
     let method_index = endpoint.methods.iter().position(|known| known == method);
-    let result = if blocked {
+    let result = if is_blocked(&request.context, path) {
         Err(Error::EndpointBlocked.into())
     } else if *method == Method::OPTIONS {
         // Consul: where the handler checks the methods itself, it answers with an empty object.
@@ -380,6 +388,11 @@ fn unsupported_scope(endpoint: &Endpoint, params: &Params) -> Option<Error> {
 fn has_meta(path: &str) -> bool {
     let families = ["acl", "catalog", "coordinate", "health", "query", "session"];
     path.strip_prefix("/v1/").and_then(|path| path.split('/').next()).is_some_and(|family| families.contains(&family))
+}
+
+/// Whether `block_endpoints` covers a decoded path.
+pub(super) fn is_blocked(context: &Context, path: &str) -> bool {
+    context.block_endpoints.iter().any(|prefix| path.starts_with(prefix.as_str()))
 }
 
 /// Whether `allow_write_http_from` permits the request. Consul: every method except GET counts as a write.

@@ -50,10 +50,12 @@ pub enum Service {
     Events = 3,
     /// Agreement on the servers that bootstrap the cluster.
     Bootstrap = 4,
+    /// Reads of the HTTP API that another agent relays.
+    Http = 5,
 }
 
 impl Service {
-    const ALL: [Self; 4] = [Self::Raft, Self::Backend, Self::Events, Self::Bootstrap];
+    const ALL: [Self; 5] = [Self::Raft, Self::Backend, Self::Events, Self::Bootstrap, Self::Http];
 
     fn of(byte: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|service| *service as u8 == byte)

@@ -240,6 +240,12 @@ impl Pool {
         self.connection((address, priority, 0), true).await
     }
 
+    /// Like [`Pool::open`], for relayed HTTP requests. Their own connection keeps them from delaying replication.
+    pub async fn open_for_relay(&self, address: SocketAddr) -> Result<Connection, Error> {
+        let dialled = self.connection((address, Priority::Bulk, 1 + LONG_CALL_CONNECTIONS), true).await;
+        dialled.map_err(|why| Error::NeverSent { address, reason: Unsent::Dial(why) })
+    }
+
     async fn connection(&self, key: Key, ignores_backoff: bool) -> Dialled {
         let mut dialled = match self.look_up(key, ignores_backoff) {
             Lookup::Done(connection) => return connection,

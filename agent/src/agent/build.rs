@@ -1,5 +1,5 @@
 //! Builds the agent. Binds all sockets first, so that a port in use is found before anything is written. Then starts
-//! Raft and gossip, the backend, the workers, and last the HTTP and DNS servers.
+//! Raft and gossip, the backend, the workers, and last the HTTP, DNS and RPC servers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -112,8 +112,6 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     auto_encrypt::start(start, &pool, &lan, &backend, &workers);
     let bootstrap = raft.as_ref().map(|raft| bootstrap_coordinator(start, raft, pool.clone(), &lan, &workers));
     relay(start, &bus, pool, &lan, &backend).start(&workers);
-    let (server, handlers) = (tasks.child(), handlers(&backend, raft.as_ref(), bootstrap.as_ref(), &bus));
-    let rpc_connections = rpc.map(|listener| rpc_server::serve(start, listener, handlers, &backend, &lan, &server));
     let ((control, requests), edges) = (Control::new(), tasks.child());
     if config.auto_reload {
         auto_reload::start(start, control.clone(), &edges);
@@ -125,6 +123,9 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     let user_events = UserEvents::start(settings, lan.clone(), from_pool, user_told, &workers);
     let Edges { addresses, names, api } =
         edges::start(start, &edges, sockets, &lan, wan.as_ref(), &backend, &local, checks, &bus, user_events, control)?;
+    let server = tasks.child();
+    let handlers = || handlers(&backend, raft.as_ref(), bootstrap.as_ref(), &api, &edges);
+    let rpc_connections = rpc.map(|listener| rpc_server::serve(start, listener, handlers(), &backend, &lan, &server));
     local.start(backend.clone(), lan.members(), &workers);
     send_first_events(start, &lan, &agent_events);
     certificates::report(&start.certificates, start.config.server, &agent_events);
@@ -491,13 +492,20 @@ fn handlers(
     backend: &Backend,
     raft: Option<&Raft>,
     bootstrap: Option<&BootstrapCoordinator>,
-    bus: &Bus,
+    api: &Arc<agent_http::Context>,
+    edges: &Tasks,
 ) -> agent_rpc::Handlers {
-    let events =
-        Some((agent_rpc::Service::Events, agent_stream::relay::handler(bus, backend, agent_http::may_read_event)));
+    let http = Some((agent_rpc::Service::Http, agent_http::relay_handler(Arc::clone(api), edges)));
+    let events = Some((
+        agent_rpc::Service::Events,
+        agent_stream::relay::handler(&api.events, backend, agent_http::may_read_event),
+    ));
     let raft = raft.map(|raft| (agent_rpc::Service::Raft, raft.handler()));
     let bootstrap = bootstrap.map(|bootstrap| (agent_rpc::Service::Bootstrap, bootstrap.handler()));
-    [Some((agent_rpc::Service::Backend, backend.handler())), raft, bootstrap, events].into_iter().flatten().collect()
+    [Some((agent_rpc::Service::Backend, backend.handler())), raft, bootstrap, events, http]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn relay(start: &StartContext, bus: &Bus, pool: agent_rpc::Pool, lan: &Gossip, backend: &Backend) -> Relay {

@@ -10,4 +10,6 @@ pub const LAST_CONTACT: &str = "x-consul-lastcontact";
 pub const EFFECTIVE_CONSISTENCY: &str = "x-consul-effective-consistency";
 /// Not in Consul: a warning that a request got Consul's usual response but had no effect.
 pub const WARNING: &str = "x-quorate-warning";
+/// Not in Consul: why a request was not relayed to its node. `refused`, `timeout`, `unsupported` or `other`.
+pub const RELAY_ERROR: &str = "x-quorate-relay-error";
 pub const TOKEN: &str = "x-consul-token";
