@@ -10,12 +10,12 @@ use agent_rpc::{Handler, Pool};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_store::Store;
-use agent_store::command::{Command, Outcome};
+use agent_store::command::{Command, Outcome, RestoreCommand};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::{Instant as _, ReadPolicy, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
-use shared_events::{RaftState, Role};
+use shared_events::{RaftEvent, RaftState, Role};
 use shared_time::{Moment, WallTime};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -44,6 +44,7 @@ use super::transport::{copy_probe, forward};
 use super::types::{LogId, Membership, Peer, Proposal, ServerId, StoredMembership, consul_index};
 use super::{
     GossipServer, Notice, OnApplied, OpenError, Options, Retention, WriteError, command_size, disk_faults, recovery,
+    send_notice,
 };
 
 /// Milliseconds at multiplier 1. openraft's lease is the longest election timeout.
@@ -74,6 +75,7 @@ struct Inner {
     lease: Duration,
     first_step: FirstStep,
     observed: Observations,
+    notices: mpsc::Sender<Notice>,
     agreement: Agreement,
     reconfiguration: Reconfiguration,
     incoming: Arc<AsyncMutex<IncomingSnapshot>>,
@@ -145,7 +147,8 @@ impl Raft {
         let retention = watch::Sender::new(options.retention);
         let maintenance = maintenance(&options, &core, retention.subscribe(), &snapshots, &stopping, tasks);
         let is_disk_slow = disk_faults::watch_slowness(&log, tasks);
-        let context = observer::Context { maintenance, observed: observed.clone(), is_disk_slow, notices };
+        let context =
+            observer::Context { maintenance, observed: observed.clone(), is_disk_slow, notices: notices.clone() };
         let lease = Duration::from_millis(ELECTION_MS_MAX * multiplier(&options));
         let state = observer::start(ObservedServer { id, peer: own, lease }, context, &membership, term, tasks);
         copy_probe::start(id, pool.clone(), observed.clone(), tasks);
@@ -171,6 +174,7 @@ impl Raft {
             lease,
             first_step,
             observed,
+            notices,
             agreement,
             reconfiguration,
             incoming: Arc::new(AsyncMutex::new(incoming)),
@@ -214,6 +218,10 @@ impl Raft {
         if let Err(reason) = inner.log.has_space(in_flight as u64, Duration::ZERO).await {
             return Err(self.no_space(&reason));
         }
+        let restored_index = match &command {
+            Command::Restore(RestoreCommand::Commit { last_index, .. }) => Some(*last_index),
+            _ => None,
+        };
         let proposal = Proposal { at: self.entry_time(), command };
         let start = clock::now();
         let written = tokio::select! {
@@ -227,6 +235,10 @@ impl Raft {
             Ok(written) => {
                 inner.applies.increment(1);
                 inner.commit_time.record(clock::now().since(start).as_secs_f64() * 1_000.0);
+                // Reported here and not by the state machine, which applies the entry again after a restart.
+                if let (Some(index), Outcome::Done) = (restored_index, &written.data) {
+                    send_notice(&inner.notices, Notice::Raft(RaftEvent::SnapshotRestored { index }));
+                }
                 Ok((consul_index(written.log_id.index), written.data))
             }
             // openraft returns this only before it appends.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use crate::support::real_consul::{self, RealConsul, run};
-use crate::support::{Agent, eventually, own_address, scratch};
+use crate::support::{Agent, Stream, eventually, own_address, scratch};
 
 /// Written by Consul 1.8.7, with keys, a lock, services of the mesh, prepared queries and access control.
 const GENUINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/archive/src/consul-1.8.7.snap");
@@ -43,9 +43,12 @@ fn a_client_restores_and_saves_the_state_of_its_servers() {
     client.wait_for_http();
     eventually("a leader", || client.get("/v1/status/leader").body, |body| body.contains(":8300"));
     client.put("/v1/kv/own", "x");
+    let (_, mut events) = Stream::open(&client.http(), "/v1/agent/events?kind=raft", None).expect("a stream");
+    events.until(|_, data| data["Type"] == "state" && data["Role"] == "leader");
 
     let (out, err) = snapshot(&ours(), &client.http(), "restore", Path::new(GENUINE));
     assert_eq!(out, "Restored snapshot\n");
+    events.until(|_, data| data["Type"] == "snapshot-restored");
     assert!(
         err.contains("ACLs are disabled, so the tokens, policies and roles of the snapshot (6) have no effect"),
         "{err}"

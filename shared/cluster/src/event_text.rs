@@ -54,6 +54,7 @@ fn raft(event: &RaftEvent) -> Option<(Mark, String)> {
         RaftEvent::Gap { from_term, to_term } => (Mark::Warning, gap(*from_term, *to_term)),
         RaftEvent::MembershipChanged { peers } => (Mark::Good, membership(peers)),
         RaftEvent::SnapshotTaken { index } => (Mark::Good, snapshot_taken(*index)),
+        RaftEvent::SnapshotRestored { index } => (Mark::Warning, snapshot_restored(*index)),
     })
 }
 
@@ -90,6 +91,10 @@ pub fn membership(peers: &[RaftPeer]) -> String {
 
 pub fn snapshot_taken(index: u64) -> String {
     t!("snapshot taken at {index}", index = format::count(index))
+}
+
+pub fn snapshot_restored(index: u64) -> String {
+    t!("state restored from a snapshot of index {index}", index = format::count(index))
 }
 
 pub fn service(event: &ServiceEvent) -> Option<(Mark, String)> {

@@ -285,6 +285,11 @@ pub enum RaftEvent {
     SnapshotTaken {
         index: u64,
     },
+    /// A snapshot archive replaced the replicated state. Published by the leader.
+    SnapshotRestored {
+        /// The last index in the archive.
+        index: u64,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

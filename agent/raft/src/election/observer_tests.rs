@@ -55,6 +55,7 @@ fn describe(effects: Vec<Effect>) -> Vec<String> {
                 RaftEvent::Gap { from_term, to_term } => format!("+gap {from_term}-{to_term}"),
                 RaftEvent::MembershipChanged { peers } => format!("+members {}", peers.len()),
                 RaftEvent::SnapshotTaken { index } => format!("+snapshot {index}"),
+                RaftEvent::SnapshotRestored { index } => format!("+restored {index}"),
             },
             Effect::Notice(Notice::Replication(_)) => "+progress".to_owned(),
         })
