@@ -58,7 +58,7 @@ impl Endpoint {
     /// control but login and logout, ignore it too.
     pub(super) fn takes_datacenter(&self, method: &Method) -> bool {
         let is_acl_change =
-            self.has(Flag::AccessControl) && method != Method::GET && !self.path.starts_with("/v1/acl/log");
+            self.path.starts_with("/v1/acl/") && method != Method::GET && !self.path.starts_with("/v1/acl/log");
         !(self.has(Flag::IgnoresDc) || self.path.starts_with("/v1/agent/") || is_acl_change)
     }
 

@@ -1,4 +1,4 @@
-//! The agent's tokens for DNS and for the services of its configuration files.
+//! The agent's tokens for DNS and for the services of its configuration files, and the permissions that it reports of a token.
 
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use hickory_proto::op::Message;
 use serde_json::json;
 
 use crate::dns::questions;
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, http_request, scratch};
 
 const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
 
@@ -46,4 +46,27 @@ fn a_secondary_datacenter_refuses_to_bootstrap_acls() {
     agent.wait_for_leader();
     let answer = agent.put("/v1/acl/bootstrap", "");
     assert_eq!((answer.status, answer.body.trim()), (500, "ACL support disabled"));
+}
+
+#[test]
+fn permissions_are_reported_as_by_consul() {
+    let dir = scratch();
+    let agent = Agent::start(dir.path(), &["-dev", "-hcl=acl { enabled = true }"]);
+    agent.wait_for_leader();
+    let ask = |query: &str, resource: &str, access: &str| {
+        let line = format!("POST /v1/internal/acl/authorize{query}");
+        let body = json!([{ "Resource": resource, "Access": access }]).to_string();
+        http_request(&agent.http(), &line, &body, Duration::from_secs(60)).expect("an answer").body
+    };
+    for (query, resource, access, expected) in [
+        ("", "operator", "WRITE", "true"),
+        ("", "acl", "write", "false"),
+        ("", "key", "list", "true"),
+        ("", "node", "list", "Invalid access level for node resource: list"),
+        ("", "x", "deny", "Invalid ACL resource requested"),
+        ("?dc=other", "operator", "read", "No path to datacenter"),
+    ] {
+        let answer = ask(query, resource, access);
+        assert!(answer.contains(expected), "{resource} {access}: {answer}");
+    }
 }

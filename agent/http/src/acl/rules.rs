@@ -62,17 +62,18 @@ pub(crate) async fn authorize(mut request: ApiRequest) -> Result<Response, Error
 
 fn decide(authorizer: &Authorizer, question: &Fields) -> Result<Decision, Error> {
     let (resource, segment, access) = (question.text("Resource"), question.text("Segment"), question.text("Access"));
-    let wanted = match &*access {
-        "read" => Access::Read,
-        "list" => Access::List,
-        "write" => Access::Write,
-        _ => return Err(Error::BadRequest(format!("Invalid access level for {resource} resource: {access}"))),
+    let wanted = match &*access.to_ascii_lowercase() {
+        "read" => Ok(Access::Read),
+        "list" if resource == "key" => Ok(Access::List),
+        "write" => Ok(Access::Write),
+        _ => Err(Error::BadRequest(format!("Invalid access level for {resource} resource: {access}"))),
     };
+    // Consul: an invalid resource is reported before an invalid access level.
     let allow = match (Scope::named(&resource), Resource::named(&resource)) {
-        (Some(scope), _) => authorizer.allows_scope(scope, wanted),
-        (_, Some(resource)) => authorizer.allows(resource, &segment, wanted),
+        (Some(scope), _) => authorizer.allows_scope(scope, wanted?),
+        (_, Some(resource)) => authorizer.allows(resource, &segment, wanted?),
         // Intentions belong to the service mesh.
-        _ if resource == "intention" => false,
+        _ if resource == "intention" => wanted.map(|_| false)?,
         _ => return Err(Error::BadRequest(format!("Invalid ACL resource requested: {resource:?}"))),
     };
     Ok(Decision { resource, segment, access, allow })
