@@ -33,6 +33,7 @@ mod login;
 mod memory;
 mod metrics;
 mod nemesis;
+mod node_path;
 mod pool;
 mod pool_lan;
 mod pool_mixed;

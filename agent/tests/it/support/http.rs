@@ -135,6 +135,11 @@ impl Stream {
         }
     }
 
+    /// Reads the rest, and returns whether the agent closed the connection before the time limit.
+    pub(crate) fn is_closed(&mut self) -> bool {
+        self.reader.read_to_end(&mut Vec::new()).is_ok()
+    }
+
     /// Returns the frames up to the first one that `is_last` accepts, which is included.
     pub(crate) fn until(
         &mut self,

@@ -15,4 +15,4 @@ pub(crate) use agent::{Agent, Ended, own_address, scratch};
 pub(crate) use cores::reserve_core;
 pub(crate) use disk::SmallDisk;
 pub(crate) use eventually::{eventually, throughout, within};
-pub(crate) use http::{Stream, request as http_request, request_with as http_request_with};
+pub(crate) use http::{Answer, Stream, request as http_request, request_with as http_request_with};
