@@ -87,7 +87,7 @@ fn document(head: &Head<'_>, shows: &str, title: &str, content: &Markup) -> Mark
 
 /// The address of the live stream. Another one after signing in makes the script connect again, with the token.
 fn stream(head: &Head<'_>) -> String {
-    format!("{}live{}", head.links.root, if head.reader.is_signed_in() { "?signed-in" } else { "" })
+    format!("{}live{}", head.links.root, if head.reader.has_cookie { "?signed-in" } else { "" })
 }
 
 fn navigation(head: &Head<'_>) -> Markup {

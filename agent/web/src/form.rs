@@ -11,22 +11,30 @@ use rand::{RngCore, TryRngCore};
 
 /// The field that has the token.
 const TOKEN: &str = "token";
+/// The field that names the node whose agent drew the form.
+const AGENT: &str = "agent";
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
-/// The secret that forms of this process carry.
-pub(super) struct Token(String);
+/// The secret that forms of this process carry, and the name of its node.
+pub(super) struct Token {
+    secret: String,
+    node: String,
+}
 
 impl Token {
-    pub(super) fn random() -> Self {
+    pub(super) fn random(node: &str) -> Self {
         let mut bytes = [0; 16];
         rand::rngs::OsRng.unwrap_err().fill_bytes(&mut bytes);
-        Self(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+        Self { secret: bytes.iter().map(|byte| format!("{byte:02x}")).collect(), node: node.to_owned() }
     }
 
-    /// The hidden field of a form.
+    /// The hidden fields of a form.
     pub(super) fn field(&self) -> Markup {
-        html! { input type="hidden" name=(TOKEN) value=(self.0); }
+        html! {
+            input type="hidden" name=(TOKEN) value=(self.secret);
+            input type="hidden" name=(AGENT) value=(self.node);
+        }
     }
 }
 
@@ -50,7 +58,12 @@ impl Fields {
 
     /// Whether the form came from a page of this process.
     pub(super) fn has(&self, token: &Token) -> bool {
-        self.get(TOKEN) == Some(&*token.0)
+        self.get(TOKEN) == Some(&*token.secret) && self.other_agent(token).is_none()
+    }
+
+    /// The node that drew the form, unless it is this one.
+    pub(super) fn other_agent(&self, token: &Token) -> Option<&str> {
+        self.get(AGENT).filter(|node| *node != token.node)
     }
 }
 
@@ -96,8 +109,8 @@ mod tests {
 
     #[test]
     fn a_form_without_the_token_of_this_process_is_not_genuine() {
-        let (token, other) = (Token::random(), Token::random());
-        let body = format!("token={}&node=a+b%26c", token.0);
+        let (token, other) = (Token::random("one"), Token::random("one"));
+        let body = format!("token={}&node=a+b%26c", token.secret);
         let fields = Fields::parse(&Bytes::from(body));
         assert!(fields.has(&token) && !fields.has(&other));
         assert_eq!(fields.text("node"), "a b&c");

@@ -62,8 +62,8 @@ struct Web {
 pub fn routes(agent: Context) -> axum::Router {
     let live = live::Live::new(&agent);
     let web = Arc::new(Web {
+        token: form::Token::random(&agent.node_name),
         agent,
-        token: form::Token::random(),
         lists: lists::Cache::default(),
         live,
         notices: notices::Notices::default(),

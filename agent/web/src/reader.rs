@@ -1,4 +1,4 @@
-//! The reader of a page: the token that the browser keeps, and what it may see.
+//! The reader of a page: the token that the browser keeps or a proxy adds, and what it may see.
 //!
 //! Servers filter what they answer by the token. What this agent itself observes, such as members and events, is filtered
 //! here by the same rules.
@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use agent_backend::Backend;
-use agent_http::may_read_event;
+use agent_http::{header_token, may_read_event};
 use axum::http::HeaderMap;
 use axum::http::header::{COOKIE, ORIGIN};
 use percent_encoding::percent_decode_str;
@@ -26,8 +26,10 @@ pub(super) struct Reader {
     pub(super) web: Arc<Web>,
     /// With the permissions of the token.
     pub(super) backend: Backend,
-    /// Empty: the browser has no token.
+    /// Empty: the request has no token.
     secret: String,
+    /// The token is from a sign-in, which counts before a header.
+    pub(super) has_cookie: bool,
     /// None: nobody knows the token, or no server answers.
     token: Option<Arc<Authorizer>>,
 }
@@ -35,13 +37,15 @@ pub(super) struct Reader {
 impl Reader {
     /// Finds out what the token of the request may do.
     pub(super) async fn of(web: &Arc<Web>, headers: &HeaderMap) -> Self {
-        let secret = cookie(headers).unwrap_or_default();
+        let cookie = cookie(headers).filter(|secret| !secret.is_empty());
+        let has_cookie = cookie.is_some();
+        let secret = cookie.or_else(|| header_token(headers).map(str::to_owned)).unwrap_or_default();
         let backend = web.agent.backend.with_token(&secret);
         let token = backend.authorizer().await.ok();
         if token.is_some() {
             backend.follow_events();
         }
-        Self { web: Arc::clone(web), backend, secret, token }
+        Self { web: Arc::clone(web), backend, secret, has_cookie, token }
     }
 
     /// Whether a token exists and can be used.

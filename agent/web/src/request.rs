@@ -36,9 +36,19 @@ pub(super) enum Submission {
     None,
     /// A form of this process: make the change.
     Genuine(Fields),
-    /// A form without our token, such as one from before a restart of the agent. Nothing may change; the fields fill a
-    /// fresh form.
+    /// A form without our token, such as one from before a restart or from another agent. Nothing may change; the
+    /// fields fill a fresh form.
     Stale(Fields),
+}
+
+impl Submission {
+    /// The node that drew the form, if a load balancer gave it to this one instead.
+    pub(super) fn other_agent(&self, token: &Token) -> Option<&str> {
+        match self {
+            Self::Stale(fields) => fields.other_agent(token),
+            Self::None | Self::Genuine(_) => None,
+        }
+    }
 }
 
 /// The data that every page is drawn with.

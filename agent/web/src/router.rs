@@ -140,6 +140,7 @@ async fn answer(
     let page = segments.first().map_or("", String::as_str);
     let entry = PAGES.iter().find(|entry| entry.path == page);
     let is_stale = matches!(submission, Submission::Stale(_));
+    let other_agent = submission.other_agent(&web.token).map(str::to_owned);
     let is_answer = !matches!(submission, Submission::None);
     let notice = query.iter().find(|(name, _)| name == "notice").and_then(|(_, number)| web.notices.find(number));
     let tail = segments.into_iter().skip(1).collect();
@@ -164,20 +165,30 @@ async fn answer(
         Err(failure) => failed(failure),
     };
     let notice = if is_stale {
-        let text = with_language(language, || {
-            t!("Nothing was changed: this form is from before the agent's last start. Check it and send it again.")
-        });
-        Some(Notice { mark: Mark::Warning, text: text.to_owned() })
+        let text = with_language(language, || stale_form_text(other_agent.as_deref(), &web.agent.node_name));
+        Some(Notice { mark: Mark::Warning, text })
     } else {
         view.notice.clone().or(notice)
     };
-    let status = view.status;
+    let status = if other_agent.is_some() { StatusCode::MISDIRECTED_REQUEST } else { view.status };
     let (reader, links, cluster) = (&*reader, &links, &*cluster);
     let head = document::Head { reader, links, cluster, page: entry, problems, notice, is_answer, language };
     let mut response = Response::new(Body::from(document::draw(&head, view)));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
     Answered::Page(response)
+}
+
+fn stale_form_text(other_agent: Option<&str>, own: &str) -> String {
+    match other_agent {
+        Some(node) => t!(
+            "Nothing was changed: this form is from {node}, but {own} received it. Use the address of {node}, or sticky sessions in the load balancer.",
+            node,
+            own
+        ),
+        None => t!("Nothing was changed: this form is from before the agent's last start. Check it and send it again.")
+            .to_owned(),
+    }
 }
 
 /// The decoded segments of a path below the web view's own.

@@ -9,10 +9,10 @@ use super::browser::Browser;
 use super::cluster::page;
 use crate::support::{Agent, eventually, http_request_with, scratch};
 
-const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
+pub(super) const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
 
 /// A server that refuses everything without a token. It has the keys `app/a` and `secret/b`.
-fn start(dir: &TempDir) -> Agent {
+pub(super) fn start(dir: &TempDir) -> Agent {
     let config = json!({
         "acl": { "enabled": true, "default_policy": "deny", "tokens": { "master": MASTER, "agent": MASTER } },
         "bootstrap": true,

@@ -6,5 +6,6 @@ mod browser;
 mod changes;
 mod cluster;
 mod pages;
+mod proxy;
 mod screenshots;
 mod sessions;

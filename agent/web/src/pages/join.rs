@@ -7,10 +7,14 @@ use shared_cluster::mark::Mark;
 use shared_text::t;
 
 use crate::change::{self, Outcome};
+use crate::elements::text;
 use crate::notices::Notice;
 use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
 
 pub(crate) async fn page(request: PageRequest) -> PageResult {
+    if request.submission.other_agent(&request.web.token).is_some() {
+        return View::new("", draw_misdirected).reply();
+    }
     let (mut address, mut wan, mut notice) = (String::new(), false, None);
     if let Submission::Genuine(fields) | Submission::Stale(fields) = &request.submission {
         (address, wan) = (fields.text("address").to_owned(), fields.text("pool") == "wan");
@@ -27,6 +31,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
             h1 { (t!("Join")) }
             form .dialog method="post" {
                 (scene.token.field())
+                p { (t!("{node} joins the agents at these addresses.", node = text(&scene.cluster.node_name))) }
                 div .field {
                     label for="address" { (t!("Address")) }
                     input #address name="address" value=(address) required autofocus autocomplete="off" spellcheck="false";
@@ -46,6 +51,15 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
         Drawn { title: t!("Join").to_owned(), content }
     };
     View { notice, ..View::new("", draw) }.reply()
+}
+
+/// Draws no form: sent again from here, it would join this agent instead of the one that was meant.
+fn draw_misdirected(scene: &Scene<'_>) -> Drawn {
+    let content = html! {
+        h1 { (t!("Join")) }
+        p { a .button href=(scene.links.page(&["nodes"])) { (t!("Back")) } }
+    };
+    Drawn { title: t!("Join").to_owned(), content }
 }
 
 /// Joins every address of the text, and names those that failed. None without any address.

@@ -136,7 +136,11 @@ impl Dialog {
         };
         let confirmation = Confirmation::required(change.kind, target);
         let service = request.query.iter().find(|(name, _)| name == "service").map(|(_, id)| id.clone());
-        let enables = !node.is_in_maintenance(&maintenance_id(service.as_deref()));
+        // A form keeps its direction, so that sending it twice does not undo it.
+        let enables = match fields.get("enable") {
+            Some(value) => value == "true",
+            None => !node.is_in_maintenance(&maintenance_id(service.as_deref())),
+        };
         Self { change, impact, confirmation, removes_dead: None, service, enables, fields, node }
     }
 
@@ -209,6 +213,7 @@ impl Dialog {
         html! {
             form .dialog method="post" {
                 (scene.token.field())
+                @if self.change.kind == OperationKind::Maintain { input type="hidden" name="enable" value=(self.enables); }
                 @if self.change.kind == OperationKind::Maintain && self.enables {
                     div .field {
                         label for="reason" { (t!("Reason")) }
@@ -266,7 +271,9 @@ impl Dialog {
     fn own_page(&self, scene: &Scene<'_>) -> String {
         let scheme = if scene.is_https { "" } else { "http://" };
         let page = scene.links.page(&["nodes", &self.node.name, self.change.path]);
-        format!("{scheme}{}{page}", self.address(scene))
+        let query =
+            self.service.as_ref().map(|id| format!("?service={}", shared_go::url::query(id))).unwrap_or_default();
+        format!("{scheme}{}{page}{query}", self.address(scene))
     }
 }
 

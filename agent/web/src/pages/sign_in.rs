@@ -62,11 +62,13 @@ fn draw(scene: &Scene<'_>, own: Option<&AclTokenRow>) -> Markup {
             } @else if !reader.is_known() {
                 p { (marked(Mark::Warning, t!("Nobody knows your token: it was deleted or has expired."))) }
             }
-            form .dialog method="post" {
-                (scene.token.field())
-                input type="hidden" name="sign-out" value="1";
-                div .actions { button { (t!("Sign out")) } }
-            }
+            @if reader.has_cookie {
+                form .dialog method="post" {
+                    (scene.token.field())
+                    input type="hidden" name="sign-out" value="1";
+                    div .actions { button { (t!("Sign out")) } }
+                }
+            } @else { p .faint { (t!("A proxy adds this token to your requests.")) } }
         }
         @if reader.has_access_control() {
             form .dialog method="post" {
