@@ -37,7 +37,7 @@ fn a_client_restores_and_saves_the_state_of_its_servers() {
         let arguments = [&[&*node, &data, &join, "-retry-interval=1s"], more].concat();
         Agent::launch_at(address.to_owned(), None, &home, &arguments)
     };
-    let server = ["-server", "-bootstrap-expect=2"];
+    let server = ["-server", "-bootstrap-expect=2", "-ui"];
     let servers = [start("s0", &addresses[0], &server), start("s1", &addresses[1], &server)];
     let client = start("client", &own_address(), &[]);
     client.wait_for_http();
@@ -49,6 +49,9 @@ fn a_client_restores_and_saves_the_state_of_its_servers() {
     let (out, err) = snapshot(&ours(), &client.http(), "restore", Path::new(GENUINE));
     assert_eq!(out, "Restored snapshot\n");
     events.until(|_, data| data["Type"] == "snapshot-restored");
+    for server in &servers {
+        eventually("the event", || server.get("/ui/dc1/events").body, |page| page.contains("state restored from"));
+    }
     assert!(
         err.contains("ACLs are disabled, so the tokens, policies and roles of the snapshot (6) have no effect"),
         "{err}"

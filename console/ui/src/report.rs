@@ -11,9 +11,9 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use shared_cluster::diagnosis::{Finding, Severity};
 use shared_cluster::election::Election;
 use shared_cluster::timeline::Timeline;
-use shared_cluster::{election_text, timeline_picture, wording};
+use shared_cluster::{code_spans, election_text, timeline_picture, wording};
 use shared_events::Level;
-use shared_text::format::{self, clean};
+use shared_text::format::clean;
 use shared_time::WallTime;
 
 use crate::doctor::{Examination, examine};
@@ -40,7 +40,7 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
     let recorded = recordings.iter().find_map(|path| Recording::open(path).ok()?.model_since(start).ok());
     let recorded = recorded.filter(|past| past.now >= start && !model.raft.is_other_cluster(&past.raft.peers));
     let source = match &recorded {
-        Some(past) => format!("The past is from the recording of this machine, which ends at {}.", past.now),
+        Some(past) => format!("The past is from the recording of this machine, which ends at {}.", time(past.now)),
         None => {
             "The past is what the agents remember; HashiCorp's remember none. `console record` keeps it.".to_owned()
         }
@@ -88,10 +88,10 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
             }
             body {
                 h1 { (title) }
-                p .faint { (time(start)) " to " (time(model.now)) " UTC, through " (clean(model.agent_node())) ". " (source) }
+                p .faint { (time(start)) " to " (time(model.now)) " UTC, through " (clean(model.agent_node())) ". " (code_spans::html(source)) }
                 pre { (status::summary(model)) }
                 h2 { "Timeline" }
-                (timeline_picture::svg(&model.raft.timeline, start, model.now))
+                (timeline_picture::svg(&model.raft.timeline, axis_start(&model.raft.timeline, start, model.now), model.now))
                 h2 { "Findings" }
                 (table(&["Severity", "Rule", "Subject", "Evidence and fix"], findings.iter().map(|it| finding(it, &text))))
                 h2 { "Elections" }
@@ -110,8 +110,15 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
     }
 }
 
+/// Leaves out the part of the period before the first observation. The axis keeps at least the shortest span.
+fn axis_start(timeline: &Timeline, start: WallTime, now: WallTime) -> WallTime {
+    let by_span = WallTime::from_micros(now.micros().saturating_sub_unsigned(timeline.span_us(now)));
+    timeline.start().unwrap_or(now).min(by_span).max(start)
+}
+
+/// `2026-03-01 10:55:17`, in UTC.
 fn time(at: WallTime) -> String {
-    format!("{} {}", format::date(at, 0), format::clock(at, 0))
+    at.to_string().split('.').next().unwrap_or_default().replace('T', " ")
 }
 
 fn table(heads: &[&str], rows: impl Iterator<Item = Markup>) -> Markup {
@@ -133,14 +140,39 @@ fn finding(finding: &Finding, text: &dyn Fn(&str) -> String) -> Markup {
         td .tight .(class) { (finding.severity.mark().glyph()) " " (finding.severity.word()) }
         td .tight { (finding.id) }
         td { (text(&finding.subject)) }
-        td { (text(&finding.evidence)) div .faint { (clean(&finding.fix)) } }
+        td { (code_spans::html(&text(&finding.evidence))) div .faint { (code_spans::html(&clean(&finding.fix))) } }
     }
 }
 
 fn election(election: &Election) -> Markup {
     html! {
         td { (election.term) } td .tight { (time(election.at)) } td .tight { (clean(&election.candidate)) } td { (clean(&election.cause)) }
-        td .tight { (election_text::tally(election.tally, election.need)) }
+        td .tight { (election_text::tally(election.granted_votes(), election.need)) }
         td .tight { (wording::outcome_word(election.outcome).0) } td { (wording::gap(election.outage)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shared_cluster::timeline::Phase;
+
+    use super::*;
+
+    fn at(seconds: i64) -> WallTime {
+        WallTime::from_micros(seconds * 1_000_000)
+    }
+
+    #[test]
+    fn the_axis_covers_the_observed_part_of_the_period() {
+        for (first, expected) in [(199_880, 199_880), (199_999, 199_940), (2_000, 2_000), (0, 1_000)] {
+            let mut timeline = Timeline::default();
+            timeline.record("one", at(first), Phase::Follower);
+            assert_eq!(axis_start(&timeline, at(1_000), at(200_000)), at(expected), "{first}");
+        }
+    }
+
+    #[test]
+    fn times_have_their_year() {
+        assert_eq!(time(at(86_461)), "1970-01-02 00:01:01");
     }
 }

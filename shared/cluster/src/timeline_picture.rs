@@ -1,6 +1,6 @@
 //! The timeline as SVG, for the report and the web view.
 //!
-//! Colours come from the page: each shape has the class of its mark, and the current colour.
+//! Colours come from the page: each shape has the class of its phase, and the current colour.
 
 use maud::{Markup, html};
 use shared_text::{format, t};
@@ -24,7 +24,7 @@ fn look(phase: Phase) -> (&'static str, f64, &'static str) {
         Phase::Follower => ("good", 4.0, t!("follows")),
         Phase::Candidate => ("candidate", 18.0, t!("candidate")),
         Phase::NoLeader => ("unknown", 2.0, t!("no leader")),
-        Phase::CutOff => ("warning", 7.0, t!("cut off")),
+        Phase::CutOff => ("cut-off", 7.0, t!("cut off")),
         Phase::Down => ("failed", 10.0, t!("down")),
         Phase::Unknown => ("unknown", 0.0, "?"),
     }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::browser::Browser;
 use super::cluster::{Cluster, page};
-use crate::support::{Agent, eventually};
+use crate::support::{Agent, Stream, eventually};
 
 /// Text that would run as a script or break out of an attribute.
 const HOSTILE: &str = "<img src=x onerror=document.title='hacked'>\"'&amp;";
@@ -47,8 +47,9 @@ fn three_browsers_see_a_cluster_form_lose_its_leader_and_come_back() {
     // The last two servers are no quorum without each other.
     cluster.servers[others[1]].signal(Signal::KILL);
     let _ = cluster.servers[others[1]].ended();
-    let without = if others[0] == 2 { "不足法定人数" } else { "NO QUORUM" };
-    browsers[others[0]].wait_for(without);
+    // The last server cannot rule out a leader among the other two, unless autopilot has removed the first.
+    let verdict = || browsers[others[0]].run("return document.querySelector('.verdict strong').innerText").to_string();
+    eventually("no leader", verdict, |it| ["LEADER ?", "NO LEADER", "NO QUORUM"].iter().any(|word| it.contains(word)));
 
     for at in [leader, others[1]] {
         cluster.servers[at].start_again();
@@ -165,4 +166,29 @@ fn links_filters_and_the_back_button_work() {
     assert!(browser.address().ends_with("?filter=srv-3"), "{}", browser.address());
     browser.press("3");
     browser.wait_for("TAGS");
+}
+
+#[test]
+fn a_healthy_overview_raises_no_alarm() {
+    let cluster = Cluster::started();
+    let overview = || cluster.servers[0].get("/ui/").body;
+    let page = eventually("three healthy voters", overview, |page| page.contains("any 2 voters"));
+    let panel = page.split("<section").find(|part| part.contains("If this node fails")).expect("the panel");
+    assert!(["NO QUORUM", "mark failed", "mark warning"].iter().all(|part| !panel.contains(part)), "{panel}");
+}
+
+#[test]
+fn a_deposed_leader_forgets_its_reports_of_replication() {
+    let cluster = Cluster::started();
+    let old = cluster.leader();
+    let server = &cluster.servers[old];
+    eventually("a transfer", || server.post("/v1/operator/raft/transfer-leader").status, |status| *status == 200);
+    // This request is no reader, which would make the server import newer reports.
+    let past = || server.get("/v1/agent/events?past=100&kind=raft").body;
+    let own = format!(r#""Origin":{{"Node":"srv-{}""#, old + 1);
+    let own_state = || past().lines().rfind(|line| line.contains(&own) && line.contains("Role")).map(str::to_owned);
+    eventually("a follower", own_state, |state| state.as_ref().is_some_and(|it| it.contains("follower")));
+    let (_, mut stream) = Stream::open(&server.http(), "/v1/agent/events?kind=replication", None).expect("a stream");
+    let snapshot = stream.until(|event, _| event == "snapshot-end");
+    assert!(snapshot.iter().all(|(.., data)| data["Origin"]["Node"] != format!("srv-{}", old + 1)), "{snapshot:?}");
 }

@@ -70,7 +70,7 @@ fn row(scene: &Scene<'_>, election: &Election, voters: &BTreeSet<&str>) -> Marku
             th .tight scope="row" { a href=(scene.links.node(&election.candidate)) { (text(&election.candidate)) } }
             td .wide .rank-2 { (text(&shared_cluster::election_text::cause(&election.cause))) }
             @for voter in voters { td .tight .rank-1 { (vote(election.votes.get(*voter).copied())) } }
-            td .number .tight .rank-3 { (election_text::tally(election.tally, election.need)) }
+            td .number .tight .rank-3 { (election_text::tally(election.granted_votes(), election.need)) }
             td .tight { (marked(mark, word)) }
             td .number .tight { (outage(election.outage)) }
         }

@@ -9,9 +9,10 @@ use agent_store::query::Check;
 use agent_stream::snapshot::Key;
 use maud::{Markup, html};
 use shared_cluster::attention::{self, Concern};
+use shared_cluster::code_spans;
 use shared_cluster::diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
 use shared_cluster::health::{Health, is_flapping};
-use shared_cluster::impact::{CrashResult, impacts};
+use shared_cluster::impact::{CrashResult, Impact, Lost, impacts};
 use shared_cluster::mark::Mark;
 use shared_cluster::registration::Unregistered;
 use shared_cluster::server::{ServerRole, ServerRow};
@@ -195,7 +196,7 @@ fn impact(scene: &Scene<'_>) -> Markup {
                         th .number .tight scope="col" { "NEED" } th .tight scope="col" { "THEN" }
                     } }
                     tbody { @for row in &rows {
-                        @let (mark, words) = consequence(row);
+                        @let (mark, words) = forecast(row);
                         @let left = if row.result == CrashResult::Unknown { "?".to_owned() } else { row.left.to_string() };
                         tr {
                             th .name scope="row" { (text(&lost(&row.lost))) @if row.leader { " " (glyph(Mark::Leader)) } }
@@ -207,6 +208,17 @@ fn impact(scene: &Scene<'_>) -> Markup {
                 } }
             }
         }
+    }
+}
+
+/// Mark and words for a crash that has not happened. Only a single point of failure is a warning.
+fn forecast(impact: &Impact) -> (Mark, String) {
+    let (mark, words) = consequence(impact);
+    match (impact.result, &impact.lost) {
+        (CrashResult::NoQuorum, Lost::Server(_)) => (Mark::Warning, t!("would lose quorum").to_owned()),
+        (CrashResult::NoQuorum, Lost::Voters(_)) => (Mark::Quiet, t!("would lose quorum").to_owned()),
+        (CrashResult::QuorumHolds { .. }, _) => (Mark::Good, words),
+        _ => (mark, words),
     }
 }
 
@@ -284,7 +296,10 @@ fn concern(scene: &Scene<'_>, row: &Concern) -> Markup {
                     None => (text(&row.subject)),
                 }
             }
-            td .wide { (text(&row.text)) @if !row.fix.is_empty() { div .faint { (text(&row.fix)) } } }
+            td .wide {
+                (code_spans::html(&text(&row.text)))
+                @if !row.fix.is_empty() { div .faint { (code_spans::html(&text(&row.fix))) } }
+            }
             td .number .tight { @if let Some(since) = row.since { (Age { since, now: scene.cluster.now }) } }
         }
     }
