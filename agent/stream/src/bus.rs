@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use shared_events::{Body, Event, EventId, Framing, LAGGED, Level, LogEvent, Origin, RESET, SNAPSHOT_END};
+use shared_events::{
+    Body, Event, EventId, Framing, LAGGED, Level, LogEvent, Origin, RESET, RaftEvent, Role, SNAPSHOT_END,
+};
 use shared_time::WallTime;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -218,6 +220,10 @@ impl Bus {
         let seq = inner.last_seq;
         let relayed = header.origin.boot != *self.boot;
         let change = snapshot::change(&body, relayed.then_some(header.origin.node.as_str()));
+        if !relayed && matches!(&body, Body::Raft(RaftEvent::State(state)) if state.role != Role::Leader) {
+            // A deposed leader's reports would replace those of its successor at the agents that import them later.
+            inner.snapshot.retain(|key, frame| frame.relayed || !matches!(key, Key::Progress(_)));
+        }
         let frame = self.frame(seq, header, body);
         match change {
             Change::None => {}

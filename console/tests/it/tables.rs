@@ -138,7 +138,9 @@ fn events_begin_with_the_past_of_our_agent() {
     for is_current_version in [true, false] {
         let fake = FakeAgent::new(move |request| match request.path() {
             PAST_EVENTS if is_current_version => {
-                Reply::ClosedStream(event(1, "raft", r#""Type":"snapshot-taken","Index":7"#))
+                let of_leader =
+                    event(2, "raft", r#""Type":"snapshot-restored","Index":5"#).replace(r#""ab""#, r#""cd""#);
+                Reply::ClosedStream(event(1, "raft", r#""Type":"snapshot-taken","Index":7"#) + &of_leader)
             }
             PAST_EVENTS | "/v1/agent/events" => Reply::OpenStream(snapshot()),
             _ => hashicorp(request),
@@ -146,5 +148,6 @@ fn events_begin_with_the_past_of_our_agent() {
         let (_, text) = run_without_terminal(&[], &["events", "--addr", &fake.address]);
         let parts = ["snapshot taken at 7", "reports no past events but elections"].map(|part| text.contains(part));
         assert_eq!(parts, [is_current_version, !is_current_version], "{text}");
+        assert_eq!(text.contains("restored from a snapshot of index 5"), is_current_version, "{text}");
     }
 }

@@ -130,6 +130,12 @@ impl Election {
         self.cause.ends_with("handed its leadership over") || self.cause == TRANSFER
     }
 
+    /// The tally, with the votes that were granted after the candidate had its majority.
+    pub fn granted_votes(&self) -> Option<u32> {
+        let granted = self.votes.values().map(|answer| u32::from(*answer == VoteAnswer::Granted)).sum();
+        self.tally.map(|tally| tally.max(granted))
+    }
+
     /// Appends a step unless it is known.
     pub fn step(&mut self, at: WallTime, node: &str, text: String) {
         self.until = self.until.max(at);
@@ -342,6 +348,16 @@ impl ElectionLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_vote_after_the_majority_is_counted() {
+        let mut log = ElectionLog::default();
+        let election = log.entry(3, "one", WallTime::from_micros(0));
+        election.votes.extend(["one", "two", "three"].map(|voter| (voter.to_owned(), VoteAnswer::Granted)));
+        assert_eq!(election.granted_votes(), None);
+        election.tally = Some(2);
+        assert_eq!(election.granted_votes(), Some(3));
+    }
 
     #[test]
     fn only_the_newest_elections_are_kept() {

@@ -10,6 +10,7 @@
 
 pub mod attention;
 pub mod change_request;
+pub mod code_spans;
 pub mod consequences;
 pub mod diagnosis;
 pub mod election;

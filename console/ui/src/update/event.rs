@@ -293,6 +293,9 @@ fn raft(model: &mut Model, time: WallTime, node: &str, event: RaftEvent, is_dupl
         RaftEvent::SnapshotTaken { index } => {
             log_entries::raft(model, time, node, Mark::Good, event_text::snapshot_taken(index));
         }
+        RaftEvent::SnapshotRestored { index } => {
+            log_entries::raft(model, time, node, Mark::Warning, event_text::snapshot_restored(index));
+        }
     }
 }
 

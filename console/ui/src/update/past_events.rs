@@ -16,12 +16,14 @@ pub(super) fn received(model: &mut Model, events: Option<Vec<Event>>) {
         model.past_events = PastEvents::Unavailable;
         return;
     };
-    // A server reports the Raft events of the other servers too. They repeat its own.
+    // A server reports the Raft events of the other servers too. They repeat its own, except the leader's restore.
     let is_relayed = |event: &Event| event.origin.boot != event.id.boot;
     let is_raft = |event: &Event| matches!(event.body, Body::Raft(_));
     let has_own = events.iter().any(|event| is_raft(event) && !is_relayed(event));
+    let is_restore = |event: &Event| matches!(event.body, Body::Raft(RaftEvent::SnapshotRestored { .. }));
+    let is_repeated = |event: &Event| has_own && is_raft(event) && is_relayed(event) && !is_restore(event);
     let mut log = EventLog::default();
-    let events = events.into_iter().filter(|event| !(has_own && is_raft(event) && is_relayed(event)));
+    let events = events.into_iter().filter(|event| !is_repeated(event));
     events.filter_map(entry).for_each(|entry| log.push(entry));
     model.past_events = PastEvents::Pending(Box::new(log));
     add_to_log(model);
