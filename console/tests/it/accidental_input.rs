@@ -138,7 +138,8 @@ fn dialogs_ignore_confirmation_before_they_can_be_read() {
             let dialog = scenario.model.dialog.as_ref().unwrap_or_else(|| panic!("{open} opens no dialog"));
             if let Some(probe @ AddressProbe::Agent { .. }) = dialog.probe() {
                 let node = dialog.subject.clone();
-                let identity = console_ui::connection::Identity { node, ..Default::default() };
+                let identity =
+                    console_ui::connection::Identity { node, datacenter: "dc1".into(), ..Default::default() };
                 scenario.send(Msg::Probed { at: scenario.model.now, probe, result: ProbeResult::Agent(identity) });
             }
             let effects = type_keys(&mut scenario.model, confirm, gap_ms, Msg::Action);

@@ -22,7 +22,7 @@ fn send_response(scenario: &mut Scenario, ms: i64, id: u64, response: Response) 
 
 /// The agent of `node` answers at the address in the dialog.
 fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str) {
-    let result = ProbeResult::Agent(Identity { node: node.into(), ..Identity::default() });
+    let result = ProbeResult::Agent(Identity { node: node.into(), datacenter: "dc1".into(), ..Identity::default() });
     let node = scenario.model.dialog.as_ref().expect("an open dialog").subject.clone();
     scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into(), node }, result });
 }
@@ -403,5 +403,24 @@ fn dialog_is_locked_when_the_member_returns() {
         send_member(&mut scenario, 60_010, member("srv-3", "172.20.20.12", IDS[2], MemberStatus::Alive));
         assert_shows(&mut scenario, &[reason, "(locked)"]);
         assert_eq!(scenario.press("tab enter"), []);
+    }
+}
+
+#[test]
+fn a_node_of_the_same_name_in_another_datacenter_does_not_leave() {
+    let mut scenario = fixture::three();
+    let [Effect::Probe { probe, .. }] = &scenario.press("2 j j j L")[..] else { panic!("one probe") };
+    let result = ProbeResult::Agent(Identity { node: "db-1".into(), datacenter: "far".into(), ..Identity::default() });
+    scenario.send(Msg::Probed { at: t(61_000), probe: probe.clone(), result });
+    assert_shows(&mut scenario, &["db-1.far answers, not db-1", "Leave (locked)", "ssh 172.20.20.31 'agent leave"]);
+}
+
+#[test]
+fn changes_of_agents_are_refused_through_another_datacenter() {
+    for key in ["L", "M", "J"] {
+        let mut scenario = fixture::three();
+        scenario.model.agents[0].address.push_str("?dc=dc1");
+        assert_eq!(scenario.press(&format!("2 j j j {key}")), []);
+        assert_shows(&mut scenario, &["this needs an agent of that datacenter"]);
     }
 }

@@ -21,7 +21,7 @@ fn interest(scenario: &mut Scenario) -> Vec<CatalogWatch> {
 }
 
 fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str) {
-    let result = ProbeResult::Agent(Identity { node: node.into(), ..Identity::default() });
+    let result = ProbeResult::Agent(Identity { node: node.into(), datacenter: "dc1".into(), ..Identity::default() });
     let node = scenario.model.dialog.as_ref().expect("an open dialog").subject.clone();
     scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into(), node }, result });
 }

@@ -46,7 +46,8 @@ pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Sett
     let names: Vec<String> =
         runtime.block_on(listing).wrap_err_with(|| format!("list the datacenters at {}", agent.address))?;
     match names.iter().position(|known| known == name) {
-        Some(0) => return Ok(given),
+        Some(0) if address::datacenter(&agent.address).is_none() => return Ok(given),
+        Some(0) => return Ok(given.iter().map(|agent| agent.at(address::gateway(&agent.address))).collect()),
         Some(_) => {}
         None => bail!("there is no datacenter {name:?}; {} knows {}", agent.address, format::clean(&names.join(", "))),
     }

@@ -67,16 +67,21 @@ pub struct Client {
 impl Client {
     /// Reads the files that the settings name. Opens no connection.
     pub fn new(settings: &Settings) -> Result<Self, Error> {
+        Self::pinned(settings, None)
+    }
+
+    /// The same, but with `peer` in place of the addresses that the host name resolves to.
+    pub fn pinned(settings: &Settings, peer: Option<SocketAddr>) -> Result<Self, Error> {
         let token = settings.effective_token()?;
         let (scheme, authority) = settings.endpoint()?;
         let base = format!("{scheme}://{authority}");
         let url = reqwest::Url::parse(&base).map_err(|e| Error::Settings(format!("parse \"{base}\": {e}")))?;
         let scope = Scope::of(&settings.address)?;
-        let transport = Arc::new(Transport::new(settings, &url, token.as_deref())?);
+        let transport = Arc::new(Transport::new(settings, &url, token.as_deref(), peer)?);
         let prefix = url.path().trim_end_matches('/').to_owned();
         let target = match &transport.alias {
-            Some((name, _)) => format!("https://{name}:{}{prefix}", transport.port),
-            None => base.clone(),
+            Some((name, _)) if *name != transport.host => format!("https://{name}:{}{prefix}", transport.port),
+            _ => base.clone(),
         };
         let is_tcp = settings.unix_socket().is_none() && transport.tunnel.is_none();
         let base = if is_tcp { base } else { address::gateway(&settings.address).to_owned() };

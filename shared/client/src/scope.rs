@@ -1,6 +1,7 @@
 //! Applies `#NODE` and `?dc=NAME` of an address to its requests.
 
 use reqwest::Method;
+use shared_api::query;
 use shared_go::url;
 
 use super::{Answer, Error, Failure, address};
@@ -83,7 +84,7 @@ pub(super) fn relayed(result: Result<Answer, Error>) -> Result<Answer, Error> {
         }
         result => result?,
     };
-    let failure = match answer.header("x-quorate-relay-error") {
+    let failure = match answer.header(query::RELAY_ERROR) {
         Some("refused") => Failure::Refused { address: "the RPC port of the server".to_owned() },
         Some("timeout") => Failure::TimedOut,
         _ => return Ok(answer),

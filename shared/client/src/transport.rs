@@ -29,7 +29,7 @@ pub(super) struct Transport {
     headers: HeaderMap,
     tls: rustls::ClientConfig,
     certificate: Arc<ClientCertificate>,
-    /// The host name in the URLs of requests, if that is `tls_server_name`, with the addresses of `host`.
+    /// The host name in the URLs of requests, with its addresses, if it is not to be looked up.
     pub(super) alias: Option<(String, Vec<SocketAddr>)>,
     pub(super) host: String,
     pub(super) port: u16,
@@ -38,7 +38,12 @@ pub(super) struct Transport {
 }
 
 impl Transport {
-    pub(super) fn new(settings: &Settings, url: &reqwest::Url, token: Option<&str>) -> Result<Self, Error> {
+    pub(super) fn new(
+        settings: &Settings,
+        url: &reqwest::Url,
+        token: Option<&str>,
+        peer: Option<SocketAddr>,
+    ) -> Result<Self, Error> {
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let port = url.port_or_known_default().unwrap_or(80);
         let is_tls = url.scheme() == "https";
@@ -49,7 +54,10 @@ impl Transport {
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         // A URL with an IP address would lead there. The verifier checks that kind of name.
         let name = settings.server_name().filter(|name| is_tls && name.parse::<IpAddr>().is_err());
-        let alias = name.map(|name| (name.to_owned(), resolve(&host, port)));
+        let alias = match peer {
+            Some(peer) => Some((name.unwrap_or(&host).to_owned(), vec![peer])),
+            None => name.map(|name| (name.to_owned(), resolve(&host, port))),
+        };
         if let Some(path) = settings.unix_socket().filter(|_| cfg!(not(unix))) {
             return Err(Error::Settings(format!("cannot use the Unix socket {path} on this system: give host:port")));
         }

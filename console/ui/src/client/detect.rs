@@ -64,7 +64,7 @@ pub(super) async fn detect(
     if is_plain_http_refusal(&error) {
         return Err(ConnectionError::TlsExpected);
     }
-    if status == 503 {
+    if is_temporary(status) {
         return Err(ConnectionError::Other(format!("returned {}", summary(&error))));
     }
     let (agent_self, members) = match others_answer {
@@ -107,6 +107,11 @@ pub(super) async fn detect_hashicorp(session: &AgentSession) -> Result<Option<Va
             Err(ConnectionError::NotAnAgent(format!("{server} returned {}", summary(&answer.into_error().await))))
         }
     }
+}
+
+/// Whether the status of a request for the event stream leaves open if the agent has one.
+pub(super) fn is_temporary(status: u16) -> bool {
+    matches!(status, 421 | 429 | 502..=504)
 }
 
 /// Recognises the response of Go's HTTP server to a plain request on a TLS port.

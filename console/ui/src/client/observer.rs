@@ -41,10 +41,14 @@ pub(super) async fn follow(session: &AgentSession, position: &mut StreamPosition
         }
         return event_stream::follow_elections(session, answer, position).await;
     }
-    let is_unknown_path = answer.status() == 404;
+    // A server that has just started may not know the token yet. A relay leads only to agents that have a stream.
+    let is_relayed = address::node(session.http().address()).is_some() && answer.status() != 404;
+    if is_relayed || detect::is_temporary(answer.status()) {
+        return classify(&answer.into_error().await);
+    }
     // Closes the connection.
     drop(answer);
-    if let Some(node) = address::node(session.http().address()).filter(|_| is_unknown_path) {
+    if let Some(node) = address::node(session.http().address()) {
         let Err(reason) = behind_balancer(session, node).await;
         return reason;
     }

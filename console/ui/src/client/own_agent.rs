@@ -30,8 +30,8 @@ impl Uncertain {
 
 /// A client whose requests below `/v1/agent` reach the agent of `node` or none, and that agent.
 pub(super) async fn reach(settings: &Settings, node: &str) -> Result<(Client, Identity), Uncertain> {
-    let connect = |settings: &Settings| Client::new(settings).map_err(|error| Uncertain::Unreachable(classify(&error)));
-    let mut client = connect(settings)?;
+    let unusable = |error| Uncertain::Unreachable(classify(&error));
+    let mut client = Client::new(settings).map_err(unusable)?;
     if address::node(&settings.address).is_some() {
         // An agent relays reads only.
         client = client.gateway();
@@ -48,11 +48,6 @@ pub(super) async fn reach(settings: &Settings, node: &str) -> Result<(Client, Id
     if route != Route::Direct {
         return Err(Uncertain::Proxy);
     }
-    if let Some(peer) = first.peer {
-        // The next lookup of a name may give another host.
-        let tls_server_name = settings.tls_server_name.clone().or_else(|| Some(client.host().to_owned()));
-        let address = address::at_host(&settings.address, &peer.ip().to_string());
-        client = connect(&Settings { tls_server_name, ..settings.at(address) })?;
-    }
-    Ok((client, first.identity))
+    // The next lookup of a name may give another host.
+    Ok((Client::pinned(settings, first.peer).map_err(unusable)?.gateway(), first.identity))
 }

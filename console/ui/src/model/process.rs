@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Agent, Model};
-use crate::connection::{AgentId, AgentKind};
+use crate::connection::{AgentId, AgentKind, Route};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Process {
@@ -35,9 +35,10 @@ impl Process {
     }
 }
 
-/// HashiCorp's metrics do not name their node, so those from a balancer are of no use.
+/// HashiCorp's metrics do not name their node, and a proxy may fail over to another one.
 fn shows_process_of(agent: &Agent, node: &str) -> bool {
-    agent.is_node(node) && (agent.kind == Some(AgentKind::Quorate) || !agent.is_relayed())
+    agent.is_node(node)
+        && (agent.kind == Some(AgentKind::Quorate) || (agent.route == Route::Direct && !agent.is_relayed()))
 }
 
 /// Whether a restart of this node can be seen.

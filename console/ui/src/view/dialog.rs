@@ -161,10 +161,9 @@ impl DialogView<'_> {
             return lines;
         }
         let (to, requests) = self.dialog.requests(self.scene.model);
-        let to = self.dialog.command_address(self.scene.model, &to);
         // A join without an address yet shows the start of its command.
         let no_address = ChangeRequest::Join { address: String::new(), wan: self.dialog.pool == Pool::Wan };
-        let mut command = requests.first().unwrap_or(&no_address).shell(program, &to);
+        let mut command = self.dialog.command(self.scene.model, &to, requests.first().unwrap_or(&no_address));
         for request in requests.iter().skip(1) {
             if let ChangeRequest::Join { address, .. } = request {
                 command = format!("{command} {}", quoted(address));
@@ -284,12 +283,14 @@ impl DialogView<'_> {
         let (node, address) = (&self.dialog.subject, &self.dialog.address);
         let mut lines = vec![self.field(t!("HTTP address of its agent"), address, Field::Address)];
         lines.extend(match &self.dialog.probe_result {
+            None if self.dialog.is_typing_login() => vec![vec![self.faint(t!("  tab logs in there"))]],
             None => vec![vec![self.faint(t!("  checking which agent answers ..."))]],
-            Some(ProbeResult::Agent(found)) if found.node == *node => {
+            Some(ProbeResult::Agent(_)) if self.dialog.is_target_verified() => {
                 self.marked(Mark::Good, &t!("{node}'s own agent answers", node))
             }
             Some(ProbeResult::Agent(found)) => {
-                let found = &found.node;
+                let found =
+                    if found.node == *node { format!("{node}.{}", found.datacenter) } else { found.node.clone() };
                 let text = t!(
                     "{found} answers, not {node}{consequence}. Enter the address of {node}'s agent",
                     found,

@@ -147,9 +147,6 @@ async fn deregister(settings: &Settings, here: &Client, instance: &InstanceAt) -
             return Ok(t!("deregistered at its agent; if a file defines it, it returns with the next reload"));
         }
     }
-    // Consul: only the body names the datacenter of this request.
-    let datacenter = shared_client::address::datacenter(&settings.address).unwrap_or_default();
-    let body = json!({ "Datacenter": datacenter, "Node": node, "ServiceID": id });
-    here.gateway().put("/v1/catalog/deregister").json_body(&body).send().await?;
+    here.put("/v1/catalog/deregister").json_body(&json!({ "Node": node, "ServiceID": id })).send().await?;
     Ok(t!("deregistered in the catalog"))
 }

@@ -9,10 +9,10 @@ pub mod tasks;
 use maintenance::ServiceInstance;
 use serde::{Deserialize, Serialize};
 use shared_client::{ADDRESS_DEFAULT, address};
-use shared_cluster::change_request::{ChangeRequest, join_addresses};
+use shared_cluster::change_request::{ChangeRequest, join_addresses, quoted};
 use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::member::status_word;
-use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
+use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target, Task};
 use shared_events::{MemberStatus, Pool};
 use shared_text::t;
 use shared_time::WallTime;
@@ -247,14 +247,20 @@ impl Dialog {
     }
 
     /// The probed address belongs to the selected node.
-    fn is_target_verified(&self) -> bool {
-        matches!(&self.probe_result, Some(ProbeResult::Agent(found)) if found.node == self.subject)
+    pub fn is_target_verified(&self) -> bool {
+        let Some(ProbeResult::Agent(found)) = &self.probe_result else { return false };
+        found.node == self.subject && self.datacenter.as_ref().is_none_or(|datacenter| *datacenter == found.datacenter)
+    }
+
+    /// An ssh address is probed only when it is complete: its beginning may be that of another host.
+    pub fn is_typing_login(&self) -> bool {
+        self.focus == Field::Address && address::is_ssh(self.address.trim())
     }
 
     /// The probe for the current address.
     pub fn probe(&self) -> Option<AddressProbe> {
         let address = self.address.trim();
-        if address.is_empty() || self.operation_id.is_some() {
+        if address.is_empty() || self.operation_id.is_some() || self.is_typing_login() {
             return None;
         }
         match self.kind {
@@ -391,19 +397,21 @@ impl Dialog {
         }
     }
 
-    /// The address for the shell command, which checks nothing: never that of a proxy before several agents.
-    pub fn command_address(&self, model: &Model, to: &Destination) -> String {
+    /// The shell command for a request. It checks nothing, so it has only an address that cannot lead to another agent.
+    pub fn command(&self, model: &Model, to: &Destination, request: &ChangeRequest) -> String {
+        let shell = |address: &str| request.shell(model.program(), address);
         let given = to.address.as_deref().unwrap_or(agent_address(model));
-        let Some(node) = self.recipient(model) else { return given.to_owned() };
-        let proxy = model.agents.iter().find(|agent| agent.address == given && agent.route != Route::Direct);
-        match proxy {
-            // The dialog says to run it on the node's host.
-            _ if self.kind != OperationKind::Join && self.probe_result.is_some() && !self.is_target_verified() => {
-                ADDRESS_DEFAULT.to_owned()
+        let Some(node) = self.recipient(model) else { return shell(given) };
+        let host = model.members.find(Pool::Lan, node).map_or("HOST", |member| member.state.address.as_str());
+        let is_refuted = self.kind != OperationKind::Join && self.probe_result.is_some() && !self.is_target_verified();
+        let is_usable = !is_refuted && !address::is_ssh(given);
+        match model.agents.iter().find(|agent| agent.address == given) {
+            Some(agent) if is_usable && agent.route == Route::Direct => shell(given),
+            Some(agent) if is_usable && agent.kind == Some(AgentKind::Quorate) => {
+                shell(&address::with_node(given, node))
             }
-            Some(agent) if agent.kind == Some(AgentKind::Quorate) => address::with_node(given, node),
-            Some(_) => ADDRESS_DEFAULT.to_owned(),
-            None => given.to_owned(),
+            None if is_usable && given == node_agent_address(model, node).0 => shell(given),
+            _ => format!("ssh {} {}", quoted(host), quoted(&shell(ADDRESS_DEFAULT))),
         }
     }
 
@@ -453,9 +461,12 @@ pub fn node_agent_address(model: &Model, node: &str) -> (String, Option<Identity
 
 /// Why the agent in use cannot take this operation, if it cannot.
 pub fn route_refusal(model: &Model, kind: OperationKind) -> Option<String> {
-    use OperationKind::{ForceLeave, Join, Prune, Transfer};
+    use OperationKind::{ForceLeave, Join, Leave, Maintain, Prune, Transfer};
     let agent = model.agent()?;
-    if agent.is_remote() && matches!(kind, Join | ForceLeave | Prune | Transfer) {
+    // The addresses of its members may mean other hosts here, even with the same names.
+    let needs_local_agent =
+        matches!(kind, Join | Leave | Maintain | ForceLeave | Prune | Transfer | OperationKind::Task(Task::Deregister));
+    if agent.is_remote() && needs_local_agent {
         return Some(t!("this needs an agent of that datacenter: give its address with --addr").to_owned());
     }
     let is_uncertain = agent.route != Route::Direct && agent.kind == Some(AgentKind::HashiCorp);

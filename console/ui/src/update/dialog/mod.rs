@@ -287,8 +287,9 @@ fn confirm(model: &mut Model) -> Vec<Effect> {
         }
         Field::Pool | Field::Prune | Field::Target | Field::Scope => next_choice(model),
         Field::Address | Field::Reason => {
+            let before = dialog.probe();
             dialog.move_focus(1);
-            Vec::new()
+            after_edit(model, before)
         }
         // Enter does not replace the confirmation `y`.
         Field::Do if dialog.is_unlocked() && dialog.confirmation != Confirmation::Yes => send(model),
