@@ -1,5 +1,10 @@
-"""Servers n1 to n3, the client n4, the operator's host n5, and room for a second datacenter, in a lab of their own."""
+"""Servers n1 to n3, the client n4, the operator's host n5, a second datacenter and a balancer, in a lab of their own.
 
+The set-up is that of production, unless the cluster is open. README.md describes both.
+"""
+
+import contextlib
+import http.client
 import json
 import os
 import shutil
@@ -13,12 +18,42 @@ from typing import Any, TypeVar
 
 from lab.hosts import SUBNET, Lab, address, ip
 
+from . import credentials, gateways
+from .credentials import GOSSIP_KEY, RULES, agent_rules, certify, secret
+
 SERVERS = ("n1", "n2", "n3")
 CLIENT = "n4"
 OPERATOR = "n5"
 FAR_SERVERS = ("n6", "n7", "n8")
-TOKEN = "6f1d2a9e-0000-4000-8000-00000000c0de"
+BALANCER = "n9"
+TOKEN = credentials.TOKEN
 ACL = {"acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": TOKEN}}}
+TUNNEL_PORT = 18500
+
+# The host of the console and its one address, at each vantage point.
+VANTAGES = {
+    "client": (CLIENT, "127.0.0.1:8500"),
+    "balancer": (OPERATOR, f"{address(BALANCER)}:8500"),
+    "tunnel": (OPERATOR, f"127.0.0.1:{TUNNEL_PORT}"),
+    "ssh": (OPERATOR, f"ssh://root@{address('n1')}"),
+    "path": (OPERATOR, f"https://{address(BALANCER)}/consul"),
+    "https": (OPERATOR, f"https://{address('n1')}:8501"),
+}
+
+# Writes one key after the other, and prints the time, the status and the text of each answer.
+WRITER = """
+import http.client, sys, time
+while True:
+    try:
+        connection = http.client.HTTPConnection("127.0.0.1", 8500, timeout=30)
+        connection.request("PUT", "/v1/kv/clock", str(time.time()), {"X-Consul-Token": sys.argv[1]})
+        answer = connection.getresponse()
+        status, text = answer.status, answer.read()
+    except OSError as error:
+        status, text = 0, error
+    print(time.monotonic(), status, repr(text), flush=True)
+    time.sleep(float(sys.argv[2]))
+"""
 
 Settings = dict[str, Any]
 T = TypeVar("T")
@@ -33,16 +68,34 @@ def until(what: str, probe: Callable[[], T | None], seconds: float = 90) -> T:
     return found
 
 
+def merged(base: Settings, changes: Settings) -> Settings:
+    """Merges at every depth. None removes a key."""
+    both = base | changes
+    for key, value in changes.items():
+        if isinstance(value, dict):
+            both[key] = merged(base.get(key, {}), value)
+    return {key: value for key, value in both.items() if value is not None}
+
+
 class Cluster:
-    def __init__(self, name: str, agent: str, console: str) -> None:
-        self.lab, self.agent, self.console = Lab(f"{name}-{os.getpid()}"), agent, console
+    def __init__(self, name: str, agent: str, console: str, is_open: bool = False) -> None:
+        self.lab = Lab(f"{name}-{os.getpid()}")
+        self.agent = agent
+        self.console = console
+        self.is_open = is_open
+        self.datacenter = "dc1" if is_open else "fra"
+        self.far_datacenter = "dc2" if is_open else "sin"
         self.directory = Path(tempfile.mkdtemp(prefix="drill-"))
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.env = {"PATH": os.environ["PATH"], "HOME": str(self.directory), "CHECKPOINT_DISABLE": "1"}
+        self.env = {"PATH": f"{self.directory}/bin:{os.environ['PATH']}", "HOME": str(self.directory)}
+        self.env["CHECKPOINT_DISABLE"] = "1"
         self.console_flags: list[str] = []
 
     def __enter__(self) -> "Cluster":
-        self.lab.up(8)
+        if not self.is_open:
+            certify(self.directory, "ca")
+            certify(self.directory, "operator")
+        self.lab.up(9)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -54,17 +107,54 @@ class Cluster:
     def spawn(self, name: str, host: str, argv: Sequence[str]) -> None:
         with (self.directory / f"{name}.log").open("ab") as log:
             command = self.lab.command(host, argv)
-            self.processes[name] = subprocess.Popen(command, stdout=log, stderr=log, env=self.env)
+            self.processes[name] = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.env
+            )
 
     def run(self, host: str, *argv: str, seconds: float = 30) -> subprocess.CompletedProcess[str]:
         command = self.lab.command(host, argv)
         return subprocess.run(command, capture_output=True, text=True, env=self.env, timeout=seconds, check=False)
 
     def configure(self, host: str, settings: Settings) -> None:
-        own: Settings = {"bind_addr": address(host), "client_addr": "0.0.0.0", "data_dir": str(self.directory / host)}
+        own: Settings = {"bind_addr": address(host), "data_dir": str(self.directory / host)}
         own |= {"disable_update_check": True, "retry_join": [address(it) for it in SERVERS], "retry_interval": "1s"}
         own |= {"server": True, "bootstrap_expect": 3} if host in SERVERS else {}
-        (self.directory / f"{host}.json").write_text(json.dumps(own | settings))
+        own |= {"datacenter": self.datacenter}
+        own |= {"client_addr": "0.0.0.0"} if self.is_open else self.protection(host, own | settings)
+        whole = merged(own, settings)
+        if "services" in whole and not self.is_open:
+            whole["services"] = [{"token": secret("application")} | it for it in whole["services"]]
+        (self.directory / f"{host}.json").write_text(json.dumps(whole))
+
+    def protection(self, host: str, own: Settings) -> Settings:
+        """Issues the certificate of an agent, and returns its settings for ACLs, TLS and gossip."""
+        role = "server" if own.get("server") else "client"
+        certify(self.directory, host, [f"DNS:{role}.{own['datacenter']}.consul", f"IP:{address(host)}", "IP:127.0.0.1"])
+        tokens = {"agent": secret(host), "default": secret("dns")}
+        tokens |= {"master": TOKEN} if host in SERVERS else {}
+        tokens |= {"replication": secret("replication")} if host in FAR_SERVERS else {}
+        return {
+            "acl": ACL["acl"] | {"tokens": tokens, "enable_token_replication": host in FAR_SERVERS},
+            "primary_datacenter": self.datacenter,
+            "encrypt": GOSSIP_KEY,
+            "ca_file": f"{self.directory}/ca.pem",
+            "cert_file": f"{self.directory}/{host}.pem",
+            "key_file": f"{self.directory}/{host}.pem.key",
+            "verify_incoming": True,
+            "verify_outgoing": True,
+            "verify_server_hostname": True,
+            "ports": {"https": 8501},
+            "addresses": {"https": "0.0.0.0" if host in SERVERS else "127.0.0.1"},
+        }
+
+    def issue_tokens(self) -> None:
+        def create(path: str, body: Settings) -> None:
+            until(f"{path} takes {body}", lambda: self.ask(path, body=body))
+
+        agents = {host: agent_rules(host) for host in (*SERVERS, CLIENT, OPERATOR, *FAR_SERVERS)}
+        for name, rules in (agents | RULES).items():
+            create("acl/policy", {"Name": name, "Rules": rules})
+            create("acl/token", {"Description": name, "SecretID": secret(name), "Policies": [{"Name": name}]})
 
     def start(self, host: str, wrapper: Sequence[str] = (), agent: str | None = None) -> None:
         config = str(self.directory / f"{host}.json")
@@ -74,24 +164,45 @@ class Cluster:
         self.processes[host].send_signal(number)
         self.processes[host].wait(60)
 
+    def is_running(self, name: str) -> bool:
+        return name in self.processes and self.processes[name].poll() is None
+
     def form(self, common: Settings | None = None, **of_hosts: Settings) -> None:
         """Starts the servers and the client that do not run yet, and waits until all is well."""
         for host in (*SERVERS, CLIENT):
+            if host == CLIENT and not self.is_open:
+                self.issue_tokens()
             if host not in self.processes:
                 self.configure(host, (common or {}) | of_hosts.get(host, {}))
                 self.start(host)
         self.settle()
         until("the client is a node", lambda: self.ask(f"catalog/node/{CLIENT}"))
+        if not self.is_open:
+            self.write(pause=0.25)
 
     def federate(self, common: Settings | None = None, far: Settings | None = None) -> None:
-        """Forms dc1 and dc2, and waits until each has an answer from the other."""
-        own = {"server": True, "bootstrap_expect": 3, "datacenter": "dc2", "retry_interval_wan": "1s"}
+        """Forms both datacenters, and waits until each has an answer from the other."""
+        self.form(common)
+        own = {"server": True, "bootstrap_expect": 3, "datacenter": self.far_datacenter, "retry_interval_wan": "1s"}
         joins = {"retry_join": [address(it) for it in FAR_SERVERS], "retry_join_wan": [address("n1")]}
         for host in FAR_SERVERS:
             self.configure(host, (common or {}) | own | joins | (far or {}))
             self.start(host)
-        self.form(common)
-        until("both lead", lambda: self.ask("status/leader?dc=dc2") and self.ask("status/leader?dc=dc1", "n6"))
+        until("the far leader answers", lambda: self.ask(f"status/leader?dc={self.far_datacenter}"))
+        until("the near leader answers", lambda: self.ask(f"status/leader?dc={self.datacenter}", "n6"))
+
+    def write(self, pause: float) -> None:
+        """Writes through the client from now on, in place of an earlier writer."""
+        if self.is_running("writer"):
+            self.stop("writer")
+        (self.directory / "writer.log").write_text("")
+        token = "" if self.is_open else secret("application")
+        self.spawn("writer", CLIENT, ["python3", "-c", WRITER, token, str(pause)])
+
+    def writes(self) -> list[tuple[float, int, str]]:
+        """Returns the monotonic time, the status and the text of each answer to the writer."""
+        lines = (self.directory / "writer.log").read_text().split("\n")[:-1]
+        return [(float(at), int(status), text) for at, status, text in (line.split(" ", 2) for line in lines)]
 
     def settle(self) -> None:
         def has_spare() -> bool:
@@ -101,13 +212,19 @@ class Cluster:
         until("the servers are healthy", has_spare)
 
     def ask(self, path: str, host: str = "n1", body: object = None) -> Any:
-        """Reads a path below /v1, or with a body writes it. Returns None after an error."""
-        argv = ["curl", "-sfm", "5", "-H", f"X-Consul-Token: {self.env.get('CONSUL_HTTP_TOKEN', '')}"]
-        argv += (
-            [] if body is None else ["-X", "PUT", "--data-binary", body if isinstance(body, str) else json.dumps(body)]
-        )
-        done = self.run(host, *argv, f"http://127.0.0.1:8500/v1/{path}")
-        return None if done.returncode else json.loads(done.stdout or "true")
+        """Reads a path below /v1, or with a body or @FILE writes it. Returns None after an error."""
+        token = self.env.get("CONSUL_HTTP_TOKEN", "") if self.is_open else TOKEN
+        text = body if body is None or isinstance(body, str) else json.dumps(body)
+        if text and text.startswith("@"):
+            text = Path(text[1:]).read_text()
+        try:
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8500)) as connection:
+                connection.sock = self.lab.connect(host, 8500, seconds=5)
+                connection.request("GET" if body is None else "PUT", f"/v1/{path}", text, {"X-Consul-Token": token})
+                answer = connection.getresponse()
+                return json.loads(answer.read() or "true") if answer.status == 200 else None
+        except (OSError, http.client.HTTPException):
+            return None
 
     def leader(self) -> str:
         def named() -> str | None:
@@ -128,13 +245,50 @@ class Cluster:
             lines += [f"rule add to {address(it)} {' '.join(selector)} table 9" for it in targets if it != source]
             ip("-n", self.lab.namespace(source), batch=lines)
 
-    def use(self, verb: str, *flags: str, at: str = "n1", seconds: float = 30) -> subprocess.CompletedProcess[str]:
-        """Runs the console on the operator's host."""
-        where = at if "://" in at else address(at)
-        return self.run(OPERATOR, self.console, verb, "--addr", where, *self.console_flags, *flags, seconds=seconds)
+    def serve(self, name: str, host: str, port: int, argv: Sequence[str]) -> None:
+        def is_listening() -> bool:
+            if not self.is_running(name):
+                raise RuntimeError(f"{name} has ended: {(self.directory / f'{name}.log').read_text()}")
+            return bool(self.run(host, "ss", "-Hltn", f"sport = {port}").stdout)
+
+        self.spawn(name, host, argv)
+        until(f"{name} listens", is_listening)
+
+    def open_gateway(self, vantage: str) -> None:
+        """Starts what a vantage point needs, unless it runs."""
+        if vantage in ("balancer", "path") and "haproxy" not in self.processes:
+            self.serve("haproxy", BALANCER, 8500, gateways.haproxy(self.directory, BALANCER, SERVERS))
+        if vantage in ("ssh", "tunnel") and "sshd-n1" not in self.processes:
+            sshd = gateways.sshd(self.directory)
+            for host in (*SERVERS, CLIENT):
+                self.serve(f"sshd-{host}", host, 22, sshd)
+        if vantage == "tunnel" and "tunnel" not in self.processes:
+            forward = ["ssh", "-NL", f"127.0.0.1:{TUNNEL_PORT}:127.0.0.1:8500", f"root@{address('n1')}"]
+            self.serve("tunnel", OPERATOR, TUNNEL_PORT, forward)
+
+    def console_at(self, at: str, token: str, *words: str) -> tuple[str, list[str]]:
+        """Returns the host and the command of a console. `at` is a vantage point, the host of an agent, or a URL."""
+        if self.is_open:
+            return OPERATOR, [self.console, *words, "--addr", at if "://" in at else address(at)]
+        self.open_gateway(at)
+        host, where = (OPERATOR, at) if "://" in at else VANTAGES.get(at, (at, "127.0.0.1:8500"))
+        env = [f"CONSUL_HTTP_ADDR={where}", f"CONSUL_HTTP_TOKEN={secret(token)}"]
+        if where.startswith("https://"):
+            env.append(f"CONSUL_CACERT={self.directory}/ca.pem")
+        if at == "https":
+            env.append(f"CONSUL_CLIENT_CERT={self.directory}/operator.pem")
+            env.append(f"CONSUL_CLIENT_KEY={self.directory}/operator.pem.key")
+        return host, ["env", *env, self.console, *words]
+
+    def use(
+        self, verb: str, *flags: str, at: str = "client", token: str = "read-only", seconds: float = 30
+    ) -> subprocess.CompletedProcess[str]:
+        host, argv = self.console_at(at, token, verb)
+        return self.run(host, *argv, *self.console_flags, *flags, seconds=seconds)
 
     def record(self, at: str) -> None:
         """Keeps the history that HashiCorp's agents lack."""
         self.console_flags = ["--recording", str(self.directory / "recording")]
-        self.spawn("recorder", OPERATOR, [self.console, "record", "--addr", address(at), *self.console_flags])
+        host, argv = self.console_at(at, "read-only", "record")
+        self.spawn("recorder", host, [*argv, *self.console_flags])
         time.sleep(3)

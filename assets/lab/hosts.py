@@ -8,6 +8,7 @@ and no packet leaves a lab. The kernel holds all state.
 
 import argparse
 import contextlib
+import ctypes
 import heapq
 import itertools
 import json
@@ -22,6 +23,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 SUBNET = "172.20.20."
@@ -120,6 +122,19 @@ class Lab:
         """Returns a command that becomes `argv` on the host, without a fork."""
         named = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', host]
         return ["ip", "netns", "exec", self.namespace(host), *named, *argv]
+
+    def connect(self, host: str, port: int, seconds: float) -> socket.socket:
+        """Connects to a port on the loopback of a host."""
+
+        def from_inside() -> socket.socket:
+            with Path("/run/netns", self.namespace(host)).open() as namespace:
+                if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
+                    raise LabError(f"cannot enter {host}: {os.strerror(ctypes.get_errno())}")
+            return socket.create_connection(("127.0.0.1", port), seconds)
+
+        # Only the thread enters the namespace.
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(from_inside).result()
 
     def links(self) -> dict[str, str]:
         """Returns each interface of the switch with its bridge, if any."""

@@ -1,0 +1,47 @@
+"""The certificates, the gossip key and the tokens of the production set-up."""
+
+import base64
+import subprocess
+import uuid
+from collections.abc import Sequence
+from pathlib import Path
+
+GOSSIP_KEY = base64.b64encode(bytes(range(32))).decode()
+# The management token.
+TOKEN = "6f1d2a9e-0000-4000-8000-00000000c0de"
+
+
+def grant(access: str, *resources: str) -> str:
+    return "".join(f'{it}_prefix "" {{ policy = "{access}" }}\n' for it in resources)
+
+
+# The rules of each token but those of the agents.
+RULES = {
+    "dns": grant("read", "node", "service", "query"),
+    "application": grant("write", "service", "key", "session") + grant("read", "node"),
+    "read-only": grant("read", "agent", "node", "service", "key", "session", "event", "query")
+    + 'operator = "read"\nkeyring = "read"\nacl = "read"',
+    "operator": grant("write", "agent", "node", "service", "key", "session", "event", "query")
+    + 'operator = "write"\nkeyring = "write"\nacl = "read"',
+    "replication": grant("read", "service") + 'operator = "write"\nacl = "write"',
+}
+
+
+def agent_rules(node: str) -> str:
+    return f'node "{node}" {{ policy = "write" }}\n' + grant("read", "node", "service")
+
+
+def secret(name: str) -> str:
+    """Returns the token of a key of `RULES`, of a host's agent, or of "management"."""
+    return TOKEN if name == "management" else str(uuid.uuid5(uuid.UUID(TOKEN), name))
+
+
+def certify(directory: Path, name: str, alternative_names: Sequence[str] = (), days: int = 365) -> None:
+    """Writes NAME.pem and NAME.pem.key. "ca" comes first, and signs the others."""
+    argv = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+    argv += ["-days", str(days), "-subj", f"/CN={name}", "-out", f"{name}.pem", "-keyout", f"{name}.pem.key"]
+    if name != "ca":
+        argv += ["-CA", "ca.pem", "-CAkey", "ca.pem.key", "-addext", "basicConstraints=critical,CA:FALSE"]
+        argv += ["-addext", "extendedKeyUsage=serverAuth,clientAuth"]
+        argv += ["-addext", f"subjectAltName={','.join([f'DNS:{name}', *alternative_names])}"]
+    subprocess.run(argv, cwd=directory, check=True, capture_output=True)
