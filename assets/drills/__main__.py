@@ -1,24 +1,21 @@
-"""Tries `console doctor`, `console restart` and a bad WAN link on real agents of both programs. See README.md."""
+"""Tries the console and a bad WAN link on real agents of both programs. See README.md."""
 
 import argparse
 import json
-import signal
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 
 from lab import programs
 
-from . import by_hand, wan
-from .cluster import CLIENT, Cluster, until
+from . import actions, by_hand, statements, trials, wan
+from .cluster import CLIENT, VANTAGES, Cluster, Maker, until
 from .faults import FAULTS, Fault
-
-# Makes a cluster of one of the programs, from its name and whether it is open.
-Maker = Callable[[str, bool], Cluster]
+from .supervisor import Supervisor
 
 
 def doctor(cluster: Cluster, at: str) -> tuple[list[dict[str, Any]], float]:
@@ -92,22 +89,12 @@ def restart(kind: str, make: Maker) -> bool:
     with make("restart", False) as cluster:
         cluster.form()
         cluster.write(pause=0.02)
-        orders = cluster.directory / "orders"
-        orders.mkdir()
-        # The command asks this program for the restart, as it would ask systemd.
-        command = f"touch {orders}/{{node}}; while [ -e {orders}/{{node}} ]; do sleep 0.1; done"
-        with ThreadPoolExecutor(1) as pool:
-            began = time.monotonic()
-            rollout = pool.submit(
-                cluster.use, "restart", "--exec", command, "--send-token", at="https", token="operator", seconds=900
-            )
-            while not rollout.done():
-                for order in orders.iterdir():
-                    cluster.stop(order.name, signal.SIGTERM)
-                    cluster.start(order.name)
-                    order.unlink()
-                time.sleep(0.1)
-        done, seconds, writes = rollout.result(), time.monotonic() - began, cluster.writes()
+        began = time.monotonic()
+        with Supervisor(cluster) as supervisor:
+            flags = ["--exec", f"{supervisor.command} restart {{node}}", "--ssh-servers"]
+            done = cluster.use("restart", *flags, at="ssh", token="operator", seconds=900)
+        seconds = time.monotonic() - began
+        writes = cluster.writes()
         times = [at for at, status, _ in writes if status == 200]
         errors = "".join(
             f"{count} times {text}\n" for text, count in Counter(it[2] for it in writes if it[1] != 200).items()
@@ -127,19 +114,38 @@ def links(makers: dict[str, Maker]) -> bool:
     return all(results)
 
 
+def console_drills(makers: dict[str, Maker], args: argparse.Namespace) -> bool:
+    drills = actions.DRILLS + statements.DRILLS
+    if unknown := set(args.names) - {it.name for it in drills}:
+        sys.exit(f"no such drill: {', '.join(unknown)}; there are: {', '.join(it.name for it in drills)}")
+    if args.names:
+        drills = [it for it in drills if it.name in args.names]
+    if args.quick:
+        drills = [it for it in drills if it.is_quick]
+    if args.at:
+        drills = [replace(it, vantages=[args.at]) for it in drills if args.at in it.vantages]
+    if not drills:
+        sys.exit("no drill fits these flags")
+    return trials.run_all(makers, drills, args.times, args.jobs)
+
+
 def main() -> bool:
     parser = argparse.ArgumentParser(prog="run", description=__doc__)
-    parser.add_argument("drill", choices=["faults", "healthy", "restart", "up", "wan"])
-    parser.add_argument("names", nargs="*", help="faults: only these faults or rules")
+    parser.add_argument("drill", choices=["console", "faults", "healthy", "restart", "up", "wan"])
+    parser.add_argument("names", nargs="*", help="console, faults: only these drills, faults or rules")
     parser.add_argument("--agent", type=programs.executable, help="default: the release build")
     parser.add_argument("--console", type=programs.executable, help="default: the release build")
     parser.add_argument("--minutes", type=float, default=60, help="healthy, up: the duration")
-    parser.add_argument("--jobs", type=int, default=6, help="faults: labs at a time")
+    parser.add_argument("--jobs", type=int, default=6, help="console, faults: labs at a time")
     parser.add_argument("--verbose", action="store_true", help="faults: print all findings")
     parser.add_argument("--kind", choices=["Quorate", "Consul"], help="only the agents of this program")
     parser.add_argument("--federated", action="store_true", help="up: add a second datacenter")
+    parser.add_argument("--times", type=int, default=4, help="console: runs of each drill on each program")
+    parser.add_argument("--at", choices=list(VANTAGES), help="console: only this vantage point")
+    parser.add_argument("--quick", action="store_true", help="console: only the drills of .ci/run")
     args = parser.parse_args()
-    programs.require("ip", "curl", *(["strace", "openssl", "prlimit"] if args.drill == "faults" else []))
+    programs.require("ip", "ss", "openssl", "haproxy", "ssh", "sshd")
+    programs.require(*{"faults": ["curl", "strace", "prlimit"], "console": ["tmux"]}.get(args.drill, []))
     agents = {"Quorate": args.agent or programs.built("agent"), "Consul": programs.real_consul()}
     console = args.console or programs.built("console")
 
@@ -154,6 +160,8 @@ def main() -> bool:
     makers = {kind: maker(kind) for kind in agents if args.kind in (None, kind)}
     if args.drill == "up":
         return by_hand.keep_up(makers[args.kind or "Quorate"]("up", False), args.minutes, args.federated)
+    if args.drill == "console":
+        return console_drills(makers, args)
     if args.drill == "faults":
         return faults(makers, args)
     if args.drill == "wan":

@@ -204,9 +204,9 @@ class Cluster:
         lines = (self.directory / "writer.log").read_text().split("\n")[:-1]
         return [(float(at), int(status), text) for at, status, text in (line.split(" ", 2) for line in lines)]
 
-    def settle(self) -> None:
+    def settle(self, host: str = "n1") -> None:
         def has_spare() -> bool:
-            health = self.ask("operator/autopilot/health")
+            health = self.ask("operator/autopilot/health", host)
             return bool(health and health["Healthy"] and health["FailureTolerance"] >= 1)
 
         until("the servers are healthy", has_spare)
@@ -226,12 +226,31 @@ class Cluster:
         except (OSError, http.client.HTTPException):
             return None
 
-    def leader(self) -> str:
+    def leader(self, servers: Sequence[str] = SERVERS) -> str:
         def named() -> str | None:
-            answers = [self.ask("status/leader", host) for host in SERVERS]
-            return next((host for host in SERVERS if answers.count(f"{address(host)}:8300") >= 2), None)
+            answers = [self.ask("status/leader", host) for host in servers]
+            return next((host for host in servers if answers.count(f"{address(host)}:8300") >= 2), None)
 
         return until("there is a leader", named)
+
+    def stopped(self) -> list[str]:
+        return [host for host in (*SERVERS, CLIENT) if not self.is_running(host)]
+
+    def replicas(self) -> set[str]:
+        """Returns the voters that have a new write within two seconds. Without a quorum there is none."""
+        mark = time.monotonic_ns()
+        running = [host for host in SERVERS if self.is_running(host)]
+        writer = next((host for host in running if self.ask("kv/mark", host, mark)), None)
+        raft = self.ask("operator/raft/configuration", writer) if writer else None
+        seats = [it["Address"] for it in raft["Servers"] if it["Voter"]] if raft else []
+        voters = {host for host in running if f"{address(host)}:8300" in seats}
+
+        def having_it() -> set[str]:
+            return {host for host in voters if self.ask("kv/mark?stale&raw", host) == mark}
+
+        with contextlib.suppress(TimeoutError):
+            until("all have the write", lambda: having_it() == voters, 2)
+        return having_it()
 
     def followers(self) -> list[str]:
         leader = self.leader()
@@ -292,3 +311,7 @@ class Cluster:
         host, argv = self.console_at(at, "read-only", "record")
         self.spawn("recorder", host, [*argv, *self.console_flags])
         time.sleep(3)
+
+
+# Makes a cluster of one of the programs, from its name and whether it is open.
+Maker = Callable[[str, bool], Cluster]

@@ -2,6 +2,7 @@
 
 import signal
 import threading
+from collections.abc import Callable
 
 from .cluster import Cluster
 
@@ -14,9 +15,10 @@ while [ -e "{orders}/$1.$2" ]; do sleep 0.1; done
 
 
 class Supervisor:
-    """Obeys `COMMAND kill|stop|start|restart HOST` while it is entered."""
+    """Obeys `COMMAND kill|stop|start|restart HOST` while it is entered, and calls `before` with each host."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, before: Callable[[str], None] = lambda _: None) -> None:
+        self.before = before
         self.cluster = cluster
         self.command = cluster.directory / "node"
         self.orders = cluster.directory / "orders"
@@ -38,6 +40,7 @@ class Supervisor:
         while not self.ended.wait(0.1):
             for order in self.orders.iterdir():
                 verb, host = order.name.split(".")
+                self.before(host)
                 if verb in SIGNALS and self.cluster.is_running(host):
                     self.cluster.stop(host, SIGNALS[verb])
                 if verb in ("start", "restart") and not self.cluster.is_running(host):
