@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import signal
 import sys
 import time
 from collections import Counter
@@ -79,9 +80,8 @@ def healthy(kind: str, make: Maker, minutes: float) -> bool:
             if serious:
                 print(f"{kind}: {json.dumps(serious)}", file=sys.stderr, flush=True)
             runs, alarms, slowest = runs + 1, alarms + bool(serious), max(slowest, seconds)
-        print(
-            f"{kind}: {len(cluster.writes())} writes, {runs} runs, {alarms} with more than advice, the slowest {slowest:.1f} s"
-        )
+        writes = len(cluster.writes())
+        print(f"{kind}: {writes} writes, {runs} runs, {alarms} with more than advice, the slowest {slowest:.1f} s")
         return alarms == 0
 
 
@@ -144,6 +144,8 @@ def main() -> bool:
     parser.add_argument("--at", choices=list(VANTAGES), help="console: only this vantage point")
     parser.add_argument("--quick", action="store_true", help="console: only the drills of .ci/run")
     args = parser.parse_args()
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
     programs.require("ip", "ss", "openssl", "haproxy", "ssh", "sshd")
     programs.require(*{"faults": ["curl", "strace", "prlimit"], "console": ["tmux"]}.get(args.drill, []))
     agents = {"Quorate": args.agent or programs.built("agent"), "Consul": programs.real_consul()}

@@ -10,11 +10,13 @@ from .trials import USUAL, Done, Drill, Trial, expect
 
 # A change that went astray shows within this time.
 AFTERMATH_SECONDS = 4
+# A dialog ignores Enter just after it has changed.
+READING_SECONDS = 2
 LATE_SECONDS = 10
 
 
 def open_dialog(screen: Screen, command: str, node: str) -> bool:
-    """Returns whether the dialog accepts or refuses. Tries again while another agent answers, as a user would."""
+    """Returns whether the dialog accepts the node. Tries again while another agent answers, as a user would."""
 
     def attempt() -> str | None:
         screen.press(":")
@@ -32,15 +34,17 @@ def open_dialog(screen: Screen, command: str, node: str) -> bool:
 
 
 def change_node(
-    trial: Trial, command: str, confirm: Callable[[Screen, str], None], changed: Callable[[], list[str]]
+    trial: Trial, command: str, fill_in: Callable[[Screen, str], None], changed: Callable[[], list[str]]
 ) -> None:
     """Our agents change the named node only. With HashiCorp's the dialog refuses, whatever is pressed."""
     with trial.screen(trial.at, "operator") as screen:
         screen.shows("3 of 3 voters up")
-        in_header = screen.shows(r"\A.*▸ (?:via balancer|(n\d))")[1]
+        in_header = screen.shows(r"\A.*▸ (?:.*via balancer|(n\d))")[1]
         node = in_header or SERVERS[trial.number % len(SERVERS)]
         is_accepted = open_dialog(screen, command, node)
-        confirm(screen, node)
+        fill_in(screen, node)
+        time.sleep(READING_SECONDS)
+        screen.press("Enter")
         if is_accepted:
             until("the change has an effect", changed, 30)
         time.sleep(AFTERMATH_SECONDS)
@@ -50,22 +54,18 @@ def change_node(
 
 
 def leave(trial: Trial) -> None:
-    def confirm(screen: Screen, node: str) -> None:
-        screen.type(node)
-        screen.press("Enter")
-
-    change_node(trial, "leave", confirm, trial.cluster.stopped)
+    change_node(trial, "leave", Screen.type, trial.cluster.stopped)
 
 
 def maintenance(trial: Trial) -> None:
-    def confirm(screen: Screen, _node: str) -> None:
+    def fill_in(screen: Screen, _node: str) -> None:
         screen.type("new disk")
-        screen.press("Enter")
+        screen.press("BTab")
 
     def changed() -> list[str]:
         return [it for it in (*SERVERS, CLIENT) if "_node_maintenance" in trial.cluster.ask("agent/checks", it)]
 
-    change_node(trial, "maintenance", confirm, changed)
+    change_node(trial, "maintenance", fill_in, changed)
     for host in changed():
         trial.cluster.ask("agent/maintenance?enable=false", host, "")
 

@@ -3,7 +3,6 @@
 import contextlib
 import os
 import shlex
-import signal
 import time
 
 from .cluster import CLIENT, VANTAGES, Cluster
@@ -23,7 +22,6 @@ def write_script(cluster: Cluster, vantage: str) -> str:
 
 
 def keep_up(cluster: Cluster, minutes: float, is_federated: bool) -> bool:
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with contextlib.suppress(KeyboardInterrupt), cluster, Supervisor(cluster) as supervisor:
         if is_federated:
             cluster.federate()

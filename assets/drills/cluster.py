@@ -178,7 +178,7 @@ class Cluster:
         self.settle()
         until("the client is a node", lambda: self.ask(f"catalog/node/{CLIENT}"))
         if not self.is_open:
-            self.write(pause=0.25)
+            self.write(pause=1)
 
     def federate(self, common: Settings | None = None, far: Settings | None = None) -> None:
         """Forms both datacenters, and waits until each has an answer from the other."""

@@ -28,6 +28,7 @@ frontend below_a_path
     http-request replace-path /consul(/.*) \\1
     default_backend servers
 backend servers
+    http-reuse always
     balance roundrobin
     default-server ssl verify required ca-file {directory}/ca.pem crt {directory}/balancer.pem
 """

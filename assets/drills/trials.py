@@ -114,6 +114,10 @@ def work(make: Maker, name: str, runs: queue.SimpleQueue[Run]) -> None:
             except (WrongError, TimeoutError, subprocess.TimeoutExpired) as error:
                 run.outcome = f"{stage} ({error})"
                 head = f"FAILED {run.drill.name} {run.number} on {run.kind}: {run.outcome}"
+                if cluster and "writer" in cluster.processes:
+                    head += (
+                        f"\nanswers to the writer: {dict(Counter(it[1] for it in cluster.writes() if it[0] > began))}"
+                    )
                 print("\n".join([head, *getattr(error, "__notes__", [])]), file=sys.stderr, flush=True)
                 cluster = None
             run.seconds = time.monotonic() - began
