@@ -42,8 +42,14 @@ def change_node(
         in_header = screen.shows(r"\A.*▸ (?:.*via balancer|(n\d))")[1]
         node = in_header or SERVERS[trial.number % len(SERVERS)]
         is_accepted = open_dialog(screen, command, node)
-        fill_in(screen, node)
-        time.sleep(READING_SECONDS)
+
+        def stays_filled_in() -> bool:
+            fill_in(screen, node)
+            time.sleep(READING_SECONDS)
+            # A dialog clears the confirmation when a server turns unhealthy, as on a busy machine.
+            return "to confirm:  ▏" not in screen.text()
+
+        until("the dialog keeps the confirmation", stays_filled_in, 30)
         screen.press("Enter")
         if is_accepted:
             until("the change has an effect", changed, 30)
