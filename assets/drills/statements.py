@@ -95,7 +95,7 @@ def ssh_servers(trial: Trial) -> None:
         return [(trial.cluster.directory / f"sshd-{it}.log").read_text().count("Accepted") for it in SERVERS[1:]]
 
     before = logins()
-    done = trial.cluster.use("status", at=trial.at)
+    done = trial.cluster.use("wait", "--leader", "--timeout", "20s", at=trial.at)
     expect(done.returncode == 0, f"exit code {done.returncode}", done)
     expect(logins() == before, "it logged in to other servers unasked", done)
     with Screen(trial.cluster, *trial.cluster.console_at(trial.at, "read-only", "--ssh-servers")) as screen:
@@ -162,7 +162,7 @@ DRILLS = [
     Drill(one_voter_left),
     Drill(change_of_leader, ("client",)),
     Drill(demo, (), is_only_ours=True),
-    Drill(healthy_status, tuple(VANTAGES), is_quick=True),
+    Drill(healthy_status, tuple(VANTAGES)),
     Drill(agent_command, ("path",), is_quick=True, is_only_ours=True),
     Drill(ssh_servers, ("ssh",), is_quick=True),
     Drill(quiet_screen, (*USUAL, "ssh")),
