@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::now;
 use super::request::{self, Answer, RequestError};
 use super::shim::Page;
+use super::{now, production};
 use crate::support::lan::{Host, Lan};
 use crate::support::within;
 
@@ -32,11 +32,19 @@ const END_WITHIN: Duration = Duration::from_secs(15);
 /// Time limit for reaching the final state, on a busy machine.
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Setup {
+    /// Every host reaches every HTTP API, without a token.
+    Open,
+    Production,
+}
+
 pub(super) struct Agent {
     pub(super) name: String,
     pub(super) address: SocketAddr,
     pub(super) page: Page,
-    host: Arc<Host>,
+    pub(super) host: Arc<Host>,
+    token: &'static str,
     log: PathBuf,
     arguments: Vec<String>,
     library: PathBuf,
@@ -154,7 +162,7 @@ impl Agent {
 
     /// Sends a request from the agent's own host.
     pub(super) fn ask(&self, line: &str, body: &str, within: Duration) -> Result<Answer, RequestError> {
-        self.host.within(|| request::ask(self.address, line, body, within))
+        self.host.within(|| request::ask_as(self.token, self.address, line, body, within))
     }
 
     fn log(&self) -> String {
@@ -173,10 +181,13 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Starts servers and a client on the hosts of `lan` and waits for a leader. The last host is for the test clients.
-    pub(super) fn start(lan: Lan, library: &Path, dir: tempfile::TempDir) -> Self {
+    pub(super) fn start(lan: Lan, library: &Path, dir: tempfile::TempDir, setup: Setup) -> Self {
         let count = lan.hosts.len() - 2;
         std::fs::write(dir.path().join("config.json"), CONFIG).expect("a file of configuration");
-        let agents = (0..=count).map(|place| agent(&lan, place, count, library, dir.path())).collect();
+        if setup == Setup::Production {
+            production::configure(dir.path());
+        }
+        let agents = (0..=count).map(|place| agent(&lan, place, count, library, dir.path(), setup)).collect();
         let mut cluster = Self { lan, agents, ids: Vec::new(), dir };
         cluster.agents.iter().for_each(Agent::start);
         let short = Duration::from_secs(5);
@@ -189,6 +200,9 @@ impl Cluster {
         cluster.ids = cluster.servers().iter().map(id).collect();
         let voters = || cluster.voters(0);
         within(LIMIT, "all are voters", voters, |voters| *voters == count);
+        if setup == Setup::Production {
+            production::issue_tokens(&cluster);
+        }
         let client = &cluster.agents[count];
         let leader = || client.ask("GET /v1/status/leader", "", short).map(|a| a.body).unwrap_or_default();
         within(LIMIT, "the client knows the leader", leader, |body| body.contains(':'));
@@ -242,25 +256,34 @@ impl Drop for Cluster {
 }
 
 /// Builds one of `count` servers, or the client after them.
-fn agent(lan: &Lan, place: usize, count: usize, library: &Path, dir: &Path) -> Agent {
+fn agent(lan: &Lan, place: usize, count: usize, library: &Path, dir: &Path, setup: Setup) -> Agent {
     let (host, name) = (Arc::clone(&lan.hosts[place]), format!("s{place}"));
     let path = |what: &str| dir.join(format!("{name}{what}"));
+    let (http, token) = match setup {
+        Setup::Open => (host.address.as_str(), ""),
+        Setup::Production => ("127.0.0.1", production::MANAGEMENT_TOKEN),
+    };
     let mut arguments = vec![
         format!("-node={name}"),
         format!("-bind={}", host.address),
-        format!("-client={}", host.address),
+        format!("-client={http}"),
         format!("-data-dir={}", path("").display()),
         format!("-config-file={}", dir.join("config.json").display()),
     ];
+    if setup == Setup::Production {
+        let file = if place < count { "server.json" } else { "client.json" };
+        arguments.push(format!("-config-file={}", dir.join(file).display()));
+    }
     if place < count {
         arguments.extend(["-server".to_owned(), format!("-bootstrap-expect={count}")]);
     }
     arguments.extend(lan.hosts[..count].iter().map(|host| format!("-retry-join={}", host.address)));
     Agent {
-        address: format!("{}:8500", host.address).parse().expect("an address"),
+        address: format!("{http}:8500").parse().expect("an address"),
         page: Page::new(path(".page")),
         log: path(".log"),
         host,
+        token,
         arguments,
         library: library.to_owned(),
         process: Mutex::new(Process { child: None, is_wanted: false, excused: None }),

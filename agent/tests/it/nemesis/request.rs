@@ -36,9 +36,21 @@ impl Answer {
 
 /// Sends a request from the network namespace of this thread; `line` is like `GET /path`.
 pub(super) fn ask(address: SocketAddr, line: &str, body: &str, within: Duration) -> Result<Answer, RequestError> {
+    ask_as("", address, line, body, within)
+}
+
+/// Sends a request with an ACL token. An empty one counts as none.
+pub(super) fn ask_as(
+    token: &str,
+    address: SocketAddr,
+    line: &str,
+    body: &str,
+    within: Duration,
+) -> Result<Answer, RequestError> {
     let mut stream = TcpStream::connect_timeout(&address, CONNECT_WITHIN).map_err(|_| RequestError::NeverSent)?;
     let length = body.len();
-    let request = format!("{line} HTTP/1.1\r\nHost: t\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}");
+    let headers = format!("Host: t\r\nConnection: close\r\nX-Consul-Token: {token}\r\nContent-Length: {length}");
+    let request = format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n{body}");
     let mut bytes = Vec::new();
     let limits = stream.set_read_timeout(Some(within)).and_then(|()| stream.set_write_timeout(Some(within)));
     let sent = limits.and_then(|()| stream.write_all(request.as_bytes()));

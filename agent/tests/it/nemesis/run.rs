@@ -13,7 +13,7 @@ use rand::rngs::SmallRng;
 
 use super::checker::{self, Finding};
 use super::client::{CLIENTS, Client, Reads, Recording, Workload};
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Setup};
 use super::faults::{Fault, ScheduledFault, rounds};
 use super::history::{History, Outcome};
 use super::injector::Nemesis;
@@ -72,7 +72,7 @@ pub(super) fn run(plan: &Plan) -> Report {
     let library = shim::make(dir.path());
     // Hosts for the servers, a client agent and the test clients.
     let lan = Lan::new(plan.servers + 2);
-    let cluster = Cluster::start(lan, &library, dir);
+    let cluster = Cluster::start(lan, &library, dir, Setup::Open);
     let (seen, began) = (Observations::default(), now());
     let addresses = cluster.agents.iter().map(|agent| agent.address).collect();
     let workload = Workload::new(addresses, plan.reads, began);

@@ -2,6 +2,7 @@
 //! be lost. A statement is wrong if it was true at no moment of the [`LATE_MAX`] before it.
 
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 /// The console needs 5 s to give up on an agent that hangs. The rest is for a busy machine.
@@ -60,6 +61,12 @@ impl Truth {
         self.replicated.iter().filter(replicates).count().saturating_sub(self.replicated.len() / 2 + 1)
     }
 
+    /// Whether every server received a write during this time, or just after it.
+    pub(super) fn do_all_replicate(&self, during: &Range<Duration>) -> bool {
+        let span = during.start..during.end + EARLY_MAX;
+        self.replicated.iter().all(|times| times.iter().any(|at| span.contains(at)))
+    }
+
     /// How long ago each part of the claim was last true, at the worst; `None` if one was not within the bound.
     fn delay(&self, claim: &Claim) -> Option<Duration> {
         let last_true = |holds: &dyn Fn(Duration) -> bool| {
@@ -114,7 +121,7 @@ impl fmt::Display for Judgement {
 }
 
 /// Server 0 leads three servers for 20 s. Then server 1 leads for 20 s, without server 0.
-fn two_leaders() -> Truth {
+pub(super) fn two_leaders() -> Truth {
     let times = |seconds: u32| (0..seconds * 10).map(|tenth| Duration::from_millis(100) * tenth);
     let writes = times(40).map(|at| (at, usize::from(at.as_secs() >= 20))).collect();
     Truth { writes, replicated: [20, 40, 40].map(|seconds| times(seconds).collect()).into() }

@@ -1,20 +1,22 @@
-//! Consoles that are connected to one, two or all agents watch the servers under kills, pauses, partitions, one-way
-//! links and restarts. `verdict_judge` compares each of their verdicts with what writers saw.
+//! Consoles watch a production cluster from several vantage points, under kills, pauses, partitions, one-way links and
+//! restarts. Each of their verdicts and exit codes is compared with what writers saw.
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use console_ui::model::Model;
 use console_ui::model::discovery::Discover;
 use console_ui::observe::{Observer, Target};
 use rustix::process::Signal;
-use shared_client::Settings;
 use shared_cluster::quorum::Verdict;
 
-use super::cluster::{Agent, Cluster, LIMIT};
+use super::cluster::{Agent, Cluster, LIMIT, Setup};
+use super::production::Vantage;
+use super::verdict_codes::Codes;
 use super::verdict_judge::{Claim, LATE_MAX, Truth};
-use super::{now, request, shim};
+use super::{now, shim};
 use crate::support::lan::Lan;
 use crate::support::{reserve_core, scratch, within};
 
@@ -24,6 +26,8 @@ const WRITE_PAUSE: Duration = Duration::from_millis(80);
 const WRITE_WITHIN: Duration = Duration::from_secs(1);
 /// Time without a fault, in which the writers see the state that the consoles see.
 const REST: Duration = Duration::from_secs(2);
+/// The writers have read the last write before a fault after this time.
+const LAST_READ: Duration = Duration::from_millis(300);
 
 /// A fault, and the server that leads when it begins. The consoles use server 0; the minority is 0 and its next ones.
 type Fault = (&'static str, usize, fn(&Cluster, &[usize], &[usize]));
@@ -66,30 +70,46 @@ fn run(count: usize) {
     let lan = Lan::new(count + 2);
     let dir = scratch();
     let library = shim::make(dir.path());
-    let cluster = Cluster::start(lan, &library, dir);
+    let cluster = Cluster::start(lan, &library, dir, Setup::Production);
     // The number of voters stays the same.
     let rules = r#"{"CleanupDeadServers": false, "LastContactThreshold": "2s", "MaxTrailingLogs": 250}"#;
     let set =
         || cluster.agents[0].ask("PUT /v1/operator/autopilot/configuration", rules, LIMIT).map(|it| it.status).ok();
     within(LIMIT, "autopilot keeps dead servers", set, |status| *status == Some(200));
     let consoles = [
-        ("one server", vec![0], Discover::Off),
-        ("two servers", vec![0, 1], Discover::Off),
-        ("all servers", vec![0], Discover::WithoutToken),
-        ("one client", vec![count], Discover::Off),
-        ("a client and all servers", vec![count], Discover::WithoutToken),
+        Vantage::servers(&cluster, "one server", 1, Discover::Off),
+        Vantage::servers(&cluster, "two servers", 2, Discover::Off),
+        Vantage::servers(&cluster, "all servers", 1, Discover::WithToken),
+        Vantage::client(&cluster),
+        Vantage::balancer(&cluster),
+        Vantage::tunnel(&cluster),
     ];
-    let run =
-        Run { cluster: &cluster, began: now(), is_watching: AtomicBool::new(true), is_writing: AtomicBool::new(true) };
-    let (truth, readings, faults) = run.observe(&consoles);
-    let mut text = format!("verdicts about {count} servers: {faults}\n");
+    let run = Run {
+        cluster: &cluster,
+        consoles: &consoles,
+        began: now(),
+        is_watching: AtomicBool::new(true),
+        is_writing: AtomicBool::new(true),
+    };
+    let healthy = run.exit_codes(LIMIT);
+    assert!(healthy.iter().all(|codes| codes.wait == 0), "a healthy cluster: {healthy:?}");
+    let (truth, readings, faults) = run.observe();
+    let mut text = format!("verdicts about {count} servers\n");
     let mut is_right = true;
-    for ((name, _, discover), readings) in consoles.iter().zip(&readings) {
+    for (fault, codes) in &faults {
+        let pairs: Vec<_> = codes.iter().map(|it| format!("{} and {} {}", it.wait, it.status, it.vantage)).collect();
+        text += &format!("  {fault}: wait and status exit with {}\n", pairs.join(", "));
+        for wrong in codes.iter().filter(|codes| !codes.are_true(&truth)) {
+            text += &format!("    wrong: {wrong:?}\n");
+            is_right = false;
+        }
+    }
+    for (Vantage { name, target, .. }, readings) in consoles.iter().zip(&readings) {
         let judgement = truth.judge(&readings.iter().map(|(claim, _)| *claim).collect::<Vec<_>>());
         text += &format!("  {name}: {judgement}\n");
         judgement.wrong.iter().take(3).for_each(|claim| text += &format!("    wrong: {claim:?}\n"));
         // With all servers in reach, "unknown" is no answer.
-        let is_decided = *discover == Discover::Off || judgement.longest_unknown < LATE_MAX;
+        let is_decided = target.discover != Discover::WithToken || judgement.longest_unknown < LATE_MAX;
         is_right &= judgement.wrong.is_empty() && is_decided && judgement.unknown < judgement.checked;
     }
     // The control takes one agent's loss of its leader for that of the cluster.
@@ -103,6 +123,7 @@ fn run(count: usize) {
 
 struct Run<'a> {
     cluster: &'a Cluster,
+    consoles: &'a [Vantage],
     began: Instant,
     is_watching: AtomicBool,
     is_writing: AtomicBool,
@@ -110,6 +131,9 @@ struct Run<'a> {
 
 /// A verdict, and whether it says that no agent in reach has a leader.
 type Readings = Vec<(Claim, bool)>;
+
+/// The name and the time of a fault, and the exit codes under it.
+type Injected = (String, Vec<Codes>);
 
 /// Clears the flags also when a fault panics, so that the other threads end.
 struct StopOnDrop<'a>([&'a AtomicBool; 2]);
@@ -126,21 +150,20 @@ impl Run<'_> {
     }
 
     /// Returns what the writers saw, what each console said, and when each fault began.
-    fn observe(&self, consoles: &[(&str, Vec<usize>, Discover)]) -> (Truth, Vec<Readings>, String) {
-        let outside = self.cluster.outside();
+    fn observe(&self) -> (Truth, Vec<Readings>, Vec<Injected>) {
         std::thread::scope(|scope| {
             let stop = StopOnDrop([&self.is_watching, &self.is_writing]);
             let servers = self.cluster.servers().iter();
-            let writers: Vec<_> = servers.map(|it| scope.spawn(move || outside.within(|| self.write(it)))).collect();
-            let watch = |(_, agents, discover): &(&str, Vec<usize>, Discover)| {
-                let address = |at: &usize| self.cluster.agents[*at].address.to_string();
-                let agents = agents.iter().map(|at| Settings { address: address(at), ..Settings::default() }).collect();
-                let target = Target { agents, discover: *discover };
-                scope.spawn(move || outside.within(|| self.watch(&target)))
-            };
+            let writers: Vec<_> = servers.map(|it| scope.spawn(move || self.write(it))).collect();
             std::thread::sleep(REST);
-            let watchers: Vec<_> = consoles.iter().map(watch).collect();
-            let faults: Vec<String> = FAULTS.iter().map(|fault| self.inject(fault)).collect();
+            let mut watchers = Vec::new();
+            for console in self.consoles {
+                let (connected, is_connected) = mpsc::sync_channel(1);
+                watchers.push(scope.spawn(move || console.host.within(|| self.watch(&console.target, &connected))));
+                // The TLS handshakes of all consoles at once would stall the writers, and reach into the first fault.
+                is_connected.recv().expect("the console connects");
+            }
+            let faults = FAULTS.iter().map(|fault| self.inject(fault)).collect();
             self.is_watching.store(false, Ordering::SeqCst);
             let readings = watchers.into_iter().map(|it| it.join().expect("a console runs")).collect();
             // The last verdicts need writes after them.
@@ -153,11 +176,11 @@ impl Run<'_> {
                 truth.replicated.push(replicated);
             }
             truth.writes.sort_unstable();
-            (truth, readings, faults.join(", "))
+            (truth, readings, faults)
         })
     }
 
-    fn inject(&self, (name, leader, begin): &Fault) -> String {
+    fn inject(&self, (name, leader, begin): &Fault) -> Injected {
         let cluster = self.cluster;
         let servers: Vec<usize> = (0..cluster.servers().len()).collect();
         let (minority, majority) = servers.split_at(servers.len() / 2);
@@ -170,23 +193,39 @@ impl Run<'_> {
             is_leading
         };
         std::thread::sleep(REST);
-        within(LIMIT, "the planned server leads", || cluster.outside().within(take_over), |leads| *leads);
+        within(LIMIT, "the planned server leads", take_over, |leads| *leads);
         std::thread::sleep(REST);
         let began = self.elapsed();
         begin(cluster, minority, majority);
-        std::thread::sleep(FAULT_TIME);
-        cluster.lan.heal();
-        cluster.agents.iter().for_each(|agent| agent.signal(Signal::CONT));
-        cluster.agents.iter().for_each(Agent::start);
+        let codes = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                std::thread::sleep(FAULT_TIME);
+                cluster.lan.heal();
+                cluster.agents.iter().for_each(|agent| agent.signal(Signal::CONT));
+                cluster.agents.iter().for_each(Agent::start);
+            });
+            std::thread::sleep(LAST_READ);
+            self.exit_codes(LATE_MAX)
+        });
         let health = || cluster.agents[0].ask("GET /v1/operator/autopilot/health", "", WRITE_WITHIN * 5).ok();
         within(LIMIT, "all servers are healthy", || health().map(|it| it.status), |status| *status == Some(200));
-        format!("{name} at {began:.0?}")
+        (format!("{name} at {began:.0?}"), codes)
+    }
+
+    /// Asks at once wherever a console has one address and no flag.
+    fn exit_codes(&self, timeout: Duration) -> Vec<Codes> {
+        let ask = |console| Codes::ask(console, self.cluster.servers().len(), timeout, self.began);
+        let plain = self.consoles.iter().filter(|console| console.target.discover == Discover::WithoutToken);
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = plain.map(|console| scope.spawn(move || ask(console))).collect();
+            threads.into_iter().map(|thread| thread.join().expect("the verbs run")).collect()
+        })
     }
 
     /// Writes at a server while it leads. Returns when writes succeeded, and when the server had a newer one.
     fn write(&self, server: &Agent) -> (Vec<Duration>, Vec<Duration>) {
         let (mut writes, mut replicated, mut index) = (Vec::new(), Vec::new(), None);
-        let ask = |line: &str, body: &str| request::ask(server.address, line, body, WRITE_WITHIN).ok();
+        let ask = |line: &str, body: &str| server.ask(line, body, WRITE_WITHIN).ok();
         while self.is_writing.load(Ordering::SeqCst) {
             let value = self.elapsed().as_micros().to_string();
             if is_leading(server)
@@ -205,8 +244,9 @@ impl Run<'_> {
         (writes, replicated)
     }
 
-    fn watch(&self, target: &Target) -> Readings {
+    fn watch(&self, target: &Target, connected: &mpsc::SyncSender<()>) -> Readings {
         let mut observer = Observer::quorum(target).expect("the console connects");
+        connected.send(()).expect("the run waits");
         let mut readings = Vec::new();
         while self.is_watching.load(Ordering::SeqCst) {
             observer.follow();
@@ -234,8 +274,7 @@ impl Run<'_> {
     }
 }
 
-/// Asks from the host of this thread.
 fn is_leading(server: &Agent) -> bool {
-    let own = format!("\"{}:8300\"", server.address.ip());
-    request::ask(server.address, "GET /v1/status/leader", "", WRITE_WITHIN).is_ok_and(|it| it.body.trim() == own)
+    let own = format!("\"{}:8300\"", server.host.address);
+    server.ask("GET /v1/status/leader", "", WRITE_WITHIN).is_ok_and(|it| it.body.trim() == own)
 }
