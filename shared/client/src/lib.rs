@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 pub use error::{Error, Failure, FileError};
-use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderName, HeaderValue, MAX_FORWARDS};
 use reqwest::{Method, StatusCode};
 use scope::Scope;
 use serde::Serialize;
@@ -40,7 +40,7 @@ use transport::Transport;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 /// The time for a user to answer the questions of `ssh`.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
-/// Connections that are tried until a load balancer leads to the wanted node.
+/// Requests that are sent until a load balancer leads to the wanted node.
 pub const BALANCER_ATTEMPTS_MAX: usize = 32;
 /// Large enough for the export of a large KV tree, and small enough to protect the memory.
 const BODY_BYTES_MAX: usize = 512 << 20;
@@ -53,6 +53,7 @@ pub struct Client {
     transport: Arc<Transport>,
     address: String,
     scope: Scope,
+    is_balanced: bool,
     /// The base URL: `http://127.0.0.1:8500`, or `unix:///path`.
     base: String,
     /// The base URL in messages. Consul: the path of a Unix socket stands for the host.
@@ -87,7 +88,17 @@ impl Client {
         let base = if is_tcp { base } else { address::gateway(&settings.address).to_owned() };
         let shown = settings.unix_socket().map_or_else(|| base.clone(), |path| format!("http://{}", url::query(path)));
         let address = settings.address.clone();
-        Ok(Self { transport, address, scope, base, shown, target, prefix, basic_auth: settings.basic_auth.clone() })
+        Ok(Self {
+            transport,
+            address,
+            scope,
+            is_balanced: false,
+            base,
+            shown,
+            target,
+            prefix,
+            basic_auth: settings.basic_auth.clone(),
+        })
     }
 
     /// The base URL: `http://127.0.0.1:8500`, or `unix:///path`.
@@ -109,6 +120,13 @@ impl Client {
     #[must_use]
     pub fn for_node(&self, node: &str) -> Self {
         Self { address: address::with_node(&self.address, node), scope: Scope::node(node), ..self.clone() }
+    }
+
+    /// Like [`Self::for_node`], but takes a relay only if the balancer does not lead to the node: the relaying agent
+    /// may be the one that is cut off.
+    #[must_use]
+    pub fn for_balanced_node(&self, node: &str) -> Self {
+        Self { is_balanced: true, ..self.for_node(node) }
     }
 
     /// A client for whichever agent answers, through the same connections.
@@ -261,12 +279,21 @@ impl Request<'_> {
             return self.send_once().await;
         }
         // An agent refuses a request for another node before any work, so even a write may be repeated.
-        for _ in 1..BALANCER_ATTEMPTS_MAX {
+        if client.is_balanced {
+            self.headers.insert(MAX_FORWARDS, HeaderValue::from(0));
+        }
+        for attempt in 1..BALANCER_ATTEMPTS_MAX {
+            if attempt > BALANCER_ATTEMPTS_MAX / 2 {
+                self.headers.remove(MAX_FORWARDS);
+            }
             let answer = scope::relayed(self.send_once().await)?;
             if answer.response.status() != StatusCode::MISDIRECTED_REQUEST {
                 return Ok(answer);
             }
-            client.reconnect();
+            // Some balancers choose an agent for each request, others for each connection.
+            if attempt % 2 == 0 || answer.bounded(ERROR_BYTES_MAX).await.is_err() {
+                client.reconnect();
+            }
         }
         scope::relayed(self.send_once().await)
     }

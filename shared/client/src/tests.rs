@@ -187,7 +187,7 @@ fn a_change_that_would_hit_the_agents_own_datacenter_is_not_sent() {
 
 #[test]
 fn a_request_that_another_node_refused_is_sent_again_up_to_a_limit() {
-    let refusal = "HTTP/1.1 421 Misdirected Request\r\nContent-Length: 0\r\n\r\n";
+    let refusal = "HTTP/1.1 421 Misdirected Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     for (scripts, expected) in [(vec![refusal, refusal, OK], 200), (vec![refusal; BALANCER_ATTEMPTS_MAX], 421)] {
         let (address, _) = serve(scripts);
         let answer = run(client(&format!("{address}#a")).put("/v1/agent/leave").send_any());
@@ -203,4 +203,13 @@ fn a_refusal_of_the_agent_between_is_not_that_of_the_node() {
     assert!(matches!(ask().failure(), Some(Failure::Refused { .. })));
     server.join().expect("the server");
     assert!(matches!(ask().failure(), Some(Failure::Unreachable { .. })));
+}
+
+#[test]
+fn behind_a_balancer_a_relay_is_the_second_choice() {
+    let refusal = "HTTP/1.1 421 Misdirected Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+    let (address, server) = serve([vec![refusal; BALANCER_ATTEMPTS_MAX / 2], vec![OK]].concat());
+    run(client(&address).for_balanced_node("a").get("/v1/agent/self").send()).expect("an answer");
+    let requests = server.join().expect("the server");
+    assert_eq!(requests.iter().position(|it| !it.contains("max-forwards: 0")), Some(BALANCER_ATTEMPTS_MAX / 2));
 }

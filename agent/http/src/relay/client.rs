@@ -36,6 +36,8 @@ pub(crate) enum Misdirected {
     NotRelayed,
     #[error("knows no server of that name in its datacenter")]
     NoServer,
+    #[error("may not relay a request with Max-Forwards: 0")]
+    NoForwards,
 }
 
 /// The reason why a relayed request has no response. A retry is safe.
@@ -105,6 +107,9 @@ pub(crate) async fn send(caller: &Caller, node: &str, path: &str, request: &Part
         metrics::counter!("quorate.http.misdirected").increment(1);
         Error::Misdirected { own: context.node_name.clone(), node: node.to_owned(), reason }
     };
+    if request.headers.get(axum::http::header::MAX_FORWARDS).is_some_and(|hops| hops == "0") {
+        return Err(misdirected(Misdirected::NoForwards));
+    }
     let query = request.uri.query().unwrap_or_default();
     let is_relayed = |params: &Params| request.method == Method::GET && relayed_endpoint(path, params).is_some();
     let params = Params::parse(query).filter(is_relayed).ok_or_else(|| misdirected(Misdirected::NotRelayed))?;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_ok};
 pub(super) use shared_client::address::at_host;
 use shared_client::{Client, Settings, address};
 use tokio::net::TcpStream;
@@ -115,7 +115,9 @@ async fn ask_through(agent: &Settings, node: &str) -> Option<Sample> {
         return None;
     }
     let client = Client::new(agent).ok()?.gateway();
-    match route::sample(&client.for_node(node), REQUEST_TIMEOUT).await {
+    let ways = [client.for_node(node), client.for_balanced_node(node)];
+    let samples = ways.iter().map(|way| route::sample(way, REQUEST_TIMEOUT).boxed());
+    match select_ok(samples).await.map(|(sample, _)| sample) {
         Ok(sample) => Some(sample).filter(|sample| sample.identity.node == node),
         Err(ConnectionError::Refused | ConnectionError::TimedOut) => None,
         Err(_) => route::sample_node(&client, node).await.ok(),

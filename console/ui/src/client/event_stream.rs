@@ -273,6 +273,9 @@ async fn report_item(session: &AgentSession, position: &mut StreamPosition, item
 /// `/v1/agent/self` is answered from memory. `/v1/status/leader` would also measure the way to the servers.
 async fn ping(session: &AgentSession) -> ConnectionError {
     let mut refresh = session.refresh_signal();
+    // The Raft state of the first ping since the stream's last chunk, and the pings that have had another one.
+    let mut known = None;
+    let mut unreported = 0;
     loop {
         let chunks_before = session.stream_chunks();
         let response = async {
@@ -283,8 +286,22 @@ async fn ping(session: &AgentSession) -> ConnectionError {
             |error: &Error| classify(error) == ConnectionError::TimedOut && session.stream_chunks() == chunks_before;
         match response.await {
             Ok(response) if let Err(reason) = session.check_node(&response) => return reason,
+            Ok(response) => {
+                let stats = &response["Stats"];
+                let state = [stats["raft"]["term"].clone(), stats["consul"]["leader_addr"].clone()];
+                if known.take_if(|(chunks, _)| *chunks != session.stream_chunks()).is_some() {
+                    unreported = 0;
+                }
+                if stats["raft"].is_object() && known.get_or_insert((chunks_before, state.clone())).1 != state {
+                    unreported += 1;
+                }
+            }
             Err(error) if is_silent(&error) => return ConnectionError::TimedOut,
-            _ => {}
+            Err(_) => {}
+        }
+        // Behind a balancer, the stream may be relayed by an agent that hangs while others relay the pings.
+        if unreported > 1 {
+            return ConnectionError::TimedOut;
         }
         sleep_or_refresh(PING_INTERVAL, &mut refresh).await;
     }

@@ -41,9 +41,9 @@ pub(super) async fn reach(settings: &Settings, node: &str) -> Result<(Client, Id
     if !is_balancer && first.identity.node != node {
         return Err(Uncertain::OtherAgent(Box::new(first.identity)));
     }
-    if route::takes_node_names(&client, &first.identity.node).await {
+    if route::takes_node_names(&client, &first.identity.node).await.map_err(Uncertain::Unreachable)? {
         let own = if is_balancer { route::sample_node(&client, node).await } else { Ok(first) };
-        return Ok((client.for_node(node), own.map_err(Uncertain::Unreachable)?.identity));
+        return Ok((client.for_balanced_node(node), own.map_err(Uncertain::Unreachable)?.identity));
     }
     if route != Route::Direct {
         return Err(Uncertain::Proxy);

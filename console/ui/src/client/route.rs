@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::agent_self::parse_identity;
 use super::agent_session::REQUEST_TIMEOUT;
+use super::detect::is_temporary;
 use super::request_error::classify;
 use crate::connection::{ConnectionError, Identity, Route};
 
@@ -51,9 +52,6 @@ pub(super) async fn sample(client: &Client, limit: Duration) -> Result<Sample, C
 /// The route of the client's address, and the first agent that answered.
 pub(super) async fn find(client: &Client) -> Result<(Route, Sample), ConnectionError> {
     let first = sample(client, REQUEST_TIMEOUT).await?;
-    if address::node(client.address()).is_some() {
-        return Ok((Route::Proxy, first));
-    }
     let mut nodes = BTreeSet::from([first.identity.node.clone()]);
     if !is_one_agent(client, &first) {
         let others = (0..SAMPLES).map(|_| async {
@@ -75,8 +73,13 @@ pub(super) async fn find(client: &Client) -> Result<(Route, Sample), ConnectionE
 }
 
 /// Whether the agents at this address take requests that name a node. `node` is one of them.
-pub(super) async fn takes_node_names(client: &Client, node: &str) -> bool {
-    sample(&client.for_node(node), REQUEST_TIMEOUT).await.is_ok_and(|found| found.identity.node == node)
+pub(super) async fn takes_node_names(client: &Client, node: &str) -> Result<bool, ConnectionError> {
+    let named = client.for_balanced_node(node);
+    match named.get("/v1/agent/self").within(REQUEST_TIMEOUT).json::<Value>().await {
+        Ok(response) => Ok(parse_identity(&response).is_some_and(|found| found.node == node)),
+        Err(error) if error.failure().is_some() || error.status().is_some_and(is_temporary) => Err(classify(&error)),
+        Err(_) => Ok(false),
+    }
 }
 
 /// Asks a balancer until this node answers.

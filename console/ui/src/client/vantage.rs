@@ -31,6 +31,11 @@ impl Vantage {
         if let Some(datacenter) = address::datacenter(client.address()) {
             return Ok(Self::of_datacenter(client, datacenter).await);
         }
+        if let Some(node) = address::node(client.address()) {
+            let is_balancer = matches!(route::find(&client.gateway()).await?, (Route::Balancer(_), _));
+            let client = if is_balancer { client.for_balanced_node(node) } else { client.clone() };
+            return Ok(Self { client, route: Route::Proxy, intermediary: None });
+        }
         let (route, first) = route::find(client).await?;
         let mut nodes = match route {
             Route::Balancer(nodes) => nodes,
@@ -40,8 +45,8 @@ impl Vantage {
         nodes.extend(known.iter().take(NODES_MAX).cloned());
         let route = Route::Balancer(nodes);
         let Identity { node, datacenter, version, .. } = first.identity;
-        if route::takes_node_names(client, &node).await {
-            return Ok(Self { client: client.for_node(&node), route, intermediary: None });
+        if route::takes_node_names(client, &node).await? {
+            return Ok(Self { client: client.for_balanced_node(&node), route, intermediary: None });
         }
         let intermediary = Identity { node: name(client), datacenter, version, ..Identity::default() };
         Ok(Self { client: client.clone(), route, intermediary: Some(intermediary) })
