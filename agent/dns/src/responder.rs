@@ -21,6 +21,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use hickory_proto::rr::RecordType;
 use metrics::Histogram;
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 use shared_time::Moment;
@@ -40,6 +41,8 @@ use super::wire::{self, Response, ResponseCode, Transport};
 const ALIAS_DEPTH_MAX: u8 = 3;
 /// Aliases resolved for one response.
 const ALIASES_MAX: usize = 16;
+/// Shortest time between two log lines about answers that ACLs have emptied.
+const DENIAL_LOG_PAUSE: Duration = Duration::from_secs(10);
 
 /// The dependencies and settings of the DNS interface.
 pub struct Context {
@@ -61,6 +64,7 @@ pub(super) struct Responder {
     cache: ServiceCache,
     pub(super) counters: Counters,
     seed: u64,
+    denial_logged_at: Mutex<Option<Moment>>,
     /// Response times, under Consul's names.
     domain_query: Histogram,
     ptr_query: Histogram,
@@ -135,6 +139,7 @@ impl Responder {
             cache: ServiceCache::default(),
             counters: Counters::default(),
             seed: SmallRng::from_os_rng().next_u64(),
+            denial_logged_at: Mutex::default(),
             domain_query: metrics::histogram!("consul.dns.domain_query"),
             ptr_query: metrics::histogram!("consul.dns.ptr_query"),
         }
@@ -457,17 +462,34 @@ impl Responder {
             let Cached { reply, age } = backend.call_cached(&query, ReadOptions::STALE).boxed().await?;
             let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
             if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
+                if reply.is_filtered && reply.answer.is_empty() {
+                    self.report_denial(service);
+                }
                 return Ok(Arc::new(ServiceInstances::new(reply.answer)));
             }
         }
         // Asked before and after the read, in case the permissions change meanwhile.
         let is_whole = backend.reads_whole(&query);
-        let Reply { index, answer: instances, .. } = read(backend, live, query.clone()).await?;
+        let Reply { index, answer: instances, is_filtered, .. } = read(backend, live, query.clone()).await?;
+        if is_filtered && instances.is_empty() {
+            self.report_denial(service);
+        }
         let instances = Arc::new(ServiceInstances::new(instances));
         if is_whole && backend.revalidate(&query, index).is_some() {
             self.cache.put(query, index, &instances);
         }
         Ok(instances)
+    }
+
+    /// The client gets NXDOMAIN, as for a service that does not exist, so only the log can tell the difference.
+    fn report_denial(&self, service: &str) {
+        metrics::counter!("quorate.dns.denied").increment(1);
+        let now = clock::now();
+        let mut logged_at = self.denial_logged_at.lock();
+        if logged_at.is_none_or(|at| now.since(at) >= DENIAL_LOG_PAUSE) {
+            *logged_at = Some(now);
+            tracing::warn!(target: "agent.dns", service, "ACLs hide all instances from the token of DNS");
+        }
     }
 
     /// Executes a prepared query. None if there is none with this name.

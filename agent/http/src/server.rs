@@ -7,8 +7,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_runtime::sockets;
 use agent_runtime::tasks::Tasks;
+use agent_runtime::{clock, sockets};
 use axum::body::Body;
 use axum::http::header::{CONNECTION, EXPECT, HeaderValue};
 use axum::response::Response;
@@ -16,7 +16,7 @@ use futures_util::FutureExt;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite, Interest};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -41,6 +41,13 @@ const HEADERS_MAX: usize = 1_024;
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of half-closed connections that get this time. Beyond it, they end immediately.
 const HALF_CLOSED_MAX: usize = 256;
+/// Maximum number of connections beyond a client's limit that are being told so. Further ones are only closed.
+const REFUSALS_MAX: usize = 32;
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Shortest time between two log lines about such connections.
+const REFUSAL_LOG_PAUSE: Duration = Duration::from_secs(10);
+/// Consul: the text.
+const REFUSAL: &str = "Your IP is issuing too many concurrent connections, please rate limit your calls\n";
 
 /// The address of a client on a Unix socket, for logs and `allow_write_http_from`.
 const LOCAL_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -71,6 +78,8 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
         head_timeout: HEAD_TIMEOUT,
         half_closed,
     });
+    let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
+    let mut refusal_logged_at = None;
     loop {
         let (stream, peer) = tokio::select! {
             accepted = accept() => accepted,
@@ -78,8 +87,15 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
         };
         let Some(connection_permit) = connections.try_acquire(peer.ip()) else {
             ::metrics::counter!("quorate.http.over_client_limit").increment(1);
-            tracing::debug!(target: "agent.http", from = %peer,
-                "connection closed: limits.http_max_conns_per_client reached");
+            if refusal_logged_at.is_none_or(|at| clock::now().since(at) >= REFUSAL_LOG_PAUSE) {
+                refusal_logged_at = Some(clock::now());
+                tracing::warn!(target: "agent.http", from = %peer,
+                    "connection refused: limits.http_max_conns_per_client reached");
+            }
+            if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
+                let refusal = timeout(REFUSAL_TIMEOUT, refuse(stream, peer, https.clone()));
+                tasks.spawn("http refusal", refusal.map(|_| drop(permit)).boxed());
+            }
             continue;
         };
         let (shared, https) = (Arc::clone(&shared), https.clone().map(|https| (https, tasks.clone())));
@@ -93,6 +109,26 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
         });
         tasks.spawn("http connection", connection);
     }
+}
+
+/// Answers 429 on a connection beyond the limit. One of HTTP/2 is only closed.
+async fn refuse(stream: TcpStream, peer: SocketAddr, https: Option<Arc<Https>>) -> std::io::Result<()> {
+    let Some(https) = https else { return write_refusal(stream).await };
+    let stream = Arc::new(stream);
+    match accept(&https, SharedStream(Arc::clone(&stream)), &stream, peer).await {
+        Some(accepted) if accepted.get_ref().1.alpn_protocol() != Some(b"h2") => write_refusal(accepted).await,
+        _ => Ok(()),
+    }
+}
+
+async fn write_refusal(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Result<()> {
+    // Clients discard a response that precedes their request.
+    stream.read_u8().await?;
+    let head = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nConnection: close";
+    stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{REFUSAL}", REFUSAL.len()).as_bytes()).await?;
+    stream.shutdown().await?;
+    // Closing with unread data would reset the connection, and lose the response.
+    tokio::io::copy(&mut stream.take(HEAD_BYTES_MAX as u64), &mut tokio::io::sink()).await.map(drop)
 }
 
 async fn serve_connection(stream: TcpStream, peer: SocketAddr, listener: &Listener) {

@@ -19,6 +19,7 @@ use super::snapshot::{self, Change, Key};
 /// Events kept for readers that resume.
 pub const RING_EVENTS_MAX: usize = 10_000;
 /// Log lines kept in a buffer of their own: they are frequent and would displace elections from the ring.
+/// As many debug lines are kept in another, so that they do not displace the warnings that the doctor reads.
 pub const LOG_LINES_MAX: usize = 2_000;
 /// Events of sessions and locks kept, also in a buffer of their own.
 pub const LOCK_EVENTS_MAX: usize = 2_000;
@@ -124,6 +125,7 @@ struct Inner {
     last_seq: u64,
     ring: VecDeque<Arc<Frame>>,
     lines: VecDeque<Arc<Frame>>,
+    debug_lines: VecDeque<Arc<Frame>>,
     locks: VecDeque<Arc<Frame>>,
     snapshot: BTreeMap<Key, Arc<Frame>>,
     subscribers: Vec<Subscriber>,
@@ -157,6 +159,7 @@ impl Bus {
             last_seq: 0,
             ring: VecDeque::new(),
             lines: VecDeque::new(),
+            debug_lines: VecDeque::new(),
             locks: VecDeque::new(),
             snapshot: BTreeMap::new(),
             subscribers: Vec::new(),
@@ -237,6 +240,7 @@ impl Bus {
             }
         }
         let (buffer, limit) = match frame.level {
+            Some(Level::Trace | Level::Debug) => (&mut inner.debug_lines, LOG_LINES_MAX),
             Some(_) => (&mut inner.lines, LOG_LINES_MAX),
             None if LOCK_KINDS.contains(&frame.kind) => (&mut inner.locks, LOCK_EVENTS_MAX),
             None => (&mut inner.ring, RING_EVENTS_MAX),
@@ -318,6 +322,7 @@ impl Bus {
             .ring
             .iter()
             .chain(&inner.lines)
+            .chain(&inner.debug_lines)
             .chain(&inner.locks)
             .filter(|frame| filter.matches(frame))
             .cloned()
@@ -365,14 +370,15 @@ impl Bus {
         let is_complete = |buffer: &VecDeque<Arc<Frame>>, limit| {
             buffer.len() < limit || buffer.front().is_none_or(|oldest| oldest.seq <= since.seq.saturating_add(1))
         };
+        let has_all_lines = is_complete(&inner.lines, LOG_LINES_MAX) && is_complete(&inner.debug_lines, LOG_LINES_MAX);
         if !is_complete(&inner.ring, RING_EVENTS_MAX)
-            || (filter.kinds.contains("log") && !is_complete(&inner.lines, LOG_LINES_MAX))
+            || (filter.kinds.contains("log") && !has_all_lines)
             || (LOCK_KINDS.iter().any(|kind| filter.kinds.contains(kind))
                 && !is_complete(&inner.locks, LOCK_EVENTS_MAX))
         {
             return Err(ResumeError::NotBuffered);
         }
-        let buffered = inner.ring.iter().chain(&inner.lines).chain(&inner.locks);
+        let buffered = inner.ring.iter().chain(&inner.lines).chain(&inner.debug_lines).chain(&inner.locks);
         let mut frames: Vec<_> = buffered.filter(|f| f.seq > since.seq && filter.matches(f)).collect();
         frames.sort_by_key(|frame| frame.seq);
         Ok(frames.into_iter().map(|frame| frame.text.clone()).collect())

@@ -199,3 +199,11 @@ fn number_of_streams_is_limited() {
     drop(open);
     assert!(bus.subscribe(all(), None).is_ok());
 }
+
+#[test]
+fn debug_lines_do_not_displace_a_warning() {
+    let bus = bus();
+    publish(&bus, line("wrong key", Level::Warn));
+    (0..LOG_LINES_MAX).for_each(|_| publish(&bus, line("request", Level::Debug)));
+    assert_eq!(bus.past(&Filter { level: Level::Warn, ..only("log") }, 10).len(), 1);
+}

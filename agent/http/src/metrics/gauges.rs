@@ -54,6 +54,8 @@ pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
     gauges.push((Series::named("consul.memberlist.health.score"), f64::from(scores.max().unwrap_or(0))));
     gauges.extend(gossip_gauges("lan", &context.lan));
     gauges.extend(context.wan.iter().flat_map(|wan| gossip_gauges("wan", wan)));
+    let has_dns_token = !context.backend.agent_tokens().current().dns.is_empty();
+    gauges.push((Series::named("quorate.dns.has_token"), f64::from(u8::from(has_dns_token))));
     let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
     gauges.push((Series::named("quorate.runtime.tasks"), tasks as f64));
     gauges.push((Series::named("consul.runtime.num_goroutines"), tasks as f64));
