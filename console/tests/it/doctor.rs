@@ -38,6 +38,34 @@ fn a_registration_that_acls_block_is_a_warning() {
 }
 
 #[test]
+fn a_service_without_a_passing_instance_is_one_warning() {
+    let agent = DevAgent::start("");
+    let register = |instance: Value| agent.put("agent/service/register", &instance.to_string());
+    for id in ["web-1", "web-2"] {
+        register(json!({"Name": "web", "ID": id, "Check": {"TTL": "1h"}}));
+    }
+    let about_web = || {
+        let (_, findings) = findings(agent.run(&["doctor", "--json"]));
+        findings
+            .iter()
+            .filter(|it| it["subject"] == "web")
+            .map(|it| json!([it["id"], it["severity"]]))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(about_web(), [json!(["service-down", "warning"])]);
+    register(json!({"Name": "web", "ID": "without-checks"}));
+    assert_eq!(about_web(), vec![json!(["check-failing", "advice"]); 2]);
+}
+
+#[test]
+fn an_agent_that_refuses_the_doctor_at_its_connection_limit_is_a_finding() {
+    let agent = DevAgent::start("limits { http_max_conns_per_client = 20 }");
+    let _held: Vec<_> = (0..40).map(|_| std::net::TcpStream::connect(&agent.address).expect("connected")).collect();
+    let (code, findings) = findings(agent.run(&["doctor", "--json"]));
+    assert_eq!((code, &find(&findings, "connection-limit")["severity"]), (Some(2), &json!("warning")));
+}
+
+#[test]
 fn what_the_token_hides_is_listed_as_not_checked() {
     let agent = DevAgent::start("");
     let (_, findings) = findings(run_without_terminal(&[], &["doctor", "--json", "--addr", &agent.address]));

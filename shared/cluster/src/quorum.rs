@@ -34,6 +34,11 @@ impl Quorum {
         self.voters / 2 + 1
     }
 
+    /// Voters that are known not to be up.
+    pub fn down(self) -> usize {
+        self.voters.saturating_sub(self.up + self.unseen)
+    }
+
     pub fn is_met(self) -> bool {
         self.voters > 0 && self.up >= self.need()
     }

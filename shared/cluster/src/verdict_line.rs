@@ -139,7 +139,12 @@ fn arithmetic(form: Form, quorum: Quorum) -> Vec<Phrase> {
     if unhealthy > 0 {
         unseen += &t!(" ({unhealthy} unhealthy)", unhealthy);
     }
+    // "0 up" would read as if the voters that are not seen were down.
+    let is_only_down_known = up == 0 && quorum.unseen > 0;
     let up = match form {
+        _ if is_only_down_known => {
+            phrase(Join::Gap, t!("{down} of {voters} down{unseen}", down = quorum.down(), voters, unseen))
+        }
         Form::Short => phrase(Join::Blank, format!("{up}/{voters}{unseen}")),
         Form::Long => {
             let voters = wording::voters(voters);
@@ -345,6 +350,12 @@ mod tests {
             &raft,
             "✖ NO QUORUM 3.0s  1 of 3 voters up (1 not seen) · needs 2 · no leader can be elected, writes fail",
             "✖ NO QUORUM 3.0s 1/3 (1 not seen) · needs 2 · no leader, writes fail",
+        );
+        check(
+            Verdict::NoQuorum { quorum: Quorum { up: 0, ..quorum }, since },
+            &raft,
+            "✖ NO QUORUM 3.0s  2 of 3 down (1 not seen) · needs 2 · no leader can be elected, writes fail",
+            "✖ NO QUORUM 3.0s  2 of 3 down (1 not seen) · needs 2 · no leader, writes fail",
         );
         check(
             Verdict::NoLeader { quorum, since: None },

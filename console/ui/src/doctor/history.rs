@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use shared_cluster::diagnosis::NameConflict;
+use shared_cluster::diagnosis::{NameConflict, Symptoms};
 use shared_cluster::health::Health;
 use shared_events::{Body, CheckEvent, CheckStatus, Event, MemberEvent, Pool};
 use shared_go::addr::host_port;
@@ -13,7 +13,9 @@ use crate::tables::recorded;
 
 /// A recording that ended longer ago does not continue into the present.
 const RECORDING_GAP_US: u64 = 120_000_000;
-/// Older suspicions and conflicts are over.
+/// A claimant that still runs repeats its claim within this time.
+const CONFLICT_US: u64 = 100_000_000;
+/// Older suspicions are over.
 const RECENT_US: u64 = 1_800_000_000;
 
 pub(super) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[PathBuf]) {
@@ -31,7 +33,11 @@ pub(super) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
             Body::Member(event) if event.state().pool == Pool::Lan && model.now.micros_since(*time) < RECENT_US => {
                 let (state, provenance) = (event.state(), &event.report().provenance);
                 model.network.observe(*time, state, provenance, matches!(event, MemberEvent::Refuted(_)));
-                surveyed.survey.conflicts.extend(provenance.held_by.iter().map(|holder| NameConflict {
+                if matches!(event, MemberEvent::Joined(_) | MemberEvent::Rejoined(_)) {
+                    surveyed.survey.joins.extend([(state.name.clone(), *time), (state.address.clone(), *time)]);
+                }
+                let holder = provenance.held_by.iter().filter(|_| model.now.micros_since(*time) < CONFLICT_US);
+                surveyed.survey.conflicts.extend(holder.map(|holder| NameConflict {
                     name: state.name.clone(),
                     claimant: host_port(&state.address, state.port),
                     holder: holder.address.clone(),
@@ -45,14 +51,27 @@ pub(super) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
     }
     match recorded(model, recordings).filter(|past| model.now.micros_since(past.now) < RECORDING_GAP_US) {
         Some(past) => {
+            add_recorded_lines(&past, surveyed);
             model.checks.backdate_from(&past.checks);
             (model.raft.elections, model.network) = (past.raft.elections, past.network);
         }
         None => surveyed.gaps.add(
-            "past elections, suspicions and changes of checks",
+            "past elections, suspicions, log lines and changes of checks",
             "this agent keeps no history",
             "",
             "keep `console record` running on this machine",
         ),
+    }
+}
+
+/// A joiner retries every 30 seconds, so the few seconds of the survey often miss its line.
+fn add_recorded_lines(past: &Model, surveyed: &mut Surveyed) {
+    let entries: Vec<_> = past.event_log.newest().collect();
+    for agent in &mut surveyed.survey.agents {
+        let mut recorded = Symptoms::default();
+        for entry in entries.iter().rev().filter(|entry| *entry.node == *agent.node) {
+            recorded.read_line(entry.at, &entry.text);
+        }
+        agent.symptoms.add_missing(recorded);
     }
 }

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, eyre};
-use shared_cluster::diagnosis::{FINDINGS_MAX, Finding, Severity, diagnose, is_transient};
+use shared_cluster::diagnosis::{FINDINGS_MAX, Finding, Severity, diagnose, is_transient, merge_effects, well};
 use shared_cluster::health::SERF_HEALTH;
 use shared_cluster::server::ServerRole;
 use shared_time::WallTime;
@@ -28,7 +28,7 @@ const SECOND_LOOK: Duration = Duration::from_millis(2_200);
 
 /// Exit codes: 0 with advice at most, 2 with a warning, 3 with a critical finding. Fails if no agent answers.
 pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<Report> {
-    let Examination { findings, agents, .. } = examine(target, recordings)?;
+    let Examination { findings, well, agents, .. } = examine(target, recordings)?;
     let code = match findings.first().map(|finding| finding.severity) {
         Some(Severity::Critical) => 3,
         Some(Severity::Warning) => 2,
@@ -36,7 +36,7 @@ pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<
     };
     let text = match is_json {
         true => format!("{}\n", serde_json::to_string_pretty(&findings)?),
-        false => output::text(&findings, agents),
+        false => output::text(&findings, &well, agents),
     };
     Ok(Report { text, code })
 }
@@ -44,6 +44,8 @@ pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<
 pub struct Examination {
     /// Worst first, with what could not be checked.
     pub findings: Vec<Finding>,
+    /// A few lines about what was checked and found well.
+    pub well: Vec<String>,
     /// The number of agents that answered.
     pub agents: usize,
     pub model: Model,
@@ -53,16 +55,23 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     let second_look = clock::after(SECOND_LOOK);
     let (observer, first) = thread::scope(|scope| {
         let survey = scope.spawn(|| survey::take(target, Depth::Whole));
-        (observe(target), survey.join())
+        let mut observer = observe(target);
+        let surveyed = finish(survey, observer.as_mut().ok());
+        (observer, surveyed)
     });
-    let mut first = first.map_err(|_| eyre!("an internal task failed"))??;
+    let mut first = first?;
     let mut unobserved = Model::new(Setup::default());
+    unobserved.now = clock::now();
     let mut observer = match observer {
         Ok(observer) => Some(observer),
         Err(error) if first.survey.agents.iter().any(|agent| agent.named_leader().is_some()) => return Err(error),
         // Without a leader, no token may be known yet.
         Err(error) => {
-            first.gaps.add_serious("members and servers", format!("{error:#}"), "run it again with a leader");
+            first.gaps.add_serious(
+                "members and servers",
+                format!("{error:#}"),
+                "run it again when the findings are fixed",
+            );
             None
         }
     };
@@ -79,10 +88,13 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
         let why = format!("a rule lists at most {} findings", FINDINGS_MAX);
         first.gaps.add("further findings", why, "", "run it again when these are fixed");
     }
+    let model = observer.map_or(unobserved, |observer| observer.model);
+    let facts = attention::facts(&model, &first.survey);
+    let mut findings = merge_effects(&facts, findings);
+    let well = well(&facts, &findings);
     findings.extend(first.gaps.into_findings());
     findings.sort_by_key(|finding| finding.severity);
-    let model = observer.map_or(unobserved, |observer| observer.model);
-    Ok(Examination { findings, agents: first.survey.agents.len(), model })
+    Ok(Examination { findings, well, agents: first.survey.agents.len(), model })
 }
 
 fn observe(target: &Target) -> Result<Observer> {
@@ -95,18 +107,26 @@ fn observe(target: &Target) -> Result<Observer> {
     Ok(observer)
 }
 
-fn look_again(target: &Target, mut observer: Option<&mut Observer>, earliest: WallTime) -> Result<Surveyed> {
+fn look_again(target: &Target, observer: Option<&mut Observer>, earliest: WallTime) -> Result<Surveyed> {
     let pause = Duration::from_micros(earliest.micros_since(clock::now()));
     thread::scope(|scope| {
         let survey = scope.spawn(|| {
             thread::sleep(pause);
             survey::take(target, Depth::Transient)
         });
-        while let Some(observer) = observer.as_mut().filter(|_| !survey.is_finished()) {
-            observer.follow_until(clock::after(Duration::from_millis(20)), |_| false);
-        }
-        survey.join().map_err(|_| eyre!("an internal task failed"))?
+        finish(survey, observer)
     })
+}
+
+/// Waits for a survey, and keeps the model current meanwhile.
+fn finish(
+    survey: thread::ScopedJoinHandle<'_, Result<Surveyed>>,
+    mut observer: Option<&mut Observer>,
+) -> Result<Surveyed> {
+    while let Some(observer) = observer.as_mut().filter(|_| !survey.is_finished()) {
+        observer.follow_until(clock::after(Duration::from_millis(20)), |_| false);
+    }
+    survey.join().map_err(|_| eyre!("an internal task failed"))?
 }
 
 fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Finding> {
@@ -115,6 +135,7 @@ fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Fin
     for node in survey.catalog.iter_mut().flatten() {
         node.serf_health = model.checks.find(&node.name, SERF_HEALTH).map(|check| check.health);
     }
+    survey.checks = model.checks.known.then(|| model.checks.rows().len());
     // Our agents name the files.
     let own = survey.agents.iter_mut().find(|agent| agent.node == model.agent_node());
     if let Some((agent, reported)) = own.zip(model.agent().filter(|agent| !agent.certificates.is_empty())) {

@@ -12,7 +12,7 @@ use crate::clock;
 const PRINTED_MAX: usize = 10;
 
 /// `agents` have answered.
-pub(super) fn text(findings: &[Finding], agents: usize) -> String {
+pub(super) fn text(findings: &[Finding], well: &[String], agents: usize) -> String {
     let (gaps, found): (Vec<&Finding>, Vec<&Finding>) = findings.iter().partition(|it| it.id == NOT_CHECKED);
     let mut text = String::new();
     for of_rule in found.chunk_by(|a, b| (a.severity, a.id) == (b.severity, b.id)) {
@@ -32,6 +32,13 @@ pub(super) fn text(findings: &[Finding], agents: usize) -> String {
         for Finding { severity, subject, evidence, fix, .. } in &gaps {
             let note = if *severity == Severity::Advice { String::new() } else { format!(" ({})", severity.word()) };
             let _ = writeln!(text, "  {subject}{note}: {}\n    {fix}", clean(evidence));
+        }
+        text.push('\n');
+    }
+    if !well.is_empty() {
+        let _ = writeln!(text, "checked and well");
+        for line in well {
+            let _ = writeln!(text, "  {}", clean(line));
         }
         text.push('\n');
     }
@@ -55,10 +62,10 @@ mod tests {
         let finding = |id, subject: &str| Finding { id, ..Finding::new(Severity::Warning, subject, "why", "how") };
         let mut findings = vec![finding("member-failed", "web\x1b[2J"); 12];
         findings.push(finding(NOT_CHECKED, "tokens"));
-        let text = text(&findings, 3);
+        let text = text(&findings, &["gossip".to_owned()], 3);
         assert_eq!((text.matches("member-failed").count(), text.contains('\x1b')), (PRINTED_MAX, false));
         let end = "2 more of this kind: --json lists them\n\nnot checked\n  tokens (warning): why\n    how\n\n\
-                   critical 0, warning 13, advice 0, not checked 1; agents that answered: 3\n";
+                   checked and well\n  gossip\n\ncritical 0, warning 13, advice 0, not checked 1; agents that answered: 3\n";
         assert!(text.ends_with(end), "{text}");
     }
 }

@@ -6,7 +6,7 @@ use shared_events::MemberStatus;
 use shared_text::{format, t};
 
 use super::Severity::{Advice, Warning};
-use super::{AgentFacts, CheckReport, FINDINGS_MAX, Facts, Finding, Severity, names};
+use super::{AgentFacts, CatalogNode, CheckReport, FINDINGS_MAX, Facts, Finding, Outage, Severity, names};
 use crate::change_request::quoted;
 use crate::health::{Health, SERF_HEALTH, is_maintenance};
 use crate::mark::Mark;
@@ -51,7 +51,7 @@ pub(super) fn service_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
             let (node, (cause, fix)) = (&agent.node, sync_obstacle(facts, agent));
             let evidence =
                 t!("registered at the agent of {node}, missing in the catalog; likely cause: {cause}", node, cause);
-            found.push(Finding::new(Warning, &format!("{node}/{id}"), evidence, fix));
+            found.push(Finding::new(Warning, &format!("{node}/{id}"), evidence, fix).about(node));
         }
     }
     found
@@ -72,7 +72,8 @@ pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
         false => t!("open port 8300 from them to the servers, and compare their TLS settings").to_owned(),
     };
     let only = unregistered.names.first().filter(|_| unregistered.count == 1);
-    let finding = Finding::new(Warning, "clients", unregistered.sentence(), fix).listed("catalog");
+    let finding =
+        Finding::new(Warning, only.map_or("clients", String::as_str), unregistered.sentence(), fix).listed("catalog");
     vec![finding.about(only.map_or("", String::as_str))]
 }
 
@@ -83,8 +84,12 @@ pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
     };
     let status: HashMap<&str, MemberStatus> =
         facts.members.iter().map(|it| (it.state.name.as_str(), it.state.status)).collect();
-    let is_agentless = |name: &str| status.get(name).is_none_or(|status| *status == MemberStatus::Left);
-    let nodes = catalog.iter().filter(|node| !status.is_empty() && !node.is_external && is_agentless(&node.name));
+    // An agent that is no member may run without servers.
+    let is_agentless = |node: &CatalogNode| match status.get(node.name.as_str()) {
+        Some(status) => *status == MemberStatus::Left,
+        None => !node.has_agent(),
+    };
+    let nodes = catalog.iter().filter(|node| !status.is_empty() && !node.is_external && is_agentless(node));
     let of_node = nodes.map(|node| {
         let remove = deregister(serde_json::json!({ "Node": node.name }));
         match node.serf_health {
@@ -100,16 +105,27 @@ pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
         }
     });
     let mut found: Vec<Finding> = of_node.take(FINDINGS_MAX).collect();
-    for AgentFacts { node, registrations, .. } in &facts.survey.agents {
+    // An agent without servers has had no chance to remove a service.
+    for (AgentFacts { node, registrations, .. }, _) in facts.followers() {
         let ids = registrations.iter().flat_map(|services| services.in_catalog.difference(&services.at_agent));
         found.extend(ids.filter(|id| *id != SERVER_SERVICE).take(FINDINGS_MAX).map(|id| {
             let remove = deregister(serde_json::json!({ "Node": node, "ServiceID": id }));
             let evidence = t!("in the catalog, and unknown to the agent of {node}", node);
             let fix = t!("register it at that agent, which otherwise removes it if its token may; or {remove}", remove);
-            Finding::new(Warning, &format!("{node}/{id}"), evidence, fix)
+            Finding::new(Warning, &format!("{node}/{id}"), evidence, fix).about(node)
         }));
     }
     found
+}
+
+pub(super) fn services_down(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |Outage { service, nodes, example }: &Outage| {
+        let evidence = t!("0 of {count} instances pass; {example}", count = nodes.len(), example);
+        let fix = t!("repair the instances or their checks; deregister them if the service is retired");
+        let only_node = nodes.first().filter(|first| nodes.iter().all(|node| node == *first));
+        Finding::new(Warning, service, evidence, fix).about(only_node.map_or("", String::as_str))
+    };
+    facts.survey.outages.iter().filter(|outage| outage.service != SERVER_SERVICE).map(finding).collect()
 }
 
 fn of_check(check: &CheckReport<'_>, severity: Severity, remark: &str, fix: String) -> Finding {

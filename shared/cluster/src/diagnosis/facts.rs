@@ -108,6 +108,13 @@ pub struct Survey {
     pub datacenters: Vec<super::Datacenter>,
     pub values: Vec<ValueSize>,
     pub conflicts: Vec<NameConflict>,
+    /// The time of the last join of each member, by its name and by its address.
+    pub joins: BTreeMap<String, WallTime>,
+    /// The nodes that have sent the servers a network coordinate without any measured round trip.
+    pub unmeasured: BTreeSet<String>,
+    pub outages: Vec<Outage>,
+    /// The number of all checks.
+    pub checks: Option<usize>,
 }
 
 /// The answers of one agent. `None` is unknown.
@@ -142,6 +149,10 @@ pub struct AgentFacts {
     /// Open file descriptors, and their limit.
     pub descriptors: Option<(u64, u64)>,
     pub disk: Option<Disk>,
+    pub leaves_on_terminate: Option<bool>,
+    pub dns: Option<Dns>,
+    pub is_log_read: bool,
+    pub symptoms: super::Symptoms,
 }
 
 impl AgentFacts {
@@ -175,8 +186,16 @@ pub struct CatalogNode {
     pub id: String,
     /// Its metadata say that it has no agent.
     pub is_external: bool,
+    /// An agent has written its metadata.
+    pub is_of_agent: bool,
     /// The status of its `serfHealth` check, if it has one.
     pub serf_health: Option<Health>,
+}
+
+impl CatalogNode {
+    pub(super) fn has_agent(&self) -> bool {
+        !self.is_external && (self.is_of_agent || self.serf_health.is_some())
+    }
 }
 
 /// The keys of the LAN pool, without the keys themselves.
@@ -225,4 +244,24 @@ pub struct NameConflict {
     pub name: String,
     pub claimant: String,
     pub holder: String,
+}
+
+/// The permissions of an agent's DNS interface under ACLs.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Dns {
+    /// A request without a token finds no instances.
+    pub is_default_denied: bool,
+    /// `acl.tokens.dns` is set, which replaces the default token.
+    pub has_own_token: Option<bool>,
+    pub is_used: bool,
+}
+
+/// A service without a passing instance.
+#[derive(Clone, Debug)]
+pub struct Outage {
+    pub service: String,
+    /// The node of each instance.
+    pub nodes: Vec<String>,
+    /// One of the failing checks, with its output.
+    pub example: String,
 }

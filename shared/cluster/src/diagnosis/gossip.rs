@@ -1,6 +1,6 @@
 //! Rules about the members of the gossip pool.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::IpAddr;
 
 use shared_events::consul_server::{is_quorate, program};
@@ -8,7 +8,7 @@ use shared_events::{MemberState, MemberStatus};
 use shared_text::t;
 
 use super::Severity::{Advice, Warning};
-use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, joined, names};
+use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, Trouble, joined, names, troubles};
 use crate::change_request::quoted;
 use crate::health::Health;
 use crate::mark::Mark;
@@ -65,6 +65,7 @@ pub(super) fn mismatch(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found: Vec<Finding> = outside.collect();
     if facts.is_view_current() {
         found.extend(against_catalog(facts));
+        found.extend(outside_pool(facts));
         found.extend(facts.survey.agents.iter().filter_map(|agent| against_other_view(facts, agent)));
     }
     found
@@ -85,6 +86,20 @@ fn against_catalog(facts: &Facts<'_>) -> Vec<Finding> {
     };
     let agents = facts.members.iter().map(|it| it.state).filter(|state| matches!(kind(state), "server" | "client"));
     agents.filter_map(finding).take(FINDINGS_MAX).collect()
+}
+
+/// Agents that only the catalog knows, as after a restore or a change of all servers. They may well run.
+fn outside_pool(facts: &Facts<'_>) -> Option<Finding> {
+    let members: HashSet<&str> = facts.members.iter().map(|it| it.state.name.as_str()).collect();
+    let nodes = facts.survey.catalog.as_ref().filter(|_| !members.is_empty())?.iter();
+    let outside = nodes.filter(|node| node.has_agent() && !members.contains(node.name.as_str()));
+    let outside = names(outside.map(|node| node.name.as_str()));
+    let evidence = t!("in the catalog and not in the gossip pool: the agent may run without servers");
+    let fix = t!(
+        "there: `{program} join ADDRESS` of a server, and correct `retry_join`; the leader removes the nodes of agents that are gone",
+        program = facts.program()
+    );
+    (!outside.is_empty()).then(|| Finding::new(Warning, &outside, evidence, fix))
 }
 
 fn against_other_view(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Finding> {
@@ -127,7 +142,7 @@ pub(super) fn duplicates(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(reserved_names(facts));
     found.sort_by(|a, b| a.subject.cmp(&b.subject));
     found.dedup_by(|a, b| a.subject == b.subject);
-    found
+    troubles::besides(facts, Trouble::NodeId, troubles::besides(facts, Trouble::NodeName, found))
 }
 
 /// Members whose name the catalog holds for another node ID.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use shared_text::{format, t};
 
 use super::Severity::{Critical, Warning};
-use super::{AgentFacts, Facts, Finding};
+use super::{AgentFacts, Facts, Finding, Trouble, troubles};
 
 /// A mean sync that takes half of autopilot's limit for the contact with a server.
 const SLOW_SYNC_MS: f64 = 100.0;
@@ -43,7 +43,7 @@ pub(super) fn disk_nearly_full(facts: &Facts<'_>) -> Vec<Finding> {
         let fix = t!("make room: a server that cannot write its Raft log drops out");
         Some(Finding::new(if is_urgent { Critical } else { Warning }, &agent.node, evidence, fix))
     };
-    facts.survey.agents.iter().filter_map(finding).collect()
+    troubles::besides(facts, Trouble::DiskFull, facts.survey.agents.iter().filter_map(finding).collect())
 }
 
 pub(super) fn descriptors_near_limit(facts: &Facts<'_>) -> Vec<Finding> {
@@ -53,7 +53,7 @@ pub(super) fn descriptors_near_limit(facts: &Facts<'_>) -> Vec<Finding> {
         let fix = t!("raise `LimitNOFILE` in its systemd unit, or find the program that keeps so many connections");
         Some(Finding::new(Warning, &agent.node, evidence, fix))
     };
-    facts.survey.agents.iter().filter_map(finding).collect()
+    troubles::besides(facts, Trouble::Descriptors, facts.survey.agents.iter().filter_map(finding).collect())
 }
 
 /// Compares the agents with each other: the console's own clock may be the wrong one.

@@ -4,6 +4,7 @@
 //! finds nothing in facts that are missing. Each rule has an entry in `troubleshooting.md`.
 
 mod catalog;
+mod causes;
 mod facts;
 mod federation;
 mod gossip;
@@ -11,17 +12,23 @@ mod hosts;
 mod quorum;
 mod security;
 mod servers;
+mod symptoms;
 #[cfg(test)]
 mod tests;
+mod troubles;
+mod well;
 
+pub use causes::merge_effects;
 pub use facts::{
-    AgentFacts, Binding, CatalogNode, CheckReport, Culprit, Disk, ExpiringToken, Facts, Keyring, Logins, MemberReport,
-    NameConflict, Registrations, Survey, ValueSize,
+    AgentFacts, Binding, CatalogNode, CheckReport, Culprit, Disk, Dns, ExpiringToken, Facts, Keyring, Logins,
+    MemberReport, NameConflict, Outage, Registrations, Survey, ValueSize,
 };
 pub use federation::{Acls, Datacenter};
 use serde::Serialize;
 use shared_text::t;
 use shared_time::WallTime;
+pub use symptoms::{Symptom, Symptoms, Trouble};
+pub use well::well;
 
 use crate::mark::Mark;
 
@@ -66,6 +73,9 @@ pub struct Finding {
     pub subject: String,
     pub evidence: String,
     pub fix: String,
+    /// The findings that this one explains. Only [`merge_effects`] adds them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<Self>,
     /// The mark and the word of its row in "Needs attention". `None` if the first line or another row says it.
     #[serde(skip)]
     pub row: Option<(Mark, &'static str)>,
@@ -80,7 +90,7 @@ impl Finding {
     /// [`diagnose`] adds the ID.
     pub fn new(severity: Severity, subject: &str, evidence: impl Into<String>, fix: impl Into<String>) -> Self {
         let (subject, evidence, fix) = (subject.to_owned(), evidence.into(), fix.into());
-        Self { id: "", severity, subject, evidence, fix, row: None, since: None, member: None }
+        Self { id: "", severity, subject, evidence, fix, effects: Vec::new(), row: None, since: None, member: None }
     }
 
     /// Gives it a row in "Needs attention".
@@ -126,6 +136,15 @@ pub const RULES: &[Rule] = &[
     lasting("bootstrap-waiting", quorum::bootstrap_waiting),
     transient("no-leader", quorum::no_leader),
     transient("two-leaders", quorum::two_leaders),
+    lasting("gossip-key-mismatch", |facts| troubles::find(facts, Trouble::GossipKey)),
+    lasting("wrong-datacenter", |facts| troubles::find(facts, Trouble::WrongDatacenter)),
+    lasting("join-failed", |facts| troubles::find(facts, Trouble::JoinFailed)),
+    lasting("advertised-address-unreachable", troubles::wrong_address),
+    lasting("gossip-udp-blocked", troubles::udp_blocked),
+    lasting("tls-mismatch", |facts| troubles::find(facts, Trouble::Tls)),
+    lasting("agent-token-refused", |facts| troubles::find(facts, Trouble::AgentToken)),
+    lasting("connection-limit", |facts| troubles::find(facts, Trouble::ConnectionLimit)),
+    lasting("rate-limit", |facts| troubles::find(facts, Trouble::RateLimit)),
     transient("no-known-servers", servers::no_known_servers),
     transient("server-unreachable", servers::unreachable),
     lasting("member-failed", gossip::failed),
@@ -134,6 +153,9 @@ pub const RULES: &[Rule] = &[
     transient("follower-lagging", servers::lagging),
     transient("membership-mismatch", gossip::mismatch),
     lasting("duplicate-identity", gossip::duplicates),
+    transient("service-down", catalog::services_down),
+    lasting("dns-denied", troubles::dns_denied),
+    lasting("dns-recursor-failing", |facts| troubles::find(facts, Trouble::Recursor)),
     transient("service-not-synced", catalog::service_not_synced),
     transient("node-not-synced", catalog::node_not_synced),
     transient("orphaned-catalog-entry", catalog::orphans),
@@ -147,6 +169,7 @@ pub const RULES: &[Rule] = &[
     lasting("check-failing", catalog::failing),
     lasting("even-voters", quorum::even_voters),
     lasting("bootstrap-flag", quorum::bootstrap_flag),
+    lasting("server-leaves-on-stop", servers::leave_on_stop),
     lasting("version-skew", gossip::version_skew),
     lasting("keyring-rotation-unfinished", security::keyring),
     lasting("certificate-expiring", security::certificates),

@@ -66,10 +66,24 @@ pub(super) fn no_leader(facts: &Facts<'_>) -> Vec<Finding> {
     let start = t!(
         "start the missing servers, or open port 8300 between them; if they are lost, `o` in the console shows the recovery"
     );
-    let missing = || names(facts.servers.iter().filter(|row| row.in_raft && row.up != Some(true)).map(ServerRow::name));
+    let missing =
+        || names(facts.servers.iter().filter(|row| row.in_raft && row.up == Some(false)).map(ServerRow::name));
     let is_unled = facts.survey.agents.iter().any(AgentFacts::has_no_leader) && facts.followers().next().is_none();
     let finding = match facts.verdict {
         _ if is_unformed(facts) => return Vec::new(),
+        Verdict::NoQuorum { quorum, since } if quorum.unseen > 0 => {
+            let evidence = t!(
+                "no quorum: {down} of {voters} voters are down, and it takes {need} that run; missing: {missing}",
+                down = quorum.down(),
+                voters = quorum.voters,
+                need = quorum.need(),
+                missing = missing()
+            );
+            Finding::new(Critical, CLUSTER, evidence, start).since(since)
+        }
+        Verdict::NoLeader { quorum, since } if !quorum.is_met() => {
+            Finding::new(Critical, CLUSTER, t!("no agent in reach has a leader"), start).since(since)
+        }
         Verdict::NoQuorum { quorum, since } => {
             let (up, voters, need, missing) = (quorum.up, quorum.voters, quorum.need(), missing());
             let evidence = t!(

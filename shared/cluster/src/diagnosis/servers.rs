@@ -3,7 +3,7 @@
 use shared_events::{MemberState, MemberStatus};
 use shared_text::t;
 
-use super::Severity::{Critical, Warning};
+use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Facts, Finding, MemberReport, joined, names};
 use crate::change_request::quoted;
 use crate::mark::Mark;
@@ -186,4 +186,14 @@ pub(super) fn lagging(facts: &Facts<'_>) -> Vec<Finding> {
         Finding::new(Warning, row.name(), evidence, fix).listed("raft")
     };
     facts.servers.iter().filter(|row| row.is_up_and_unhealthy()).map(finding).collect()
+}
+
+pub(super) fn leave_on_stop(facts: &Facts<'_>) -> Vec<Finding> {
+    let leaves = |agent: &&AgentFacts| agent.is_server == Some(true) && agent.leaves_on_terminate == Some(true);
+    let servers = names(facts.survey.agents.iter().filter(leaves).map(|agent| agent.node.as_str()));
+    let evidence =
+        t!("each stop removes it from the Raft configuration: after a stop of all, only the last one can lead");
+    let fix = t!("remove `leave_on_terminate` from servers that are restarted rather than replaced");
+    let is_found = !servers.is_empty() && facts.servers.len() > 1;
+    is_found.then(|| Finding::new(Advice, &servers, evidence, fix)).into_iter().collect()
 }

@@ -8,11 +8,11 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
 use shared_client::{Answer, Client, Error, Failure, Settings, x509};
-use shared_cluster::diagnosis::{AgentFacts, Disk, Registrations};
-use shared_events::{CertificateExpiry, Event, Protection};
+use shared_cluster::diagnosis::{AgentFacts, Disk, Registrations, Symptoms};
+use shared_events::{CertificateExpiry, Event, Protection, consul_server};
 use shared_time::WallTime;
 
-use super::{ALIVE, Asked, Depth, REQUEST_LIMIT, Run};
+use super::{ALIVE, Asked, Depth, REQUEST_LIMIT, Run, dns, is_connection_limit, logs};
 use crate::client::agent_self::parse_identity;
 use crate::client::request_error::{classify, summary};
 use crate::client::{metrics, past_events};
@@ -22,6 +22,10 @@ use crate::model::member::serf_status;
 
 /// A response that took longer dates the agent's clock too vaguely.
 const CLOCK_ROUND_TRIP_US: u64 = 1_000_000;
+/// A smaller offset of a clock may be the error of its measurement.
+const CLOCK_ERROR_MS: i64 = 1_500;
+/// The interval of the metrics.
+const INTERVAL_US: i64 = 10_000_000;
 /// A local answer within this time shows that the agent itself is not slow.
 const PROMPT: Duration = Duration::from_millis(400);
 
@@ -33,6 +37,12 @@ pub(super) struct Contact<'a> {
     pub(super) itself: Value,
     pub(super) members: Option<Vec<AgentMember>>,
     is_prompt: bool,
+}
+
+impl Contact<'_> {
+    pub(super) fn is_ours(&self) -> bool {
+        serde_json::from_value(self.itself["Member"]["Tags"].clone()).is_ok_and(|tags| consul_server::is_quorate(&tags))
+    }
 }
 
 /// Reads `/v1/agent/self`, and the members. Fails if nothing answers.
@@ -71,8 +81,10 @@ pub(super) async fn contact_member<'a>(
         Ok(_) => ConnectionError::Other("belongs to another agent".to_owned()),
         Err(error) => classify(&error),
     };
-    if member.status == ALIVE {
-        run.gaps.borrow_mut().add_unreachable(&member.name, &error);
+    match error {
+        _ if member.status != ALIVE => {}
+        ConnectionError::Refused => run.gaps.borrow_mut().add_closed(&member.name),
+        error => run.gaps.borrow_mut().add_unreachable(&member.name, &error),
     }
     None
 }
@@ -102,7 +114,10 @@ async fn first_contact(mut asked: Asked<'_>) -> Result<Contact<'_>, Error> {
         facts.certificates.extend(until.map(|until| CertificateExpiry { file, until }));
         if answer.status() == 200 { answer.json::<Value>().await } else { Err(answer.into_error().await) }
     };
-    let response = response.await;
+    let response = match response.await {
+        Err(error) if is_connection_limit(&error) => return Err(error),
+        response => response,
+    };
     facts.has_acls = response.as_ref().is_err_and(|error| error.status() == Some(403));
     let itself = asked.or_gap("settings, services and resources of agents", "agent:read", response).unwrap_or_default();
     read_self(&itself, &mut facts);
@@ -127,6 +142,7 @@ fn read_self(itself: &Value, facts: &mut AgentFacts) {
         return;
     }
     facts.bootstrap_expect = config["BootstrapExpect"].as_u64().and_then(|count| count.try_into().ok());
+    facts.leaves_on_terminate = config["LeaveOnTerm"].as_bool();
     facts.has_acls = config["ACLsEnabled"] == true;
     let denies = [config, &config["ACLResolverSettings"]].iter().any(|it| it["ACLDefaultPolicy"] == "deny");
     let tls = [config, &config["TLS"]["InternalRPC"]].iter().any(|it| it["VerifyOutgoing"] == true);
@@ -154,14 +170,42 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> (Agent
         if !is_whole {
             return None;
         }
-        read_resources(contact, &mut resources).await;
-        let kinds = if std::ptr::eq(contact, here) { "check,member" } else { "check" };
-        past_events::read(asked.get(past_events::PATH), kinds).await
+        let is_here = std::ptr::eq(contact, here);
+        let kinds = if is_here { "check,member" } else { "check" };
+        let (metrics, symptoms, events) = tokio::join!(
+            read_resources(contact, is_here, &mut resources),
+            read_log(contact),
+            past_events::read(asked.get(past_events::PATH), kinds)
+        );
+        resources.is_log_read = symptoms.is_some();
+        resources.symptoms = symptoms.unwrap_or_default();
+        read_counters(&metrics, &mut resources.symptoms);
+        events
     };
     let ((), registrations, events) =
         tokio::join!(read_leader(contact, &mut facts), registrations(contact, here), events);
-    let AgentFacts { sync_ms, descriptors, disk, certificates, .. } = resources;
-    (AgentFacts { registrations, sync_ms, descriptors, disk, certificates, ..facts }, events)
+    let AgentFacts { sync_ms, descriptors, disk, certificates, dns, is_log_read, symptoms, .. } = resources;
+    (
+        AgentFacts { registrations, sync_ms, descriptors, disk, certificates, dns, is_log_read, symptoms, ..facts },
+        events,
+    )
+}
+
+async fn read_log(contact: &Contact<'_>) -> Option<Symptoms> {
+    if !contact.is_ours() {
+        return logs::listen(&contact.asked).await;
+    }
+    let offset_ms = contact.facts.clock_offset_ms.filter(|ms| ms.abs() > CLOCK_ERROR_MS).unwrap_or(0);
+    logs::buffered(&contact.asked, offset_ms.saturating_mul(1_000)).await
+}
+
+fn read_counters(metrics: &Value, symptoms: &mut Symptoms) {
+    let began = WallTime::from_micros(clock::now().micros() - INTERVAL_US);
+    for counter in metrics["Counters"].as_array().into_iter().flatten() {
+        if let Some((name, increase)) = counter["Name"].as_str().zip(counter["Sum"].as_f64()) {
+            symptoms.read_counter(began, name, increase);
+        }
+    }
 }
 
 /// `/v1/status` needs no token.
@@ -206,11 +250,14 @@ async fn registrations(contact: &Contact<'_>, here: &Contact<'_>) -> Option<Regi
     Some(Registrations { at_agent, in_catalog })
 }
 
-/// Reads syncs, descriptors, the certificate's lifetime and the disk.
-async fn read_resources(Contact { asked, itself, .. }: &Contact<'_>, facts: &mut AgentFacts) {
+/// Reads syncs, descriptors, the certificate's lifetime, the disk, and DNS at the agent in use. Returns the metrics.
+async fn read_resources(contact: &Contact<'_>, is_here: bool, facts: &mut AgentFacts) -> Value {
+    let Contact { asked, itself, .. } = contact;
     let is_server = facts.is_server == Some(true);
     let prometheus = async { asked.get("/v1/agent/metrics").query("format", "prometheus").send().await?.text().await };
-    let prometheus = match prometheus.await {
+    let (prometheus, metrics) = tokio::join!(prometheus, asked.get("/v1/agent/metrics").json::<Value>());
+    let metrics = asked.or_gap("counters and syncs of the Raft log", "agent:read", metrics).unwrap_or_default();
+    let prometheus = match prometheus {
         Err(error) if error.status() == Some(415) => {
             let (why, fix) = ("Prometheus metrics are off at", "set `telemetry.prometheus_retention_time`");
             asked.run.gaps.borrow_mut().add("file descriptors", why, &asked.node, fix);
@@ -233,22 +280,23 @@ async fn read_resources(Contact { asked, itself, .. }: &Contact<'_>, facts: &mut
         let fix = "give the address of the HTTPS API, with `https://`";
         asked.run.gaps.borrow_mut().add("certificates", "no expiry is reported by", &asked.node, fix);
     }
+    if is_here {
+        facts.dns = dns::examine(contact, &metrics, prometheus.as_deref().unwrap_or_default()).await;
+    }
     if is_server {
-        let (metrics, host) =
-            tokio::join!(asked.get("/v1/agent/metrics").json(), asked.get("/v1/agent/host").json::<Value>());
-        facts.sync_ms = asked
-            .or_gap("syncs of the Raft log", "agent:read", metrics)
-            .and_then(|it: Value| metrics::sample(&it).sync_ms);
+        facts.sync_ms = metrics::sample(&metrics).sync_ms;
+        let host = asked.get("/v1/agent/host").json::<Value>().await;
         facts.disk = asked.or_gap("disks", "operator:read", host).and_then(|host| {
             let disk = &host["Disk"];
             let path = disk["path"].as_str()?.to_owned();
             Some(Disk { path, used_percent: disk["usedPercent"].as_f64()?, free_bytes: disk["free"].as_u64()? })
         });
     }
+    metrics
 }
 
 /// The value of the first series of Prometheus' text format whose name ends so.
-fn gauge(text: &str, name: &str) -> Option<f64> {
+pub(super) fn gauge(text: &str, name: &str) -> Option<f64> {
     let mut lines = text.lines().filter(|line| !line.starts_with('#'));
     let line = lines.find(|line| line.split(['{', ' ']).next().is_some_and(|series| series.ends_with(name)))?;
     line.rsplit(' ').next()?.parse().ok().filter(|value: &f64| value.is_finite())

@@ -1,6 +1,9 @@
-//! The requests about the whole cluster, through the agent in use: gossip keys, tokens and values.
+//! The requests about the whole cluster, through the agent in use: services, gossip, tokens and values.
+
+use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use serde_json::Value;
 use shared_api::acl::{Link, Token};
 use shared_api::login::BindingRule;
 use shared_api::operator::KeyringResponse;
@@ -9,7 +12,7 @@ use shared_cluster::diagnosis::{Binding, Datacenter, ExpiringToken, Keyring, Log
 use shared_time::WallTime;
 
 use super::agent::Contact;
-use super::{Depth, REQUEST_LIMIT, values};
+use super::{Depth, REQUEST_LIMIT, outages, values};
 use crate::client::datacenters;
 use crate::model::discovery::Discover;
 
@@ -17,16 +20,33 @@ use crate::model::discovery::Discover;
 const READ_ALL: [&str; 2] = ["global-management", "builtin/global-read-only"];
 
 pub(super) async fn examine(here: &Contact<'_>, settings: &Settings, discover: Discover, survey: &mut Survey) {
-    if here.asked.run.depth == Depth::Whole {
-        (survey.keyring, survey.tokens, survey.logins, survey.datacenters, survey.values, ()) = tokio::join!(
+    let whole = async {
+        if here.asked.run.depth != Depth::Whole {
+            return;
+        }
+        (survey.keyring, survey.tokens, survey.logins, survey.datacenters, survey.values, survey.unmeasured, ()) = tokio::join!(
             keyring(here),
             tokens(here),
             logins(here),
             federation(here, settings, discover),
             values::sizes(&here.asked),
+            unmeasured(here),
             hidden_rows(here)
         );
-    }
+    };
+    (survey.outages, ()) = tokio::join!(outages::find(&here.asked), whole);
+}
+
+/// A coordinate leaves the origin with the first answer to a UDP probe. An agent sends it 15 s after its start at the
+/// earliest, over RPC.
+async fn unmeasured(Contact { asked, .. }: &Contact<'_>) -> BTreeSet<String> {
+    let nodes = match asked.get("/v1/coordinate/nodes").query("stale", "").json::<Vec<Value>>().await {
+        // Consul: coordinates are disabled.
+        Err(error) if error.status() == Some(401) => None,
+        response => asked.or_gap("round trips of gossip", "node:read", response),
+    };
+    let is_origin = |it: &&Value| it["Coord"]["Vec"].as_array().is_some_and(|all| all.iter().all(|part| *part == 0.0));
+    nodes.iter().flatten().filter(is_origin).filter_map(|it| Some(it["Node"].as_str()?.to_owned())).collect()
 }
 
 /// Lists leave out what the token may not read, and most versions do not say so.
@@ -55,6 +75,15 @@ async fn keyring(Contact { asked, itself, .. }: &Contact<'_>) -> Option<Keyring>
         return None;
     }
     let pools = asked.get("/v1/operator/keyring").query("local-only", true).json::<Vec<KeyringResponse>>().await;
+    if matches!(&pools, Err(shared_client::Error::Status { body, .. }) if body.contains("against a server")) {
+        asked.run.gaps.borrow_mut().add(
+            "gossip keys",
+            "only servers list them",
+            "",
+            "the doctor checks them at a server",
+        );
+        return None;
+    }
     let lan = asked.or_gap("gossip keys", "keyring:read", pools)?.into_iter().find(|pool| !pool.wan)?;
     let (installed, primary) = (lan.keys.into_values().collect(), lan.primary_keys.into_values().collect());
     Some(Keyring { members: lan.num_nodes, installed, primary })

@@ -40,6 +40,16 @@ impl Gaps {
         self.add("other agents", why, node, "add `--addr` for each, or run the doctor on their hosts");
     }
 
+    /// The usual state of a member: the HTTP API listens on loopback by default.
+    pub(super) fn add_closed(&mut self, node: &str) {
+        self.add(
+            "other agents",
+            "the HTTP API is not open to this host at",
+            node,
+            "the doctor sees more on their hosts",
+        );
+    }
+
     pub fn into_findings(self) -> impl Iterator<Item = Finding> {
         self.0.into_iter().map(|Gap { severity, what, why, mut nodes, fix }| {
             nodes.sort_unstable();

@@ -4,7 +4,10 @@
 
 mod agent;
 mod cluster;
+mod dns;
 mod gaps;
+mod logs;
+mod outages;
 mod values;
 
 use std::cell::RefCell;
@@ -16,14 +19,16 @@ use futures_util::future::join_all;
 pub use gaps::{Gaps, NOT_CHECKED};
 use shared_api::agent::AgentMember;
 use shared_api::catalog::Node;
-use shared_client::{Client, Error, Request};
-use shared_cluster::diagnosis::{CatalogNode, Survey};
+use shared_api::registration::AGENT_METADATA;
+use shared_client::{Client, Error, Failure, Request};
+use shared_cluster::diagnosis::{AgentFacts, CatalogNode, Survey, Trouble};
 use shared_events::{Event, consul_server};
 use tokio::time::Instant;
 
 use self::agent::Contact;
 use super::discovery::{at_host, settings_for};
-use super::request_error::classify;
+use super::request_error::{classify, summary};
+use crate::clock;
 use crate::model::discovery::Discover;
 use crate::observe::Target;
 
@@ -85,6 +90,8 @@ impl Asked<'_> {
         let (why, fix) = match error.status().map(|code| if is_denied { 403 } else { code }) {
             Some(401 | 403) if self.is_anonymous => ("no token was sent to".to_owned(), "add `--send-token`"),
             Some(401 | 403) => (format!("the token lacks {permission} at"), "give a token that has it"),
+            Some(429) => ("a limit of connections or requests is reached at".to_owned(), "raise it in `limits`"),
+            Some(400..=499 | 501) => (format!("not offered ({}) by", summary(&error)), "ask that agent directly"),
             _ => (format!("no usable answer ({}) from", classify(&error)), "run it again"),
         };
         self.run.gaps.borrow_mut().add(what, why, &self.node, fix);
@@ -108,16 +115,26 @@ async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>
         Ok::<_, Error>((settings, agent::contact(asked).await?))
     });
     let (mut contacts, mut errors) = (Vec::new(), Vec::new());
+    let mut survey = Survey::default();
     for (settings, result) in target.agents.iter().zip(join_all(given).await) {
         match result {
             Ok(contact) => contacts.push(contact),
-            Err(error) => errors.push((&settings.address, classify(&error))),
+            Err(error) if is_connection_limit(&error) => {
+                let mut facts = AgentFacts { node: settings.address.clone(), ..AgentFacts::default() };
+                facts.symptoms.add(Trouble::ConnectionLimit, clock::now(), &error.to_string());
+                survey.agents.push(facts);
+            }
+            Err(error) => errors.push((&settings.address, error)),
         }
     }
     let Some((settings, here)) = contacts.first() else {
-        bail!("{}", errors.iter().map(|(address, error)| format!("{address} {error}")).collect::<Vec<_>>().join("\n"));
+        if !survey.agents.is_empty() {
+            return Ok((survey, None));
+        }
+        bail!("{}", errors.iter().map(|(address, error)| no_answer(address, error)).collect::<Vec<_>>().join("\n"));
     };
-    errors.iter().for_each(|(address, error)| run.gaps.borrow_mut().add_unreachable(address, error));
+    errors.iter().for_each(|(address, error)| run.gaps.borrow_mut().add_unreachable(address, &classify(error)));
+    let at_limit = std::mem::take(&mut survey.agents);
     let nodes: Option<Vec<Node>> = here.asked.get("/v1/catalog/nodes").query("stale", "").json().await.ok();
     let known: HashSet<&str> = contacts.iter().map(|(_, contact)| contact.asked.node.as_str()).collect();
     let chosen = choose(run, target.discover, here, &known, nodes.as_deref().unwrap_or_default());
@@ -128,8 +145,7 @@ async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>
         Some(agent::examine(&contact, here).await)
     });
     let given = contacts.iter().map(|(_, contact)| agent::examine(contact, here));
-    let mut survey =
-        Survey { catalog: nodes.as_ref().map(|all| all.iter().map(catalog_node).collect()), ..Survey::default() };
+    survey.catalog = nodes.as_ref().map(|all| all.iter().map(catalog_node).collect());
     let (given, others, ()) =
         tokio::join!(join_all(given), join_all(others), cluster::examine(here, settings, target.discover, &mut survey));
     let mut events = given.first().and_then(|(_, events)| events.as_ref()).map(|_| Vec::new());
@@ -137,12 +153,26 @@ async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>
         survey.agents.push(facts);
         events.iter_mut().zip(own).for_each(|(all, own)| all.extend(own));
     }
+    survey.agents.extend(at_limit);
     Ok((survey, events))
+}
+
+/// Consul: only the text tells this limit from that of the rate.
+fn is_connection_limit(error: &Error) -> bool {
+    matches!(error, Error::Status { code: 429, body } if body.contains("concurrent connections"))
+}
+
+/// Consul: over HTTPS, it closes a connection beyond the limit without a response.
+fn no_answer(address: &str, error: &Error) -> String {
+    let is_closed = matches!(error.failure(), Some(Failure::Closed | Failure::Broken(_)));
+    let hint = if is_closed { "; one cause is an agent at its `limits.http_max_conns_per_client`" } else { "" };
+    format!("{address} {}{hint}", classify(error))
 }
 
 fn catalog_node(node: &Node) -> CatalogNode {
     let is_external = node.meta.as_ref().and_then(|meta| meta.get("external-node")).is_some_and(|it| it == "true");
-    CatalogNode { name: node.node.clone(), id: node.id.clone(), is_external, serf_health: None }
+    let is_of_agent = node.meta.as_ref().is_some_and(|meta| meta.contains_key(AGENT_METADATA));
+    CatalogNode { name: node.node.clone(), id: node.id.clone(), is_external, is_of_agent, serf_health: None }
 }
 
 /// The members to ask besides the `known` agents: the servers, and a sample of the clients.

@@ -1,5 +1,7 @@
 //! Each test plants one fault in a healthy cluster.
 
+mod troubles;
+
 use std::collections::BTreeMap;
 
 use shared_events::{CertificateExpiry, MemberState, MemberStatus, Pool, Protection};
@@ -97,6 +99,7 @@ fn healthy() -> Cluster {
         name: state.name.clone(),
         id: state.tags["id"].clone(),
         is_external: false,
+        is_of_agent: true,
         serf_health: Some(Health::Passing),
     };
     Cluster {
@@ -196,7 +199,7 @@ fn a_healthy_cluster_has_no_finding() {
 
 #[test]
 fn every_rule_has_an_entry_in_the_manual() {
-    let manual = include_str!("../../../../assets/docs/troubleshooting.md");
+    let manual = include_str!("../../../../../assets/docs/troubleshooting.md");
     let missing: Vec<&str> =
         RULES.iter().map(|rule| rule.id).filter(|id| !manual.contains(&format!("| `{id}` |"))).collect();
     assert_eq!(missing, [""; 0]);
@@ -225,6 +228,12 @@ fn a_missing_leader_is_critical() {
         (1..3).for_each(|at| it.lose(at, ServerRole::Down, Some(MemberStatus::Failed)));
     };
     check("no-leader", lose_two, &[(Critical, "1 of 3 voters are up, 2 are needed; missing: srv-2, srv-3")]);
+    let at_a_client = |it: &mut Cluster| {
+        lose_two(it);
+        it.servers[0].up = None;
+    };
+    let evidence = "2 of 3 voters are down, and it takes 2 that run; missing: srv-2, srv-3";
+    check("no-leader", at_a_client, &[(Critical, evidence)]);
 }
 
 #[test]
@@ -379,7 +388,9 @@ fn catalog_entries_without_an_agent_are_orphans() {
             it.catalog().push(CatalogNode { name: "db".into(), serf_health, is_external, ..CatalogNode::default() });
         }
     };
-    check(id, add(Some(Health::Critical), false), &[(Warning, "db: its agent is gone")]);
+    check(id, |it| it.members[3].status = MemberStatus::Left, &[(Warning, "web-1: its agent is gone")]);
+    check(id, add(Some(Health::Passing), false), &[]);
+    check("membership-mismatch", add(Some(Health::Passing), false), &[(Warning, "may run without servers")]);
     check(id, add(None, false), &[(Advice, "external-node=true")]);
     check(id, add(None, true), &[]);
     let in_catalog = ["consul".to_owned(), "old".to_owned()].into();

@@ -1,0 +1,43 @@
+//! Finds out whether an agent's DNS may read the catalog. Its DNS port is out of reach, and its tokens are hidden; but
+//! an HTTP request without a token gets the default token, as a DNS query does.
+
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
+use serde_json::Value;
+use shared_api::query::TOKEN;
+use shared_cluster::diagnosis::Dns;
+
+use super::agent::{Contact, gauge};
+
+/// `None` if DNS or ACLs are off, or the agent does not answer.
+pub(super) async fn examine(contact: &Contact<'_>, metrics: &Value, prometheus: &str) -> Option<Dns> {
+    let config = &contact.itself["DebugConfig"];
+    if config["ACLsEnabled"] != true || config["DNSAddrs"].as_array().is_none_or(Vec::is_empty) {
+        return None;
+    }
+    let get = |path| contact.asked.get(path).query("stale", "").header(TOKEN, "");
+    let is_denied = async {
+        if !get("/v1/catalog/service/consul").json::<Vec<IgnoredAny>>().await?.is_empty() {
+            return Ok(false);
+        }
+        // A token may be meant for a few services. That of a node identity reads all services, on its own node only.
+        let services: BTreeMap<String, IgnoredAny> = get("/v1/catalog/services").json().await?;
+        Ok::<_, shared_client::Error>(
+            services.is_empty() || get("/v1/catalog/nodes").json::<Vec<IgnoredAny>>().await?.len() <= 1,
+        )
+    };
+    let is_default_denied = match is_denied.await {
+        Err(error) if error.status() == Some(403) => true,
+        response => contact.asked.or_gap("DNS", "", response)?,
+    };
+    // Consul: since 1.17 DNS may have a token of its own, which reads "hidden" whether it is set or not.
+    let can_have_token = contact.is_ours() || !config["ACLTokens"]["ACLDNSToken"].is_null();
+    let reported = gauge(prometheus, "_dns_has_token").map(|value| value > 0.0);
+    let is_query = |it: &Value| {
+        it["Name"].as_str().is_some_and(|name| name.contains(".dns.domain_query")) && it["Count"].as_u64() > Some(0)
+    };
+    let is_used = metrics["Samples"].as_array().is_some_and(|samples| samples.iter().any(is_query))
+        || gauge(prometheus, "_dns_domain_query_count").is_some_and(|count| count > 0.0);
+    Some(Dns { is_default_denied, has_own_token: if can_have_token { reported } else { Some(false) }, is_used })
+}
