@@ -131,6 +131,12 @@ fn log_event(scope: Scope, event: &LogEvent) {
         LogEvent::MisdirectedPing { meant_for, from } => {
             line!(scope, memberlist, warn, "memberlist: Got ping for unexpected node '{meant_for}' from={from}");
         }
+        LogEvent::PingFromOtherAddress { name, advertised, from } => line!(
+            scope,
+            memberlist,
+            warn,
+            "memberlist: Got ping from failed node '{name}', which advertises {advertised} from={from}"
+        ),
         event => event_or_query(scope, event),
     }
 }

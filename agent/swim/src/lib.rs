@@ -306,6 +306,12 @@ pub enum LogEvent {
         meant_for: String,
         from: SocketAddr,
     },
+    /// A failed member still probes, and not from the address that it advertises.
+    PingFromOtherAddress {
+        name: Name,
+        advertised: SocketAddr,
+        from: SocketAddr,
+    },
     /// The member's address is in no permitted network.
     AddressRejected {
         name: Name,

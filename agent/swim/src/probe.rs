@@ -304,6 +304,13 @@ impl Swim {
             return;
         }
         let to = ping.source.map_or(from, |source| source.address);
+        if let Some(source) =
+            ping.source.filter(|source| source.address.ip().to_canonical() != from.ip().to_canonical())
+            && let Some(member) = self.members.get(source.node).filter(|member| member.state == State::Dead)
+        {
+            let name = Name::clone(&member.name);
+            out.notices.push(Notice::Log(LogEvent::PingFromOtherAddress { name, advertised: to, from }));
+        }
         let payload = self.ack_payload();
         self.send(to, &[Message::Ack { seq: ping.seq, payload: &payload }], out);
     }

@@ -290,6 +290,16 @@ fn ping_for_another_member_is_not_answered() {
 }
 
 #[test]
+fn ping_of_a_failed_member_from_another_address_is_logged() {
+    let mut subject = Subject::among(&["a", "b"]);
+    let ping =
+        [Message::Ping(Ping { seq: 4, node: "me", source: Some(PingSource { address: address(77), node: "a" }) })];
+    assert!(log_events(&subject.receive(&ping)).is_empty());
+    subject.receive(&[Message::Dead(Accusation { incarnation: 9, node: "a", from: "b" })]);
+    assert!(matches!(log_events(&subject.receive(&ping))[..], [LogEvent::PingFromOtherAddress { .. }]));
+}
+
+#[test]
 fn ack_goes_to_the_address_in_the_ping() {
     let mut subject = Subject::among(&["a"]);
     let source = Some(PingSource { address: address(2), node: "a" });
