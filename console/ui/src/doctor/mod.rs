@@ -8,7 +8,9 @@ use std::thread;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, eyre};
-use shared_cluster::diagnosis::{FINDINGS_MAX, Finding, Severity, diagnose, is_transient, merge_effects, well};
+use shared_cluster::diagnosis::{
+    FINDINGS_MAX, Finding, Severity, Trouble, diagnose, is_transient, merge_effects, well,
+};
 use shared_cluster::health::SERF_HEALTH;
 use shared_cluster::server::ServerRole;
 use shared_time::WallTime;
@@ -65,13 +67,18 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     let mut observer = match observer {
         Ok(observer) => Some(observer),
         Err(error) if first.survey.agents.iter().any(|agent| agent.named_leader().is_some()) => return Err(error),
+        Err(_) if first.survey.agents.iter().all(|agent| agent.symptoms.of(Trouble::ConnectionLimit).count() > 0) => {
+            first.gaps.add(
+                "members and servers",
+                "the agent takes no further connection",
+                "",
+                "fix the findings first",
+            );
+            None
+        }
         // Without a leader, no token may be known yet.
         Err(error) => {
-            first.gaps.add_serious(
-                "members and servers",
-                format!("{error:#}"),
-                "run it again when the findings are fixed",
-            );
+            first.gaps.add_serious("members and servers", format!("{error:#}"), "fix the findings first");
             None
         }
     };

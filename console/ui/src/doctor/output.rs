@@ -13,7 +13,7 @@ const PRINTED_MAX: usize = 10;
 
 /// `agents` have answered.
 pub(super) fn text(findings: &[Finding], well: &[String], agents: usize) -> String {
-    let (gaps, found): (Vec<&Finding>, Vec<&Finding>) = findings.iter().partition(|it| it.id == NOT_CHECKED);
+    let (mut gaps, found): (Vec<&Finding>, Vec<&Finding>) = findings.iter().partition(|it| it.id == NOT_CHECKED);
     let mut text = String::new();
     for of_rule in found.chunk_by(|a, b| (a.severity, a.id) == (b.severity, b.id)) {
         for finding in of_rule.iter().take(PRINTED_MAX) {
@@ -29,7 +29,11 @@ pub(super) fn text(findings: &[Finding], well: &[String], agents: usize) -> Stri
     }
     if !gaps.is_empty() {
         let _ = writeln!(text, "not checked");
-        for Finding { severity, subject, evidence, fix, .. } in &gaps {
+        // Gaps with one reason share their lines.
+        gaps.sort_by_key(|gap| (gap.severity, &gap.evidence, &gap.fix));
+        for alike in gaps.chunk_by(|a, b| (&a.evidence, &a.fix) == (&b.evidence, &b.fix)) {
+            let Finding { severity, evidence, fix, .. } = alike[0];
+            let subject = alike.iter().map(|gap| gap.subject.as_str()).collect::<Vec<_>>().join("; ");
             let note = if *severity == Severity::Advice { String::new() } else { format!(" ({})", severity.word()) };
             let _ = writeln!(text, "  {subject}{note}: {}\n    {fix}", clean(evidence));
         }

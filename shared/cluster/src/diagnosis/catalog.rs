@@ -59,7 +59,10 @@ pub(super) fn service_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
 
 pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
     let unregistered = facts.unregistered;
-    if unregistered.count == 0 {
+    // The survey's catalog may be newer than the list.
+    let has_registered =
+        |name: &&String| facts.survey.catalog.iter().flatten().any(|it| it.is_of_agent && it.name == **name);
+    if unregistered.names.iter().take_while(has_registered).count() == unregistered.count {
         return Vec::new();
     }
     let program = facts.program();

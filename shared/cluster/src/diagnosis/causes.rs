@@ -13,6 +13,8 @@ enum Link {
     Server,
     /// The cause is about a server.
     Cluster,
+    /// Both are about members with one node ID.
+    NodeId,
 }
 
 const CANNOT_JOIN: &[&str] = &["gossip-key-mismatch", "wrong-datacenter", "duplicate-identity", "join-failed"];
@@ -25,11 +27,14 @@ const EFFECTS: &[(&[&str], &[&str], Link)] = &[
     (&["service-down"], &["check-failing"], Link::Subject),
     (&["member-failed"], &["service-down", "check-failing", "membership-mismatch", "wrong-suspicions"], Link::Subject),
     (&["server-unreachable"], &["member-failed", "dead-raft-peer", "membership-mismatch"], Link::Subject),
+    (&["follower-lagging"], &["member-failed"], Link::Subject),
     (SERVER_LOST, &["no-failure-tolerance", "even-voters"], Link::Cluster),
     (&["no-leader"], &["server-unreachable", "member-failed"], Link::Server),
     (&["slow-disk"], &["follower-lagging"], Link::Subject),
+    (&["node-not-synced"], &["service-not-synced"], Link::Subject),
     (&["agent-token-refused", "no-known-servers", "tls-mismatch"], NOT_SYNCED, Link::Subject),
     (&["tls-mismatch"], &["no-known-servers", "server-unreachable"], Link::Subject),
+    (&["duplicate-identity"], &["membership-mismatch", "node-not-synced"], Link::NodeId),
     (CANNOT_JOIN, &["no-known-servers", "member-failed", "server-unreachable"], Link::Subject),
     (&["gossip-udp-blocked"], &["wrong-suspicions"], Link::Subject),
     (NO_ADDRESS, &["member-failed", "gossip-udp-blocked", "wrong-suspicions", "check-failing"], Link::Subject),
@@ -64,7 +69,9 @@ impl Link {
             facts.servers.iter().any(|row| row.name() == finding.subject)
                 || facts.member(&finding.subject).is_some_and(crate::member::is_server)
         };
+        let id = |finding: &Finding| facts.member(&finding.subject)?.tags.get("id");
         match self {
+            Self::NodeId => id(cause).is_some() && id(cause) == id(effect),
             Self::Subject => cause.subject == effect.subject || effect.member.as_ref() == Some(&cause.subject),
             Self::Server => is_server(effect),
             Self::Cluster => is_server(cause),

@@ -4,7 +4,7 @@ use shared_events::{MemberState, MemberStatus};
 use shared_text::t;
 
 use super::Severity::{Advice, Critical, Warning};
-use super::{AgentFacts, Facts, Finding, MemberReport, joined, names};
+use super::{AgentFacts, Facts, Finding, MemberReport, Trouble, joined, names};
 use crate::change_request::quoted;
 use crate::mark::Mark;
 use crate::member::{is_server, is_up, status_word};
@@ -104,7 +104,11 @@ fn without_leader(facts: &Facts<'_>) -> Vec<Finding> {
     let Some((follower, leader)) = facts.followers().next() else {
         let evidence = t!("it has no leader, and the other servers are out of reach; they may have one");
         let fix = t!("run the doctor with `--addr` of another server; if none runs, start them");
-        let is_unseen = matches!(facts.verdict, Verdict::Unseen { .. });
+        // An agent at its rate limit also refuses to name the leader.
+        let is_limited =
+            |agent: &AgentFacts| agent.leader.is_none() && agent.symptoms.of(Trouble::RateLimit).count() > 0;
+        let is_unseen =
+            matches!(facts.verdict, Verdict::Unseen { .. }) && !facts.agent(facts.here).is_some_and(is_limited);
         return is_unseen.then(|| Finding::new(Critical, facts.here, evidence, fix)).into_iter().collect();
     };
     // A server without a configuration has never been added.
@@ -120,7 +124,12 @@ fn without_leader(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// A leader that reaches its followers, and that others cannot connect to.
 fn without_requests(facts: &Facts<'_>) -> Option<Finding> {
-    let stuck: Vec<_> = facts.followers().filter(|(agent, _)| agent.is_forwarding_stuck).collect();
+    // A server that is cut off names its leader for some more seconds.
+    let is_cut_off = |agent: &AgentFacts| {
+        agent.health_score > Some(0) || facts.servers.iter().any(|row| row.node == agent.node && row.up == Some(false))
+    };
+    let stuck: Vec<_> =
+        facts.followers().filter(|(agent, _)| agent.is_forwarding_stuck && !is_cut_off(agent)).collect();
     let (_, address) = stuck.first()?;
     let agents = names(stuck.iter().map(|(agent, _)| agent.node.as_str()));
     let evidence = t!("one way only: it leads, but requests through {agents} get no answer from it", agents);

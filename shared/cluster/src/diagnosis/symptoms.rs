@@ -82,6 +82,7 @@ const LINES: &[Line] = &[
     line(NodeName, "serf: Node name conflicts", ANY, ""),
     line(UdpBlocked, "memberlist: Was able to connect", ANY, "connect to "),
     line(WrongAddress, "memberlist: Got ping for unexpected", ANY, " node "),
+    line(WrongAddress, "memberlist: Got ping from failed", ANY, " node "),
     line(Tls, "Non-TLS connection attempted", ANY, "from="),
     line(Tls, "TLS handshake failed: port=rpc", CERTIFICATE, "from="),
     line(Tls, "failed to read byte", CERTIFICATE, "from="),

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use shared_events::consul_server::is_quorate;
 use shared_events::{MemberState, MemberStatus};
 use shared_text::{format, t};
 
 use super::Severity::{Advice, Warning};
 use super::symptoms::{Symptom, Trouble};
 use super::{AgentFacts, Facts, Finding, names};
+use crate::member::is_server;
 
 const SECOND_US: u64 = 1_000_000;
 /// Older symptoms are ignored.
@@ -92,8 +94,12 @@ pub(super) fn dns_denied(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// The clients that have measured no round trip. A server also reports that while it is alone.
 fn unanswered<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a MemberState> {
-    let members = facts.members.iter().map(|member| member.state).filter(|_| facts.is_view_current());
-    members.filter(|state| facts.survey.unmeasured.contains(&state.name) && !crate::member::is_server(state))
+    let members = || facts.members.iter().map(|member| member.state);
+    // Our agents take coordinates from the answers to their probes, where the first one is at the origin too.
+    let is_from_probes =
+        members().any(|state| is_quorate(&state.tags) && (is_server(state) || state.name == facts.here));
+    let is_evidence = facts.is_view_current() && !is_from_probes;
+    members().filter(move |state| is_evidence && facts.survey.unmeasured.contains(&state.name) && !is_server(state))
 }
 
 fn finding(facts: &Facts<'_>, trouble: Trouble, subject: &str, sightings: &[Sighting<'_>]) -> Option<Finding> {
@@ -200,7 +206,7 @@ fn explain(facts: &Facts<'_>, trouble: Trouble) -> (&'static str, String) {
             t!("open UDP port 8301 (for the WAN pool 8302) to it and from it, and check its `advertise_addr`"),
         ),
         Trouble::WrongAddress => (
-            t!("another agent answers at its address"),
+            t!("probes do not reach it at the address that it advertises"),
             t!("set its `advertise_addr` to an address at which the others reach it, on port 8301 by TCP and UDP"),
         ),
         Trouble::WrongDatacenter => (

@@ -9,10 +9,10 @@ use serde_json::Value;
 use shared_api::agent::AgentMember;
 use shared_client::{Answer, Client, Error, Failure, Settings, x509};
 use shared_cluster::diagnosis::{AgentFacts, Disk, Registrations, Symptoms};
-use shared_events::{CertificateExpiry, Event, Protection, consul_server};
+use shared_events::{CertificateExpiry, Event, Protection};
 use shared_time::WallTime;
 
-use super::{ALIVE, Asked, Depth, REQUEST_LIMIT, Run, dns, is_connection_limit, logs};
+use super::{ALIVE, Asked, Depth, REQUEST_LIMIT, Run, connection_limit, dns, logs};
 use crate::client::agent_self::parse_identity;
 use crate::client::request_error::{classify, summary};
 use crate::client::{metrics, past_events};
@@ -37,12 +37,6 @@ pub(super) struct Contact<'a> {
     pub(super) itself: Value,
     pub(super) members: Option<Vec<AgentMember>>,
     is_prompt: bool,
-}
-
-impl Contact<'_> {
-    pub(super) fn is_ours(&self) -> bool {
-        serde_json::from_value(self.itself["Member"]["Tags"].clone()).is_ok_and(|tags| consul_server::is_quorate(&tags))
-    }
 }
 
 /// Reads `/v1/agent/self`, and the members. Fails if nothing answers.
@@ -115,7 +109,7 @@ async fn first_contact(mut asked: Asked<'_>) -> Result<Contact<'_>, Error> {
         if answer.status() == 200 { answer.json::<Value>().await } else { Err(answer.into_error().await) }
     };
     let response = match response.await {
-        Err(error) if is_connection_limit(&error) => return Err(error),
+        Err(error) if connection_limit::is_refusal(&error) => return Err(error),
         response => response,
     };
     facts.has_acls = response.as_ref().is_err_and(|error| error.status() == Some(403));
@@ -168,6 +162,13 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> (Agent
     let is_whole = asked.run.depth == Depth::Whole && !itself.is_null();
     let events = async {
         if !is_whole {
+            // The counters may explain a transient finding.
+            if !itself.is_null() {
+                read_counters(
+                    &asked.get("/v1/agent/metrics").json().await.unwrap_or_default(),
+                    &mut resources.symptoms,
+                );
+            }
             return None;
         }
         let is_here = std::ptr::eq(contact, here);
@@ -192,11 +193,8 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> (Agent
 }
 
 async fn read_log(contact: &Contact<'_>) -> Option<Symptoms> {
-    if !contact.is_ours() {
-        return logs::listen(&contact.asked).await;
-    }
     let offset_ms = contact.facts.clock_offset_ms.filter(|ms| ms.abs() > CLOCK_ERROR_MS).unwrap_or(0);
-    logs::buffered(&contact.asked, offset_ms.saturating_mul(1_000)).await
+    logs::read(&contact.asked, offset_ms.saturating_mul(1_000)).await
 }
 
 fn read_counters(metrics: &Value, symptoms: &mut Symptoms) {

@@ -32,7 +32,7 @@ pub(super) async fn examine(contact: &Contact<'_>, metrics: &Value, prometheus: 
         response => contact.asked.or_gap("DNS", "", response)?,
     };
     // Consul: since 1.17 DNS may have a token of its own, which reads "hidden" whether it is set or not.
-    let can_have_token = contact.is_ours() || !config["ACLTokens"]["ACLDNSToken"].is_null();
+    let can_have_token = prometheus.contains("\nquorate_") || !config["ACLTokens"]["ACLDNSToken"].is_null();
     let reported = gauge(prometheus, "_dns_has_token").map(|value| value > 0.0);
     let is_query = |it: &Value| {
         it["Name"].as_str().is_some_and(|name| name.contains(".dns.domain_query")) && it["Count"].as_u64() > Some(0)

@@ -18,7 +18,7 @@ const LISTEN_AGAIN: Duration = Duration::from_secs(9);
 const BYTES_MAX: usize = 4 << 20;
 
 /// `offset_us` is the agent's clock minus that of the console.
-pub(super) async fn buffered(asked: &Asked<'_>, offset_us: i64) -> Option<Symptoms> {
+pub(super) async fn read(asked: &Asked<'_>, offset_us: i64) -> Option<Symptoms> {
     let Some(events) = past_events::read(asked.get(past_events::PATH).query("level", "info"), "log").await else {
         return listen(asked).await;
     };
@@ -31,7 +31,7 @@ pub(super) async fn buffered(asked: &Asked<'_>, offset_us: i64) -> Option<Sympto
     Some(symptoms)
 }
 
-pub(super) async fn listen(asked: &Asked<'_>) -> Option<Symptoms> {
+async fn listen(asked: &Asked<'_>) -> Option<Symptoms> {
     let log = asked.or_gap("logs", "agent:read", follow(asked).await)?;
     if log.len() >= BYTES_MAX {
         asked.run.gaps.borrow_mut().add("logs", "only 4 MiB were read at", &asked.node, "find out what fills the log");

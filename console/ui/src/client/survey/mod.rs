@@ -4,6 +4,7 @@
 
 mod agent;
 mod cluster;
+mod connection_limit;
 mod dns;
 mod gaps;
 mod logs;
@@ -20,7 +21,7 @@ pub use gaps::{Gaps, NOT_CHECKED};
 use shared_api::agent::AgentMember;
 use shared_api::catalog::Node;
 use shared_api::registration::AGENT_METADATA;
-use shared_client::{Client, Error, Failure, Request};
+use shared_client::{Client, Error, Request};
 use shared_cluster::diagnosis::{AgentFacts, CatalogNode, Survey, Trouble};
 use shared_events::{Event, consul_server};
 use tokio::time::Instant;
@@ -90,6 +91,7 @@ impl Asked<'_> {
         let (why, fix) = match error.status().map(|code| if is_denied { 403 } else { code }) {
             Some(401 | 403) if self.is_anonymous => ("no token was sent to".to_owned(), "add `--send-token`"),
             Some(401 | 403) => (format!("the token lacks {permission} at"), "give a token that has it"),
+            Some(500) => (format!("the request failed ({}) at", summary(&error)), "fix the findings first"),
             Some(429) => ("a limit of connections or requests is reached at".to_owned(), "raise it in `limits`"),
             Some(400..=499 | 501) => (format!("not offered ({}) by", summary(&error)), "ask that agent directly"),
             _ => (format!("no usable answer ({}) from", classify(&error)), "run it again"),
@@ -119,12 +121,14 @@ async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>
     for (settings, result) in target.agents.iter().zip(join_all(given).await) {
         match result {
             Ok(contact) => contacts.push(contact),
-            Err(error) if is_connection_limit(&error) => {
-                let mut facts = AgentFacts { node: settings.address.clone(), ..AgentFacts::default() };
-                facts.symptoms.add(Trouble::ConnectionLimit, clock::now(), &error.to_string());
-                survey.agents.push(facts);
-            }
-            Err(error) => errors.push((&settings.address, error)),
+            Err(error) => match connection_limit::evidence(&settings.address, &error).await {
+                Some(evidence) => {
+                    let mut facts = AgentFacts { node: settings.address.clone(), ..AgentFacts::default() };
+                    facts.symptoms.add(Trouble::ConnectionLimit, clock::now(), &evidence);
+                    survey.agents.push(facts);
+                }
+                None => errors.push((&settings.address, error)),
+            },
         }
     }
     let Some((settings, here)) = contacts.first() else {
@@ -157,14 +161,8 @@ async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>
     Ok((survey, events))
 }
 
-/// Consul: only the text tells this limit from that of the rate.
-fn is_connection_limit(error: &Error) -> bool {
-    matches!(error, Error::Status { code: 429, body } if body.contains("concurrent connections"))
-}
-
-/// Consul: over HTTPS, it closes a connection beyond the limit without a response.
 fn no_answer(address: &str, error: &Error) -> String {
-    let is_closed = matches!(error.failure(), Some(Failure::Closed | Failure::Broken(_)));
+    let is_closed = connection_limit::may_be_refusal(error);
     let hint = if is_closed { "; one cause is an agent at its `limits.http_max_conns_per_client`" } else { "" };
     format!("{address} {}{hint}", classify(error))
 }

@@ -264,6 +264,11 @@ fn an_unreachable_server_comes_with_the_blocked_path() {
         |it| it.agent(1).is_forwarding_stuck = true,
         &[(Warning, "srv-1: one way only: it leads, but requests through srv-2")],
     );
+    let stuck_and_cut_off = |it: &mut Cluster| {
+        raft_only(it);
+        it.agent(2).is_forwarding_stuck = true;
+    };
+    check(id, stuck_and_cut_off, &[(Warning, "srv-3: ")]);
     let removed = |expects: usize| {
         move |it: &mut Cluster| {
             it.members[2].status = MemberStatus::Left;
@@ -376,8 +381,14 @@ fn clients_that_never_registered_point_to_acls() {
     let plant = |it: &mut Cluster| {
         it.unregistered = Unregistered { names: vec!["web-1".into()], count: 1, clients: 1 };
         it.tag(0, "acls", "1");
+        it.catalog()[3].is_of_agent = false;
     };
     check("node-not-synced", plant, &[(Warning, "ACLs probably block them")]);
+    let registered_since = |it: &mut Cluster| {
+        plant(it);
+        it.catalog()[3].is_of_agent = true;
+    };
+    check("node-not-synced", registered_since, &[]);
 }
 
 #[test]

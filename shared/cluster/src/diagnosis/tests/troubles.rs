@@ -102,6 +102,8 @@ fn a_client_without_any_round_trip_has_blocked_udp_or_a_wrong_address() {
     assert_eq!(ids(&cluster), ["gossip-udp-blocked"]);
     cluster.members[3].status = MemberStatus::Failed;
     assert_eq!(ids(&cluster), ["advertised-address-unreachable"]);
+    (0..4).for_each(|at| cluster.tag(at, "impl", "quorate-0.2.0"));
+    assert_eq!(ids(&cluster), ["member-failed"]);
 }
 
 #[test]

@@ -1,0 +1,41 @@
+//! Tells whether the console's own request failed at the agent's limit of connections for one address.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use shared_client::{Error, Failure};
+use tokio::net::TcpSocket;
+use tokio::time::timeout;
+
+/// An agent closes a connection beyond the limit as soon as it has accepted it.
+const CLOSE_TIME: Duration = Duration::from_millis(500);
+const OTHER_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+
+/// Consul: only the text tells this limit from that of the rate.
+pub(super) fn is_refusal(error: &Error) -> bool {
+    matches!(error, Error::Status { code: 429, body } if body.contains("concurrent connections"))
+}
+
+/// Consul: 1.8, and later versions over HTTPS, close the connection without a response.
+pub(super) fn may_be_refusal(error: &Error) -> bool {
+    matches!(error.failure(), Some(Failure::Closed | Failure::Broken(_)))
+}
+
+/// Returns the evidence. A dead tunnel closes connections too, but from every address.
+pub(super) async fn evidence(address: &str, error: &Error) -> Option<String> {
+    if is_refusal(error) {
+        return Some("429 Too Many Requests".to_owned());
+    }
+    let authority = address.rsplit("://").next()?.replace("localhost", "127.0.0.1");
+    let agent = authority.parse::<SocketAddr>().ok().filter(|it| it.ip().is_loopback() && may_be_refusal(error))?;
+    let (own, other) = tokio::join!(is_closed(Ipv4Addr::LOCALHOST, agent), is_closed(OTHER_LOOPBACK, agent));
+    (own? && !other?).then(|| format!("it closes connections from 127.0.0.1, and keeps one from {OTHER_LOOPBACK}"))
+}
+
+/// Opens a connection and sends nothing. `None` if this system cannot connect from `source`.
+async fn is_closed(source: Ipv4Addr, agent: SocketAddr) -> Option<bool> {
+    let socket = TcpSocket::new_v4().ok()?;
+    socket.bind((source, 0).into()).ok()?;
+    let stream = timeout(CLOSE_TIME, socket.connect(agent)).await.ok()?.ok()?;
+    Some(timeout(CLOSE_TIME, stream.peek(&mut [0])).await.is_ok())
+}
