@@ -6,11 +6,13 @@ import signal
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import Any, Protocol
 
 from lab.hosts import address
 from lab.issuer import Issuer
 
 from .cluster import ACL, CLIENT, FAR_SERVERS, OPERATOR, SERVERS, TOKEN, Cluster, until
+from .credentials import certify, secret
 
 KEEP_DEAD = {"autopilot": {"cleanup_dead_servers": False}}
 # An election of HashiCorp's servers takes a second then, not ten.
@@ -24,17 +26,39 @@ class Fault:
     name: str
     rule: str
     plant: Callable[[Cluster], str]
-    # A part of the finding's subject or evidence.
+    # A part of "SUBJECT: EVIDENCE".
     words: str
     # Why it cannot be planted on HashiCorp's agents.
-    only_ours: str
+    only_ours: str = ""
+    # The doctor needs the HTTP API of other agents to see it, or the fault is the lack of protection.
+    is_open: bool = False
+    # Ends the fault. The finding must then stop being a warning.
+    mend: Callable[[Cluster], object] | None = None
+
+    def severity(self, findings: list[dict[str, Any]]) -> str | None:
+        """Returns the severity of the fault's finding, which may be an effect of another one."""
+        for finding in findings:
+            for it in (finding, *finding.get("effects", [])):
+                if it["id"] == self.rule and self.words in f"{it['subject']}: {it['evidence']}":
+                    return str(it["severity"])
+        return None
+
+
+class Collector(Protocol):
+    def __call__(self, rule: str, words: str = "", **more: Any) -> Callable[[Callable[[Cluster], str]], None]: ...
+
+
+def collector(faults: list[Fault]) -> Collector:
+    """Returns a decorator that adds to `faults`."""
+
+    def decorator(rule: str, words: str = "", **more: Any) -> Callable[[Callable[[Cluster], str]], None]:
+        return lambda plant: faults.append(Fault(plant.__name__.replace("_", "-"), rule, plant, words, **more))
+
+    return decorator
 
 
 FAULTS: list[Fault] = []
-
-
-def fault(rule: str, words: str = "", only_ours: str = "") -> Callable[[Callable[[Cluster], str]], None]:
-    return lambda plant: FAULTS.append(Fault(plant.__name__.replace("_", "-"), rule, plant, words, only_ours))
+fault = collector(FAULTS)
 
 
 def two_of_three(cluster: Cluster, settings: dict[str, object]) -> str:
@@ -44,18 +68,17 @@ def two_of_three(cluster: Cluster, settings: dict[str, object]) -> str:
     return "n1"
 
 
-@fault("bootstrap-waiting", "2 are here")
+@fault("bootstrap-waiting", "2 are here", is_open=True)
 def server_missing(cluster: Cluster) -> str:
     return two_of_three(cluster, {})
 
 
 @fault("bootstrap-waiting")
 def server_missing_with_acls(cluster: Cluster) -> str:
-    cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
-    return two_of_three(cluster, dict(ACL))
+    return two_of_three(cluster, {})
 
 
-@fault("no-leader", "no quorum")
+@fault("no-leader", "no quorum", is_open=True)
 def majority_killed(cluster: Cluster) -> str:
     cluster.form()
     for host in SERVERS[1:]:
@@ -63,12 +86,22 @@ def majority_killed(cluster: Cluster) -> str:
     return "n1"
 
 
+@fault("no-leader", "missing: n2, n3")
+def majority_killed_at_a_client(cluster: Cluster) -> str:
+    cluster.form()
+    # Without a leader, an agent knows only the tokens in its cache.
+    cluster.use("status")
+    for host in SERVERS[1:]:
+        cluster.stop(host)
+    return "client"
+
+
 def two_bootstraps(cluster: Cluster) -> str:
     return two_of_three(cluster, {"bootstrap": True, "bootstrap_expect": 0})
 
 
-fault("two-leaders")(two_bootstraps)
-fault("bootstrap-flag", "n1, n2")(two_bootstraps)
+fault("two-leaders", is_open=True)(two_bootstraps)
+fault("bootstrap-flag", "n1, n2", is_open=True)(two_bootstraps)
 
 
 @fault("no-known-servers")
@@ -88,15 +121,14 @@ def server_cut_off(cluster: Cluster) -> str:
 
 @fault("server-unreachable", "no ")
 def server_cut_off_with_acls(cluster: Cluster) -> str:
-    cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
-    cluster.form(ACL)
+    cluster.form()
     lost, _ = cluster.followers()
     cluster.drop([lost], [*SERVERS, CLIENT])
     cluster.drop([*SERVERS, CLIENT], [lost])
     return lost
 
 
-@fault("server-unreachable", "only its Raft port")
+@fault("server-unreachable", "only its Raft port", is_open=True)
 def raft_port_blocked(cluster: Cluster) -> str:
     cluster.form()
     lost, other = cluster.followers()
@@ -105,7 +137,7 @@ def raft_port_blocked(cluster: Cluster) -> str:
     return other
 
 
-@fault("server-unreachable", "one way only")
+@fault("server-unreachable", "one way only", is_open=True)
 def leader_blocked_one_way(cluster: Cluster) -> str:
     cluster.form()
     leader = cluster.leader()
@@ -142,9 +174,8 @@ def slow_follower(cluster: Cluster, delay: str) -> str:
     slow, other = cluster.followers()
     cluster.stop(slow, signal.SIGTERM)
     cluster.start(slow, [*SLOW_SYNC, f"inject=fsync,fdatasync:delay_enter={delay}"])
-    url = f"http://{address(other)}:8500/v1/kv/load[1-1000000]"
-    cluster.spawn("load", OPERATOR, ["curl", "-so", "/dev/null", "--rate", "200/s", "-X", "PUT", "-d", "1", url])
-    return other
+    cluster.write(pause=0.005)
+    return other if cluster.is_open else slow
 
 
 @fault("slow-disk")
@@ -152,7 +183,7 @@ def slow_syncs(cluster: Cluster) -> str:
     return slow_follower(cluster, "150ms")
 
 
-@fault("follower-lagging")
+@fault("follower-lagging", is_open=True)
 def very_slow_syncs(cluster: Cluster) -> str:
     return slow_follower(cluster, "2s")
 
@@ -160,12 +191,14 @@ def very_slow_syncs(cluster: Cluster) -> str:
 @fault("membership-mismatch", "missing in the catalog")
 def member_deregistered(cluster: Cluster) -> str:
     cluster.form()
+    # Consul: a client changes its tag `acls` after its start, and the leader registers it again.
+    until("all have the final tags", lambda: all(it["Tags"]["acls"] == "1" for it in cluster.ask("agent/members")))
     time.sleep(4)
     cluster.ask("catalog/deregister", body={"Node": CLIENT})
     return "n1"
 
 
-@fault("duplicate-identity", "two agents have this name")
+@fault("duplicate-identity", "two agents have this name", is_open=True)
 def name_used_twice(cluster: Cluster) -> str:
     cluster.form()
     cluster.configure(OPERATOR, {"node_name": CLIENT})
@@ -175,8 +208,7 @@ def name_used_twice(cluster: Cluster) -> str:
 
 
 def blocked_by_acls(cluster: Cluster) -> None:
-    cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
-    cluster.form(ACL, n4={"services": [{"name": "web", "port": 80}]})
+    cluster.form(n4={"acl": {"tokens": {"agent": None}}, "services": [{"name": "web", "port": 80, "token": ""}]})
 
 
 @fault("service-not-synced", "ACLs block")
@@ -208,7 +240,7 @@ def root_nearly_full(cluster: Cluster) -> str:
     cluster.configure("n3", {})
     cluster.start("n3", ["unshare", "--mount", "sh", "-c", script, "sh"])
     cluster.form()
-    return "n1"
+    return "n3"
 
 
 @fault("descriptors-near-limit", CLIENT)
@@ -221,10 +253,10 @@ def connections_held(cluster: Cluster) -> str:
     connect = "socket.create_connection(('127.0.0.1', 8500))"
     hold = f"import socket, time; held = [{connect} for _ in range(820)]; time.sleep(99)"
     cluster.spawn("holder", CLIENT, ["python3", "-c", hold])
-    return "n1"
+    return "client"
 
 
-@fault("frequent-elections", "process ends")
+@fault("frequent-elections", "process ends", is_open=True)
 def leader_killed_thrice(cluster: Cluster) -> str:
     cluster.form(KEEP_DEAD | QUICK)
     cluster.record("n1")
@@ -242,13 +274,18 @@ def leader_killed_thrice(cluster: Cluster) -> str:
 @fault("wrong-suspicions", CLIENT)
 def lossy_client(cluster: Cluster) -> str:
     cluster.form()
-    cluster.record("n1")
+    cluster.record("client")
     cluster.drop(SERVERS, [CLIENT], "ipproto udp dport 8301")
     cluster.drop([CLIENT], SERVERS, "ipproto tcp dport 8301")
-    return "n1"
+    return "client"
 
 
-@fault("clock-skew", CLIENT, only_ours="Go reads the clock without the C library, and hosts of a lab share one")
+@fault(
+    "clock-skew",
+    CLIENT,
+    only_ours="Go reads the clock without the C library, and hosts of a lab share one",
+    is_open=True,
+)
 def clock_ahead(cluster: Cluster) -> str:
     library = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")[0]
     cluster.configure(CLIENT, {})
@@ -264,11 +301,11 @@ def ttl_check(cluster: Cluster) -> None:
 @fault("check-flapping", "web")
 def check_toggled(cluster: Cluster) -> str:
     ttl_check(cluster)
-    cluster.record("n1")
+    cluster.record("client")
     for status in ("pass", "fail", "pass", "fail", "pass"):
         cluster.ask(f"agent/check/{status}/service:web", CLIENT, "")
         time.sleep(3)
-    return "n1"
+    return "client"
 
 
 @fault("check-failing", "web")
@@ -287,38 +324,35 @@ def client_of_the_other_program(cluster: Cluster) -> str:
 
 @fault("keyring-rotation-unfinished")
 def second_key(cluster: Cluster) -> str:
-    cluster.form({"encrypt": KEYS[0]})
-    cluster.run("n1", cluster.agent, "keyring", "-install", KEYS[1])
+    cluster.form()
+    cluster.run("n1", cluster.agent, "keyring", "-token", TOKEN, "-install", KEYS[1])
     return "n1"
 
 
 @fault("certificate-expiring")
 def short_certificate(cluster: Cluster) -> str:
-    certificate, key = str(cluster.directory / "cert.pem"), str(cluster.directory / "key.pem")
-    request = ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "10", "-subj", "/CN=n1"]
-    cluster.run("n1", "openssl", *request, "-out", certificate, "-keyout", key)
-    cluster.form({"cert_file": certificate, "key_file": key, "ports": {"https": 8501}})
-    cluster.env["CONSUL_HTTP_SSL_VERIFY"] = "false"
-    return f"https://{address('n1')}:8501"
+    certify(cluster.directory, "short", [f"DNS:server.{cluster.datacenter}.consul", f"IP:{address('n1')}"], days=10)
+    cluster.form(n1={"cert_file": f"{cluster.directory}/short.pem", "key_file": f"{cluster.directory}/short.pem.key"})
+    return "https"
 
 
 @fault("token-expiring", "deploy")
 def short_token(cluster: Cluster) -> str:
-    blocked_by_acls(cluster)
+    cluster.form()
     until("a token", lambda: cluster.ask("acl/token", body={"Description": "deploy", "ExpirationTTL": "2h"}))
     return "n1"
 
 
 @fault("binding-rule-binds-nothing", "ci")
 def missing_role(cluster: Cluster) -> str:
-    blocked_by_acls(cluster)
+    cluster.form()
     method = {"Name": "ci", "Type": "jwt", "Config": {"JWTValidationPubKeys": [Issuer().public_key]}}
     until("a method", lambda: cluster.ask("acl/auth-method", body=method))
     cluster.ask("acl/binding-rule", body={"AuthMethod": "ci", "BindType": "role", "BindName": "deploy"})
     return "n1"
 
 
-@fault("datacenter-unreachable", "dc2")
+@fault("datacenter-unreachable", "sin")
 def datacenter_killed(cluster: Cluster) -> str:
     cluster.federate(QUICK)
     for host in FAR_SERVERS:
@@ -332,28 +366,26 @@ def block_requests(cluster: Cluster, sources: Sequence[str], targets: Sequence[s
     return "n1"
 
 
-@fault("datacenter-one-way", "its requests arrive here")
+@fault("datacenter-one-way", "its requests arrive here", is_open=True)
 def requests_out_blocked(cluster: Cluster) -> str:
     return block_requests(cluster, SERVERS, FAR_SERVERS)
 
 
-@fault("datacenter-one-way", "requests reach it")
+@fault("datacenter-one-way", "requests reach it", is_open=True)
 def requests_in_blocked(cluster: Cluster) -> str:
     return block_requests(cluster, FAR_SERVERS, SERVERS)
 
 
-@fault("two-primaries", "dc1, dc2")
+@fault("two-primaries", "dc1, dc2", is_open=True)
 def each_its_own_primary(cluster: Cluster) -> str:
     cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
     cluster.federate(QUICK | ACL | {"primary_datacenter": "dc1"}, {"primary_datacenter": "dc2"})
     return "n1"
 
 
-@fault("replication-stalled", "dc2")
+@fault("replication-stalled", "sin")
 def replication_token_unknown(cluster: Cluster) -> str:
-    cluster.env["CONSUL_HTTP_TOKEN"] = TOKEN
-    acl = ACL["acl"] | {"enable_token_replication": True, "tokens": {"replication": TOKEN.replace("c0de", "dead")}}
-    cluster.federate(QUICK | ACL | {"primary_datacenter": "dc1"}, {"acl": acl})
+    cluster.federate(QUICK, {"acl": {"tokens": {"replication": secret("never issued")}}})
     return "n1"
 
 
@@ -362,8 +394,8 @@ def open_lab(cluster: Cluster) -> str:
     return "n1"
 
 
-fault("script-checks-open")(open_lab)
-fault("unprotected", "no ACLs, no gossip key, no TLS")(open_lab)
+fault("script-checks-open", is_open=True)(open_lab)
+fault("unprotected", "no ACLs, no gossip key, no TLS", is_open=True)(open_lab)
 
 
 @fault("large-value", "app/blob")
