@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from lab.hosts import SUBNET, ip
 
-from .cluster import CLIENT, OPERATOR, SERVERS, Cluster, Settings
+from .cluster import CLIENT, OPERATOR, SERVERS, Cluster, Settings, until
 from .credentials import certify, secret
 from .faults import KEYS, QUICK, Fault, collector
 
@@ -19,11 +19,14 @@ NOWHERE = f"{SUBNET}99"
 NO_DEFAULT_TOKEN: Settings = {"acl": {"tokens": {"default": None}}}
 # Keeps the limit of connections full from an address, and goes on connecting.
 HOLDER = """
-import socket, sys, time
-connect = lambda: socket.create_connection(("127.0.0.1", 8500), source_address=(sys.argv[1], 0))
-held = [connect() for _ in range(200)]
+import contextlib, select, socket, sys, time
+held = []
 while True:
-    connect().close()
+    closed = select.select(held, [], [], 0)[0]
+    held = [it for it in held if it not in closed]
+    for _ in range(201 - len(held)):
+        with contextlib.suppress(OSError):
+            held.append(socket.create_connection(("127.0.0.1", 8500), source_address=(sys.argv[1], 0)))
     time.sleep(0.5)
 """
 
@@ -135,7 +138,7 @@ def wrong_datacenter(cluster: Cluster) -> str:
 
 @trouble("advertised-address-unreachable", NOWHERE)
 def wrong_advertise_address(cluster: Cluster) -> str:
-    """#742, #1465"""
+    """#1465, #2142"""
     join(cluster, {"advertise_addr": NOWHERE})
     return "client"
 
@@ -144,7 +147,9 @@ def wrong_advertise_address(cluster: Cluster) -> str:
 def node_id_cloned(cluster: Cluster) -> str:
     """#7396, #8232, #8720"""
     cluster.form(QUICK)
-    cluster.configure(JOINER, {"node_id": cluster.ask("agent/self", CLIENT)["Config"]["NodeID"]})
+    cluster.configure(
+        JOINER, {"node_id": until("the client answers", lambda: cluster.ask("agent/self", CLIENT))["Config"]["NodeID"]}
+    )
     cluster.start(JOINER)
     return "tunnel"
 
@@ -154,6 +159,13 @@ def connections_used_up(cluster: Cluster) -> str:
     """#7259, #7527, #7668, #11030"""
     cluster.form(QUICK)
     cluster.stop("writer")
+    cluster.spawn("load", CLIENT, ["python3", "-c", HOLDER, "127.0.0.1"])
+    return "client"
+
+
+@trouble("connection-limit", "too many")
+def connections_nearly_used_up(cluster: Cluster) -> str:
+    cluster.form(QUICK, n4={"limits": {"http_max_conns_per_client": 205}})
     cluster.spawn("load", CLIENT, ["python3", "-c", HOLDER, "127.0.0.1"])
     return "client"
 

@@ -66,8 +66,13 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     unobserved.now = clock::now();
     let mut observer = match observer {
         Ok(observer) => Some(observer),
-        Err(error) if first.survey.agents.iter().any(|agent| agent.named_leader().is_some()) => return Err(error),
-        Err(_) if first.survey.agents.iter().all(|agent| agent.symptoms.of(Trouble::ConnectionLimit).count() > 0) => {
+        Err(_)
+            if first
+                .survey
+                .agents
+                .first()
+                .is_some_and(|agent| agent.symptoms.of(Trouble::ConnectionLimit).count() > 0) =>
+        {
             first.gaps.add(
                 "members and servers",
                 "the agent takes no further connection",
@@ -76,6 +81,7 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
             );
             None
         }
+        Err(error) if first.survey.agents.iter().any(|agent| agent.named_leader().is_some()) => return Err(error),
         // Without a leader, no token may be known yet.
         Err(error) => {
             first.gaps.add_serious("members and servers", format!("{error:#}"), "fix the findings first");

@@ -15,6 +15,7 @@ const SYMPTOMS_MAX: usize = 64;
 /// Characters that are kept of a line.
 const TEXT_MAX: usize = 200;
 const OWN_JOIN: &str = "(LAN) couldn't join";
+const OWN_SYNC: &str = "failed to sync remote state";
 const MERGE: &str = "memberlist: Failed push/pull merge";
 /// After these lines, earlier refusals of the agent's tokens are over.
 const CURES: [(&str, Trouble); 3] = [
@@ -93,7 +94,7 @@ const LINES: &[Line] = &[
         "server=",
     ),
     line(Tls, "failed to heartbeat to", CERTIFICATE, "peer="),
-    line(AgentToken, "failed to sync remote state", REFUSED, ""),
+    line(AgentToken, OWN_SYNC, REFUSED, ""),
     line(AgentToken, "Coordinate update error", REFUSED, ""),
     line(AgentToken, "failed to send the network coordinate", REFUSED, ""),
     line(AgentToken, "Coordinate update blocked by ACLs", ANY, ""),
@@ -128,6 +129,10 @@ pub struct Symptom {
 }
 
 impl Symptom {
+    pub(super) fn is_own_sync(&self) -> bool {
+        self.text.starts_with(OWN_SYNC)
+    }
+
     /// The agent itself could not join.
     pub(super) fn is_own_join(&self) -> bool {
         self.text.starts_with(OWN_JOIN)

@@ -15,6 +15,9 @@ const SECOND_US: u64 = 1_000_000;
 /// Older symptoms are ignored.
 const REMEMBERED_US: u64 = 900 * SECOND_US;
 
+/// Anti-entropy tries again within this time.
+const SYNC_RETRY_US: u64 = 35 * SECOND_US;
+
 type Sighting<'a> = (&'a AgentFacts, &'a Symptom);
 
 /// One finding for each agent that has this trouble.
@@ -106,6 +109,13 @@ fn finding(facts: &Facts<'_>, trouble: Trouble, subject: &str, sightings: &[Sigh
     let (_, last) = sightings.iter().max_by_key(|(_, symptom)| symptom.at)?;
     let burst = sightings.iter().filter(|(_, it)| last.at.micros_since(it.at) < repeats_within_us(trouble)).count();
     if burst < 2 && happens_by_chance(trouble) {
+        return None;
+    }
+    // The first sync of a new cluster's server precedes the creation of all tokens.
+    let may_be_first_sync = |(agent, it): &Sighting<'_>| {
+        agent.is_server == Some(true) && it.is_own_sync() && facts.now.micros_since(it.at) < SYNC_RETRY_US
+    };
+    if trouble == Trouble::AgentToken && sightings.iter().all(may_be_first_sync) {
         return None;
     }
     let age_us = facts.now.micros_since(last.at);

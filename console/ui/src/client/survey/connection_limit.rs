@@ -7,8 +7,12 @@ use shared_client::{Error, Failure};
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
+use super::{Asked, REQUEST_LIMIT};
+
 /// An agent closes a connection beyond the limit as soon as it has accepted it.
 const CLOSE_TIME: Duration = Duration::from_millis(500);
+/// Fewer closed connections may be chance.
+const REFUSALS_MIN: usize = 3;
 const OTHER_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 /// Consul: only the text tells this limit from that of the rate.
@@ -30,6 +34,16 @@ pub(super) async fn evidence(address: &str, error: &Error) -> Option<String> {
     let agent = authority.parse::<SocketAddr>().ok().filter(|it| it.ip().is_loopback() && may_be_refusal(error))?;
     let (own, other) = tokio::join!(is_closed(Ipv4Addr::LOCALHOST, agent), is_closed(OTHER_LOOPBACK, agent));
     (own? && !other?).then(|| format!("it closes connections from 127.0.0.1, and keeps one from {OTHER_LOOPBACK}"))
+}
+
+/// The same for an agent that had room for some of the connections. One that has stopped answers on none.
+pub(super) async fn partial_evidence(asked: &Asked<'_>) -> Option<String> {
+    let count = asked.run.refused_by.borrow().iter().filter(|node| **node == asked.node).count();
+    if count < REFUSALS_MIN {
+        return None;
+    }
+    asked.get("/v1/status/leader").within(REQUEST_LIMIT).send_any().await.ok()?;
+    Some(format!("it closed {count} connections of the doctor, and answers on another"))
 }
 
 /// Opens a connection and sends nothing. `None` if this system cannot connect from `source`.

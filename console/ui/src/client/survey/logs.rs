@@ -19,7 +19,9 @@ const BYTES_MAX: usize = 4 << 20;
 
 /// `offset_us` is the agent's clock minus that of the console.
 pub(super) async fn read(asked: &Asked<'_>, offset_us: i64) -> Option<Symptoms> {
-    let Some(events) = past_events::read(asked.get(past_events::PATH).query("level", "info"), "log").await else {
+    // Both ways have the same time, whatever the requests before them have taken.
+    let request = asked.get(past_events::PATH).query("level", "info").within(LISTEN);
+    let Some(events) = past_events::read(request, "log").await else {
         return listen(asked).await;
     };
     let mut symptoms = Symptoms::default();

@@ -63,6 +63,8 @@ struct Run {
     depth: Depth,
     deadline: Instant,
     gaps: RefCell<Gaps>,
+    /// The agent of each request that may have failed at a connection limit.
+    refused_by: RefCell<Vec<String>>,
 }
 
 /// An agent that is asked.
@@ -86,6 +88,9 @@ impl Asked<'_> {
             Ok(value) => return Some(value),
             Err(error) => error,
         };
+        if connection_limit::is_refusal(&error) || connection_limit::may_be_refusal(&error) {
+            self.run.refused_by.borrow_mut().push(self.node.clone());
+        }
         // Consul: the keyring's refusal has status 500.
         let is_denied = matches!(&error, Error::Status { body, .. } if body.contains("denied by ACLs"));
         let (why, fix) = match error.status().map(|code| if is_denied { 403 } else { code }) {
@@ -105,7 +110,12 @@ impl Asked<'_> {
 pub fn take(target: &Target, depth: Depth) -> Result<Surveyed> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
     runtime.block_on(async {
-        let run = Run { depth, deadline: Instant::now() + SURVEY_LIMIT, gaps: RefCell::default() };
+        let run = Run {
+            depth,
+            deadline: Instant::now() + SURVEY_LIMIT,
+            gaps: RefCell::default(),
+            refused_by: RefCell::default(),
+        };
         let (survey, events) = survey(&run, target).await?;
         Ok(Surveyed { survey, events, gaps: run.gaps.into_inner() })
     })
@@ -156,6 +166,11 @@ async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>
     for (facts, own) in given.into_iter().chain(others.into_iter().flatten()) {
         survey.agents.push(facts);
         events.iter_mut().zip(own).for_each(|(all, own)| all.extend(own));
+    }
+    if let Some((evidence, facts)) =
+        connection_limit::partial_evidence(&here.asked).await.zip(survey.agents.first_mut())
+    {
+        facts.symptoms.add(Trouble::ConnectionLimit, clock::now(), &evidence);
     }
     survey.agents.extend(at_limit);
     Ok((survey, events))

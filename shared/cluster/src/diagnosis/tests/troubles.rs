@@ -4,7 +4,7 @@ use super::*;
 
 const WRONG_KEY: &str =
     "memberlist: failed to receive: No installed keys could decrypt the message from=10.0.0.9:41764";
-const NO_TOKEN: &str = "agent.anti_entropy: failed to sync remote state: error=\"ACL not found\"";
+const NO_TOKEN: &str = "agent: Coordinate update error: error=\"ACL not found\"";
 
 impl Cluster {
     fn log(&mut self, seconds_ago: i64, line: &str) {
@@ -74,6 +74,13 @@ fn a_trouble_that_has_ended_is_no_warning() {
     check(id, joined(-MINUTE_US), &[(Warning, "its gossip key")]);
     check_log(&[NO_TOKEN, "agent: Synced node info"], "");
     check_log(&["agent: (LAN) couldn't join: number_of_nodes=0"], "");
+}
+
+#[test]
+fn a_refused_first_sync_of_a_server_counts_only_after_its_retry() {
+    let line = "failed to sync remote state: error=\"ACL not found\"";
+    check("agent-token-refused", |it| it.log(5, line), &[]);
+    check("agent-token-refused", |it| it.log(40, line), &[(Warning, "srv-1: ")]);
 }
 
 #[test]
