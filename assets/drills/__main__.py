@@ -17,6 +17,7 @@ from . import actions, by_hand, statements, trials, wan
 from .cluster import CLIENT, VANTAGES, Cluster, Maker, until
 from .faults import FAULTS, Fault
 from .supervisor import Supervisor
+from .troubles import TROUBLES
 
 
 def doctor(cluster: Cluster, at: str) -> tuple[list[dict[str, Any]], float]:
@@ -27,18 +28,27 @@ def doctor(cluster: Cluster, at: str) -> tuple[list[dict[str, Any]], float]:
 
 
 def try_fault(make: Maker, fault: Fault, is_verbose: bool) -> str:
-    with make(f"{fault.name}-{fault.rule}"[:36], getattr(fault, "is_open", True)) as cluster:
+    with make(f"{fault.name}-{fault.rule}"[:36], fault.is_open) as cluster:
         findings: list[dict[str, Any]] = []
 
         def look(at: str) -> str | None:
             time.sleep(1)
             findings[:], seconds = doctor(cluster, at)
-            found = (it for it in findings if it["id"] == fault.rule and fault.words in it["subject"] + it["evidence"])
-            return next((f"{it['severity']}, {seconds:.1f} s" for it in found), None)
+            severity = fault.severity(findings)
+            return severity and f"{severity}, {seconds:.1f} s"
+
+        def is_quiet(at: str) -> bool:
+            time.sleep(3)
+            return all(it["severity"] == "advice" for it in doctor(cluster, at)[0])
 
         try:
             at = fault.plant(cluster)
             result = until("the finding", lambda: look(at), 75)
+            if fault.mend:
+                fault.mend(cluster)
+                mended = time.monotonic()
+                until("no warning after the repair", lambda: is_quiet(at), 120)
+                result += f"; quiet {time.monotonic() - mended:.0f} s after the repair"
         except TimeoutError as error:
             result = f"MISSED ({error})"
         if is_verbose or result.startswith("MISSED"):
@@ -48,7 +58,7 @@ def try_fault(make: Maker, fault: Fault, is_verbose: bool) -> str:
 
 
 def faults(makers: dict[str, Maker], args: argparse.Namespace) -> bool:
-    chosen = [it for it in FAULTS if not args.names or {it.name, it.rule} & set(args.names)]
+    chosen = [it for it in FAULTS + TROUBLES if not args.names or {it.name, it.rule} & set(args.names)]
     if not chosen:
         sys.exit(f"no such fault or rule: {', '.join(args.names)}")
 

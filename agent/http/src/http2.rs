@@ -96,6 +96,15 @@ pub(super) async fn serve(stream: TlsStream<SharedStream>, client: &Client, list
     }
 }
 
+/// Answers every request with 429. The caller limits the time.
+pub(super) async fn refuse(stream: TlsStream<SharedStream>, text: &'static str, tasks: Tasks) -> hyper::Result<()> {
+    let refusal =
+        move |_| std::future::ready(Response::builder().status(StatusCode::TOO_MANY_REQUESTS).body(Body::from(text)));
+    let mut http = hyper::server::conn::http2::Builder::new(Executor(tasks));
+    http.max_concurrent_streams(STREAMS_MAX).initial_connection_window_size(WINDOW_BYTES);
+    http.serve_connection(TokioIo::new(stream), hyper::service::service_fn(refusal)).await
+}
+
 /// Copies `:authority` to `Host`, where the handlers look for it.
 fn with_host<B>(mut request: Request<B>) -> Request<B> {
     if let Some(host) = request.uri().authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {

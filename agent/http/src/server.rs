@@ -93,7 +93,7 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
                     "connection refused: limits.http_max_conns_per_client reached");
             }
             if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
-                let refusal = timeout(REFUSAL_TIMEOUT, refuse(stream, peer, https.clone()));
+                let refusal = timeout(REFUSAL_TIMEOUT, refuse(stream, peer, https.clone(), tasks.clone()));
                 tasks.spawn("http refusal", refusal.map(|_| drop(permit)).boxed());
             }
             continue;
@@ -111,13 +111,14 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
     }
 }
 
-/// Answers 429 on a connection beyond the limit. One of HTTP/2 is only closed.
-async fn refuse(stream: TcpStream, peer: SocketAddr, https: Option<Arc<Https>>) -> std::io::Result<()> {
+/// Answers 429 on a connection beyond the limit.
+async fn refuse(stream: TcpStream, peer: SocketAddr, https: Option<Arc<Https>>, tasks: Tasks) -> std::io::Result<()> {
     let Some(https) = https else { return write_refusal(stream).await };
     let stream = Arc::new(stream);
     match accept(&https, SharedStream(Arc::clone(&stream)), &stream, peer).await {
         Some(accepted) if accepted.get_ref().1.alpn_protocol() != Some(b"h2") => write_refusal(accepted).await,
-        _ => Ok(()),
+        Some(accepted) => http2::refuse(accepted, REFUSAL, tasks).await.map_err(std::io::Error::other),
+        None => Ok(()),
     }
 }
 

@@ -90,7 +90,8 @@ async fn connections_of_an_address_are_limited() {
         open.push(stream);
     }
     let mut third = connect(address, request).await;
-    assert_eq!(read_until(&mut third, "").await, "");
+    let refusal = read_until(&mut third, "calls\n").await;
+    assert!(refusal.starts_with("HTTP/1.1 429") && refusal.contains("too many concurrent connections"), "{refusal}");
     assert!(server.tasks.end(TIMEOUT).await);
 }
 
