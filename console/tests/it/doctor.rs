@@ -129,3 +129,19 @@ fn a_report_is_one_file_in_which_texts_stay_text() {
     let (code, text) = agent.run(&arguments);
     assert!(code == Some(1) && text.contains("exists"), "{code:?} {text}");
 }
+
+#[test]
+fn the_screen_of_the_doctor_leads_to_the_subject_of_a_finding() {
+    let agent = DevAgent::start("");
+    agent.put("agent/service/register", r#"{"Name": "payments", "ID": "payments-7", "Check": {"TTL": "1h"}}"#);
+    let console = agent.console();
+    console.press("7");
+    console.wait_for_text("Found well");
+    console.wait_for_text("service-down");
+    console.press("/service-down");
+    console.wait_for_text("service-down: payments");
+    console.press("\r");
+    console.press("\r");
+    console.wait_for_text("[4 Services]");
+    console.wait_for_text("payments-7");
+}

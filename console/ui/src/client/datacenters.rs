@@ -6,13 +6,14 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use shared_api::acl::Replication;
 use shared_api::agent::AgentMember;
+use shared_client::address::at_host;
 use shared_client::{Client, Error, Settings};
 use shared_cluster::diagnosis::{Acls, Datacenter};
 use shared_cluster::mark::Mark;
 use shared_text::format;
 use tokio::time::Instant;
 
-use super::discovery::{anonymous, at_host};
+use super::discovery::anonymous;
 use super::request_error::classify;
 use super::survey::ALIVE;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_ok};
-pub(super) use shared_client::address::at_host;
+use shared_client::address::at_host;
 use shared_client::{Client, Settings, address};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

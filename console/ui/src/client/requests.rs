@@ -193,7 +193,7 @@ impl RequestTasks {
         let recordings = self.recordings.clone();
         self.search(async move {
             let diagnosis = match tokio::task::spawn_blocking(move || doctor::examine(&target, &recordings)).await {
-                Ok(Ok(Examination { findings, .. })) => Diagnosis::Made { findings, well: Vec::new() },
+                Ok(Ok(Examination { findings, well, .. })) => Diagnosis::Made { findings, well },
                 Ok(Err(error)) => Diagnosis::Failed(format!("{error:#}")),
                 Err(error) => Diagnosis::Failed(error.to_string()),
             };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
-use shared_client::{Answer, Client, Error, Failure, Settings, x509};
+use shared_client::{Answer, Error, Failure, address, x509};
 use shared_cluster::diagnosis::{AgentFacts, Disk, Registrations, Symptoms};
 use shared_events::{CertificateExpiry, Event, Protection};
 use shared_time::WallTime;
@@ -15,7 +15,7 @@ use shared_time::WallTime;
 use super::{ALIVE, Asked, Depth, REQUEST_LIMIT, Run, connection_limit, dns, logs};
 use crate::client::agent_self::parse_identity;
 use crate::client::request_error::{classify, summary};
-use crate::client::{metrics, past_events};
+use crate::client::{catalog_members, metrics, past_events};
 use crate::clock;
 use crate::connection::ConnectionError;
 use crate::model::member::serf_status;
@@ -54,17 +54,31 @@ pub(super) async fn contact(asked: Asked<'_>) -> Result<Contact<'_>, Error> {
     Ok(contact)
 }
 
-/// The same for a member of the list. Only servers are asked for their members.
-pub(super) async fn contact_member<'a>(
-    run: &'a Run,
-    settings: &Settings,
-    member: &AgentMember,
-    is_anonymous: bool,
-) -> Option<Contact<'a>> {
-    let reached = async {
-        first_contact(Asked { run, client: Client::new(settings)?, node: member.name.clone(), is_anonymous }).await
+/// The same for an address behind which no single agent answers. Its facts get this name, and not that of a node.
+pub(super) async fn contact_intermediary<'a>(asked: Asked<'a>, name: &str) -> Result<Contact<'a>, Error> {
+    let mut contact = if address::datacenter(asked.client.address()).is_some() {
+        let members = catalog_members::read(&asked.client, REQUEST_LIMIT).await.ok();
+        Contact { asked, facts: AgentFacts::default(), itself: Value::Null, members, is_prompt: false }
+    } else {
+        contact(asked).await?
     };
-    let error = match reached.await {
+    let AgentFacts { protection, has_acls, certificates, .. } = contact.facts;
+    contact.facts = AgentFacts { node: name.to_owned(), protection, has_acls, certificates, ..AgentFacts::default() };
+    name.clone_into(&mut contact.asked.node);
+    Ok(contact)
+}
+
+/// The same for a member of the list, if there is a way to it. Only servers are asked for their members.
+pub(super) async fn contact_member<'a>(
+    run: &Run,
+    asked: Option<Asked<'a>>,
+    member: &AgentMember,
+) -> Option<Contact<'a>> {
+    let reached = match asked {
+        Some(asked) => first_contact(asked).await.map_err(|error| classify(&error)),
+        None => Err(ConnectionError::Refused),
+    };
+    let error = match reached {
         Ok(mut contact) if contact.asked.node == member.name => {
             describe(&mut contact.facts, member);
             if contact.facts.is_server == Some(true) && !contact.itself.is_null() {
@@ -73,7 +87,7 @@ pub(super) async fn contact_member<'a>(
             return Some(contact);
         }
         Ok(_) => ConnectionError::Other("belongs to another agent".to_owned()),
-        Err(error) => classify(&error),
+        Err(error) => error,
     };
     match error {
         _ if member.status != ALIVE => {}

@@ -7,7 +7,7 @@ use serde_json::Value;
 use shared_api::acl::{Link, Token};
 use shared_api::login::BindingRule;
 use shared_api::operator::KeyringResponse;
-use shared_client::Settings;
+use shared_client::{Settings, address};
 use shared_cluster::diagnosis::{Binding, Datacenter, ExpiringToken, Keyring, Logins, Survey};
 use shared_time::WallTime;
 
@@ -139,8 +139,9 @@ async fn federation(Contact { asked, .. }: &Contact<'_>, settings: &Settings, di
     if others.is_empty() {
         return Vec::new();
     }
+    let may_connect = discover != Discover::Off && !address::is_ssh(&settings.address);
     let look = async || {
-        let reverse = others.iter().filter(|_| discover != Discover::Off).map(async |name| {
+        let reverse = others.iter().filter(|_| may_connect).map(async |name| {
             let servers = datacenters::servers(settings, name, REQUEST_LIMIT).await.unwrap_or_default();
             (name, datacenters::reverse_error(&servers, name, home, REQUEST_LIMIT).await)
         });

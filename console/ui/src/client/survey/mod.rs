@@ -9,6 +9,7 @@ mod dns;
 mod gaps;
 mod logs;
 mod outages;
+mod reach;
 mod values;
 
 use std::cell::RefCell;
@@ -16,7 +17,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 pub use gaps::{Gaps, NOT_CHECKED};
 use shared_api::agent::AgentMember;
 use shared_api::catalog::Node;
@@ -27,8 +28,8 @@ use shared_events::{Event, consul_server};
 use tokio::time::Instant;
 
 use self::agent::Contact;
-use super::discovery::{at_host, settings_for};
 use super::request_error::{classify, summary};
+use super::vantage::Vantage;
 use crate::clock;
 use crate::model::discovery::Discover;
 use crate::observe::Target;
@@ -94,6 +95,9 @@ impl Asked<'_> {
         // Consul: the keyring's refusal has status 500.
         let is_denied = matches!(&error, Error::Status { body, .. } if body.contains("denied by ACLs"));
         let (why, fix) = match error.status().map(|code| if is_denied { 403 } else { code }) {
+            _ if matches!(error, Error::NotForwarded { .. }) => {
+                ("`?dc=` does not reach them from".to_owned(), "the doctor checks them in that datacenter")
+            }
             Some(401 | 403) if self.is_anonymous => ("no token was sent to".to_owned(), "add `--send-token`"),
             Some(401 | 403) => (format!("the token lacks {permission} at"), "give a token that has it"),
             Some(500) => (format!("the request failed ({}) at", summary(&error)), "fix the findings first"),
@@ -110,21 +114,26 @@ impl Asked<'_> {
 pub fn take(target: &Target, depth: Depth) -> Result<Surveyed> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
     runtime.block_on(async {
+        let vantages = try_join_all(target.agents.iter().map(reach::given)).await?;
         let run = Run {
             depth,
             deadline: Instant::now() + SURVEY_LIMIT,
             gaps: RefCell::default(),
             refused_by: RefCell::default(),
         };
-        let (survey, events) = survey(&run, target).await?;
+        let (survey, events) = survey(&run, target, &vantages).await?;
         Ok(Surveyed { survey, events, gaps: run.gaps.into_inner() })
     })
 }
 
-async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>>)> {
-    let given = target.agents.iter().map(|settings| async move {
-        let asked = Asked { run, client: Client::new(settings)?, node: settings.address.clone(), is_anonymous: false };
-        Ok::<_, Error>((settings, agent::contact(asked).await?))
+async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<(Survey, Option<Vec<Event>>)> {
+    let given = target.agents.iter().zip(vantages).map(|(settings, vantage)| async move {
+        let asked = Asked { run, client: vantage.client.clone(), node: settings.address.clone(), is_anonymous: false };
+        let contact = match &vantage.intermediary {
+            Some(intermediary) => agent::contact_intermediary(asked, &intermediary.node).await?,
+            None => agent::contact(asked).await?,
+        };
+        Ok::<_, Error>(((settings, vantage), contact))
     });
     let (mut contacts, mut errors) = (Vec::new(), Vec::new());
     let mut survey = Survey::default();
@@ -141,7 +150,7 @@ async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>
             },
         }
     }
-    let Some((settings, here)) = contacts.first() else {
+    let Some(((settings, vantage), here)) = contacts.first() else {
         if !survey.agents.is_empty() {
             return Ok((survey, None));
         }
@@ -154,8 +163,8 @@ async fn survey(run: &Run, target: &Target) -> Result<(Survey, Option<Vec<Event>
     let chosen = choose(run, target.discover, here, &known, nodes.as_deref().unwrap_or_default());
     let others = chosen.into_iter().map(|member| async move {
         let with_token = target.discover == Discover::WithToken;
-        let settings = settings_for(settings, &at_host(&settings.address, &member.addr), with_token);
-        let contact = agent::contact_member(run, &settings, member, !with_token).await?;
+        let asked = reach::member(run, settings, vantage, member, with_token).await;
+        let contact = agent::contact_member(run, asked, member).await?;
         Some(agent::examine(&contact, here).await)
     });
     let given = contacts.iter().map(|(_, contact)| agent::examine(contact, here));
