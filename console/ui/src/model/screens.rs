@@ -114,7 +114,7 @@ pub const SCREENS: &[ScreenRow] = &[
         screen: Screen::Doctor,
         key: '7',
         title: "Doctor",
-        short_title: "Dr",
+        short_title: "Doctor",
         panes: &[Pane::Findings],
         keys: &[KeySet::Filter, KeySet::Sort, KeySet::Zoom],
         history: None,

@@ -172,6 +172,8 @@ fn past(scene: Scene<'_>, moment: Moment) -> Vec<Piece<'static>> {
 enum Titles {
     Full,
     Short,
+    /// Short titles with one blank between them.
+    Tight,
     /// Only the current screen has a title, the others their keys.
     Current,
 }
@@ -187,10 +189,12 @@ fn tab_pieces(scene: Scene<'_>, titles: Titles) -> Vec<Piece<'static>> {
             _ => format!("{} {title}", row.key),
         };
         // Brackets mark the tab where styles do not.
-        match is_current {
-            true => pieces.push(piece(format!("[{words}]"), theme.part(Part::Tab))),
-            false => pieces.push(piece(format!(" {words} "), theme.part(Part::Text))),
-        }
+        pieces.push(match titles {
+            _ if is_current => piece(format!("[{words}]"), theme.part(Part::Tab)),
+            Titles::Tight if row.screen < model.screen => piece(format!("{words} "), theme.part(Part::Text)),
+            Titles::Tight => piece(format!(" {words}"), theme.part(Part::Text)),
+            _ => piece(format!(" {words} "), theme.part(Part::Text)),
+        });
     }
     pieces
 }
@@ -199,7 +203,7 @@ pub(super) fn tabs(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (model, theme) = (scene.model, scene.theme);
     let room = usize::from(area.width.saturating_sub(HELP_WIDTH));
     let fits = |pieces: &Vec<Piece<'_>>| pieces.iter().map(|(text, _)| text_width::of(text)).sum::<usize>() <= room;
-    let widths = [Titles::Full, Titles::Short].map(|titles| tab_pieces(scene, titles));
+    let widths = [Titles::Full, Titles::Short, Titles::Tight].map(|titles| tab_pieces(scene, titles));
     let pieces = widths.into_iter().find(fits).unwrap_or_else(|| tab_pieces(scene, Titles::Current));
     // The first piece is the margin, then comes one for each screen.
     let mut x = area.x + 1;

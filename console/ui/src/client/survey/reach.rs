@@ -35,12 +35,12 @@ pub(super) async fn member<'a>(
     }
     let node = &member.name;
     let asked = |client, is_anonymous| Asked { run, client, node: node.clone(), is_anonymous };
-    let server = ServerTags::parse(&member.tags);
+    let is_server = ServerTags::parse(&member.tags).is_some();
     // `--ssh-servers` is no consent for the hosts of clients.
-    let may_connect = server.is_some() || !address::is_ssh(&settings.address);
+    let may_connect = is_server || !address::is_ssh(&settings.address);
     let own = settings_at_host(settings, &member.addr, with_token).ok().filter(|_| may_connect);
     let direct = own.and_then(|own| Client::new(&own).ok());
-    if server.is_some_and(|server| server.is_quorate) {
+    if is_server {
         let relay = match vantage.route {
             Route::Balancer(_) => vantage.client.for_balanced_node(node),
             Route::Direct | Route::Proxy => vantage.client.for_node(node),
