@@ -18,7 +18,7 @@ use super::verdict_codes::Codes;
 use super::verdict_judge::{Claim, LATE_MAX, Truth};
 use super::{now, shim};
 use crate::support::lan::Lan;
-use crate::support::{reserve_core, scratch, within};
+use crate::support::{reserve_cores, scratch, within};
 
 /// Each fault lasts longer than a verdict may be late, so that a wrong one cannot pass for a late one.
 const FAULT_TIME: Duration = LATE_MAX.saturating_add(Duration::from_secs(4));
@@ -66,7 +66,8 @@ fn verdicts_about_five_servers_are_never_wrong() {
 }
 
 fn run(count: usize) {
-    reserve_core();
+    // Writers that starve cannot confirm a true verdict.
+    reserve_cores(2);
     let lan = Lan::new(count + 2);
     let dir = scratch();
     let library = shim::make(dir.path());

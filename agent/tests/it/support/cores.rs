@@ -1,6 +1,7 @@
 //! Limits the tests that keep a core busy to one for each core. More would starve the servers of all running tests,
 //! which then hold elections that no test expects.
 
+use std::cell::OnceCell;
 use std::sync::{Condvar, Mutex, PoisonError};
 
 static RESERVED: Mutex<usize> = Mutex::new(0);
@@ -8,24 +9,33 @@ static RELEASED: Condvar = Condvar::new();
 
 /// Waits for a free core and keeps it until the thread of this test ends. Further calls return at once.
 pub(crate) fn reserve_core() {
-    thread_local!(static CORE: Core = Core::reserve());
-    CORE.with(|_| {});
+    reserve_cores(1);
 }
 
-struct Core;
+/// The same for this many cores, or for all of a smaller machine.
+pub(crate) fn reserve_cores(count: usize) {
+    thread_local!(static CORES: OnceCell<Cores> = const { OnceCell::new() });
+    CORES.with(|cores| {
+        cores.get_or_init(|| Cores::reserve(count));
+    });
+}
 
-impl Core {
-    fn reserve() -> Self {
+struct Cores(usize);
+
+impl Cores {
+    fn reserve(wanted: usize) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let count = wanted.min(cores);
         let reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
-        *RELEASED.wait_while(reserved, |reserved| *reserved >= cores).unwrap_or_else(PoisonError::into_inner) += 1;
-        Self
+        let is_short = |reserved: &mut usize| *reserved + count > cores;
+        *RELEASED.wait_while(reserved, is_short).unwrap_or_else(PoisonError::into_inner) += count;
+        Self(count)
     }
 }
 
-impl Drop for Core {
+impl Drop for Cores {
     fn drop(&mut self) {
-        *RESERVED.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
-        RELEASED.notify_one();
+        *RESERVED.lock().unwrap_or_else(PoisonError::into_inner) -= self.0;
+        RELEASED.notify_all();
     }
 }
