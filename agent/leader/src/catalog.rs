@@ -105,7 +105,9 @@ fn register_alive(context: &PlanContext, member: &MemberState, node: Option<&Nod
     if !id.is_empty() {
         fields.id = id.to_owned();
     }
-    Some(Registration { node: fields, skip_node_update: is_same_node, service, checks: vec![check] }.into())
+    // The agent may register a new node before this command is applied, and must keep its metadata then.
+    let skip_node_update = is_same_node || node.is_none();
+    Some(Registration { node: fields, skip_node_update, service, checks: vec![check] }.into())
 }
 
 fn mark_failed(node: &NodeHealth) -> Option<Command> {
@@ -263,6 +265,18 @@ mod tests {
         let mut far = member("other", "node", MemberStatus::Alive);
         far.tags.insert("dc".to_owned(), "dc2".to_owned());
         check_story(&[(far, None)]);
+    }
+
+    #[test]
+    fn a_plan_from_before_the_agent_registered_keeps_its_metadata() {
+        let mut world = World::default();
+        let step = plan(&context(true), &[member("web-2", "node", MemberStatus::Alive)], &[]).remove(0);
+        let meta = [("rack".to_owned(), "2".to_owned())].into();
+        let node = NodeFields { name: "web-2".to_owned(), address: "10.0.0.1".to_owned(), meta, ..Default::default() };
+        world.store.apply(1, WallTime::default(), Registration { node: node.clone(), ..Default::default() }.into());
+        world.store.apply(2, WallTime::default(), step.command);
+        assert_eq!(world.catalog()[0].node.fields, node);
+        assert!(serf_health(&world.catalog()[0]).is_some());
     }
 
     #[test]

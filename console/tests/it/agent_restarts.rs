@@ -182,6 +182,7 @@ fn outage_of_a_polled_single_server_starts_when_it_was_lost() {
     assert_shows(&mut scenario, &["NO LEADER 31s"]);
     scenario.polled(52_000, Polled::Leader(Some("127.0.0.1:8300".into())));
     scenario.tick(53_000);
+    scenario.press("3");
     assert_shows(&mut scenario, &["last election no writes for 32s"]);
 }
 

@@ -152,7 +152,7 @@ fn removed_dead_server_is_remembered_until_it_is_replaced_or_dismissed() {
     let mut scenario = fixture::three();
     smaller(&mut scenario, 61_000);
     check_first_line(&mut scenario, "can lose 0 · was 3 servers, is 2 since 10:01:01");
-    assert_shows(&mut scenario, &["removed  srv-3", "was 3 servers, is 2; A: dismiss"]);
+    assert_shows(&mut scenario, &["removed   srv-3", "was 3 servers, is 2; A: dismiss"]);
     scenario.press("A");
     check_first_line(&mut scenario, "▲ QUORUM OK  2 of 2 voters up · needs 2 · can lose 0    ★ srv-1 leads");
     let mut scenario = fixture::three();
@@ -194,7 +194,7 @@ fn time_without_writes_is_the_same_everywhere() {
     assert_shows(&mut scenario, &["election: srv-2 leads term 42, no writes for 1.1s"]);
     scenario.press("3");
     let screen = scenario.screen(120, 36);
-    let row = screen.lines().find(|line| line.contains("42 10:01:10")).expect("the election");
+    let row = screen.lines().find(|line| line.contains("42  10:01:10")).expect("the election");
     assert!(row.contains("won") && row.contains("1.1s"), "{row}");
     assert_shows(&mut scenario, &["last election no writes for 1.1s"]);
     assert_eq!(scenario.model.raft.timeline.outages().last(), Some((t(68_920), t(70_020))));

@@ -161,7 +161,7 @@ fn votes_are_read_from_servers_not_in_use() {
     send_from_other(&mut scenario, 36_412, "srv-3", 8, progress);
     scenario.tick(37_000);
     scenario.press("3");
-    assert_shows(&mut scenario, &["43 10:00:36.400 srv-3", "won", "18,205"]);
+    assert_shows(&mut scenario, &["43  10:00:36.400  srv-3", "won", "18,205"]);
     // Members of other agents are ignored.
     let ghost = member("ghost", "10.0.0.9", "", MemberStatus::Alive);
     send_from_other(&mut scenario, 36_501, "srv-3", 10, Body::Member(MemberEvent::Joined(ghost.into())));
@@ -182,4 +182,35 @@ fn elections_from_other_servers_wait_for_the_snapshot() {
     scenario.event(11, "srv-2", Body::Raft(RaftEvent::State(state)));
     scenario.frame(12, console_ui::msg::StreamFrame::SnapshotEnd);
     assert_eq!(scenario.model.raft.elections.len(), 1);
+}
+
+#[test]
+fn step_back_shows_the_instances_of_a_service_that_was_never_selected() {
+    let mut scenario = fixture::shop();
+    fixture::shop_checks(&mut scenario, 81_000, &["payments-api-2"]);
+    fixture::shop_checks(&mut scenario, 82_000, &[]);
+    scenario.press("4 [ [");
+    assert_shows(&mut scenario, &["Instances of payments-api  2", "payments-api-2", "broker unreachable"]);
+    scenario.press("j");
+    assert_shows(&mut scenario, &["checkout-postgres-replica-001-2"]);
+    assert_hides(&mut scenario, &["broker unreachable"]);
+}
+
+#[test]
+fn past_instances_have_the_status_of_the_step_although_their_response_came_later() {
+    let mut scenario = fixture::catalog();
+    scenario.press("4 j [");
+    assert_shows(&mut scenario, &["Instances of web", "172.20.20.31:8080  warning", "Output: no backend"]);
+}
+
+#[test]
+fn a_failed_instance_that_is_deregistered_does_not_count_as_passing() {
+    let mut scenario = fixture::catalog();
+    let mut checks = fixture::checks("passing", "");
+    checks.retain(|check| check.service_name != "redis");
+    scenario.polled(591_000, Polled::Checks(checks));
+    scenario.press("4 [");
+    scenario.screen(120, 36);
+    let redis = scenario.model.shown().services.find("redis").expect("still listed");
+    assert_eq!(redis.counts.map(|counts| counts.passing), Some(0));
 }

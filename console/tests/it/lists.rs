@@ -173,7 +173,7 @@ fn columns_can_be_chosen() {
     assert_shows(&mut scenario, &["Columns", "[x] node", "[x] agent", "[ ] build", "[ ] id"]);
     // The last one is the ID, the second one the address.
     scenario.press("G enter g j space esc");
-    assert_shows(&mut scenario, &["NODE      STATUS", "ID ", "5f0c11a2-0000-4000-8000-000000000001"]);
+    assert_shows(&mut scenario, &["NODE       STATUS", "ID ", "5f0c11a2-0000-4000-8000-000000000001"]);
     scenario.press("c j enter esc");
     assert_shows(&mut scenario, &["NODE      ADDRESS"]);
 }

@@ -19,6 +19,7 @@ mod fixture;
 mod hashicorp_elections;
 mod history;
 mod key_values;
+mod legibility;
 mod lists;
 mod network;
 mod operations;

@@ -506,3 +506,21 @@ fn the_recorder_keeps_the_fields_of_checks_that_no_screen_shows() {
     let has_notes = |line: &str| line.contains(r#""polled":{"Checks":["#) && line.contains(r#""Notes":"ask Ada""#);
     eventually("the check is recorded", || content(directory.path()).lines().any(has_notes));
 }
+
+#[test]
+fn replay_has_a_failure_of_one_second_among_hundreds_of_checks() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut scenario = fixture::shop();
+    fixture::shop_checks(&mut scenario, 81_000, &["payments-api-2"]);
+    fixture::shop_checks(&mut scenario, 82_000, &[]);
+    let mut recorder = recorder(directory.path(), 0);
+    feed(&mut recorder, &scenario.sent);
+    recorder.flush(t(120_000));
+    assert_eq!(content(directory.path()).matches("CheckChanges").count(), 2);
+
+    let mut during = replay(directory.path(), SeekTo::At(t(81_500)));
+    assert_shows(&mut during, &["payments-api 1/2"]);
+    during.press("4");
+    assert_shows(&mut during, &["payments-api-2", "output  503", "broker unreachable"]);
+    assert_shows(&mut replay(directory.path(), SeekTo::At(t(82_000))), &["none is down or degraded"]);
+}

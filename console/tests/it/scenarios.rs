@@ -84,7 +84,10 @@ fn leader_failure_and_election_are_shown() {
     assert_shows(&mut scenario, &["granted", "first commit in term 43: no writes for 6.4s"]);
     scenario.press("esc");
     scenario.press("3");
-    assert_shows(&mut scenario, &["Elections 2", "43 10:00:36.400 srv-3", "election won: term 43, 2 votes, 2 needed"]);
+    assert_shows(
+        &mut scenario,
+        &["Elections 2", "43  10:00:36.400  srv-3", "election won: term 43, 2 votes, 2 needed"],
+    );
 }
 
 #[test]

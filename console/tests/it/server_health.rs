@@ -36,7 +36,7 @@ fn raft_screen_shows_the_health_of_each_server() {
     let mut scenario = raft_screen();
     scenario.contact(60_000, 900);
     scenario.tick(60_000);
-    assert_shows(&mut scenario, &["CONTACT STABLE HEALTHY", "2m yes", "? NO, down"]);
+    assert_shows(&mut scenario, &["CONTACT  STABLE  HEALTHY", "2m  yes", "?  NO, down"]);
     // The leader's events are newer than autopilot's data.
     assert_shows(&mut scenario, &["18,2"]);
     assert_hides(&mut scenario, &["1h"]);
@@ -63,7 +63,7 @@ fn raft_screen_shows_contact_and_sync_times() {
         scenario.screen(120, 36);
         scenario.tick(second * 1_000);
     }
-    assert_shows(&mut scenario, &["max 41ms of 200ms", "fsync here 0.4ms, max 4.0ms"]);
+    assert_shows(&mut scenario, &["worst 41ms (unhealthy above 200ms)", "fsync here 0.4ms, max 4.0ms"]);
     assert_hides(&mut scenario, &[" ago"]);
     scenario.tick(123_000);
     assert_shows(&mut scenario, &["fsync here 0.4ms, max 4.0ms, 63s ago"]);

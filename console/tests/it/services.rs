@@ -44,10 +44,13 @@ fn instance_status_is_the_worst_of_its_checks() {
     // redis fails, and an instance of web warns. Unknown counts are shown as `?`.
     assert_shows(
         &mut scenario,
-        &["✖ redis", "1  0  0  1 primary", "▲ web", "2  1  1  0 blue v1", "? queue", "?  ?  ?  ? "],
+        &["✖ redis", "1   0   0   1  primary", "▲ web", "2   1   1   0  blue v1", "? queue", "?   ?   ?   ? "],
     );
     scenario.polled(590_100, Polled::Checks(vec![]));
-    assert_shows(&mut scenario, &["● web", "2  2  0  0 blue v1"]);
+    // Only a new response tells whether the instances went with their checks.
+    assert_eq!(interest(&mut scenario), [service_interest("api", &["queue", "redis", "web"])]);
+    scenario.polled(590_200, instances("web", vec![entry("db-1", "172.20.20.31", "web-2", 8080, &[], &[])]));
+    assert_shows(&mut scenario, &["● web", "1   1   0   0  blue v1"]);
 }
 
 #[test]

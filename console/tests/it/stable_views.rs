@@ -29,7 +29,8 @@ fn redis_selected() -> Scenario {
 fn selected_service_stays_selected_when_rows_move() {
     let mut scenario = redis_selected();
     scenario.polled(590_100, Polled::Checks(checks("critical", "down")));
-    let well: Vec<_> = checks("critical", "down").into_iter().filter(|check| check.service_id != "redis").collect();
+    let mut well = checks("critical", "down");
+    well.last_mut().expect("the check of redis").status = "passing".into();
     scenario.polled(590_200, Polled::Checks(well));
     // web is the first row now, but was not selected.
     assert_shows(&mut scenario, &["▸● redis", "Instances of redis"]);
@@ -68,7 +69,7 @@ fn removed_service_stays_selected_until_escape() {
     let entry_again = entry("db-1", "172.20.20.31", "redis", 6379, &[], &[serf("db-1")]);
     scenario.polled(590_260, instances("redis", vec![entry_again]));
     scenario.polled(590_270, service_names(&["api", "consul", "queue", "redis", "web"]));
-    assert_shows(&mut scenario, &["▸✖ redis              1  0  0  1"]);
+    assert_shows(&mut scenario, &["▸✖ redis              1   0   0   1"]);
     scenario.polled(590_300, service_names(&["api", "consul", "queue", "web"]));
     scenario.press("esc");
     assert_hides(&mut scenario, &["Instances of redis"]);

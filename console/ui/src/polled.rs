@@ -21,7 +21,7 @@ use crate::model::access::TokenRow;
 use crate::model::checks::{Check, CheckKey};
 use crate::model::instances::Instance;
 use crate::model::metrics::Sample;
-use crate::model::services::InstanceKey;
+use crate::model::services::ListedInstance;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Polled {
@@ -43,6 +43,8 @@ pub enum Polled {
     Coordinates(Vec<CoordinateEntry>),
     /// `/v1/health/state/any`, from both kinds of agent, as recordings have it
     Checks(Vec<HealthCheck>),
+    /// The checks that appeared, changed their status or were removed; recordings have them between two [`Self::Checks`]
+    CheckChanges { changed: Vec<HealthCheck>, removed: Vec<CheckKey> },
     /// [`Self::Checks`] reduced to the fields of the model
     #[serde(skip)]
     CheckRows(Vec<Arc<Check>>),
@@ -53,12 +55,12 @@ pub enum Polled {
     Services(BTreeMap<String, Vec<String>>),
     /// `/v1/health/service/…`: all instances of one service, from both kinds of agent
     Instances { service: String, entries: Vec<InstanceEntry> },
-    /// [`Self::Instances`] of the selected service, reduced to rows that model and history share
+    /// [`Self::Instances`] of the selected service or a small one, reduced to rows that model and history share
     #[serde(skip)]
     InstanceRows { service: String, rows: Arc<Vec<Instance>> },
     /// [`Self::Instances`] of any other service, reduced to node names and service IDs
     #[serde(skip)]
-    InstanceKeys { service: String, keys: Arc<[InstanceKey]> },
+    InstanceKeys { service: String, keys: Arc<[ListedInstance]> },
     /// `Stats.raft` of `/v1/agent/self`, undecoded
     Stats(BTreeMap<String, String>),
     /// `ConsulRaftElectionTimeout` of `/v1/agent/self` in milliseconds, from both kinds of agent
@@ -169,8 +171,9 @@ pub struct InstanceEntry {
 }
 
 impl InstanceEntry {
-    pub fn key(&self) -> InstanceKey {
-        (self.node.node.clone(), self.service.id.clone())
+    pub fn listed(&self) -> ListedInstance {
+        let own = self.checks.iter().flatten().filter(|check| !check.service_id.is_empty());
+        ListedInstance::new((self.node.node.clone(), self.service.id.clone()), own.map(|check| check.check_id.as_str()))
     }
 }
 

@@ -94,8 +94,9 @@ pub fn report(target: &Target, table: Table, recordings: &[PathBuf], is_json: bo
     {
         model = recorded;
     }
-    // Scripts rely on it.
+    // Scripts rely on them.
     lists::reveal_column(&mut model, table.pane, "build");
+    lists::reveal_column(&mut model, table.pane, "protocol");
     arrange(&mut model, table.pane);
     let mut text = export::of_any_pane(&model, table.pane, format(is_json)).unwrap_or_default();
     match table.missing_right(&model) {

@@ -196,6 +196,16 @@ impl Theme {
         }
     }
 
+    /// Style over a cell of the selected row that is drawn in `color`. Reverse video would turn each colour into a patch.
+    pub fn selected_row(&self, color: Color) -> Style {
+        if self.look.colors != Colors::Indexed {
+            return self.part(Part::Selected).fg(Color::Reset).remove_modifier(Modifier::DIM);
+        }
+        // The text gets a colour too, since a light background is not always detected.
+        let (text, bar) = if self.look.light { (232, 254) } else { (255, 236) };
+        Style::default().fg(if color == Color::Reset { Color::Indexed(text) } else { color }).bg(Color::Indexed(bar))
+    }
+
     /// Style for outdated data, applied over a finished drawing.
     pub fn stale(&self) -> Style {
         match self.look.colors {

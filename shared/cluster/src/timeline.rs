@@ -32,6 +32,18 @@ pub struct Interval {
     pub phase: Phase,
 }
 
+/// The moment at which a server became leader. A leader that was out of sight for a while has not won again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Win {
+    pub at: WallTime,
+    pub node: String,
+    /// HashiCorp's clients name a leader without its term.
+    pub term: Option<u64>,
+}
+
+/// Two reports of one win, one of them without the term, are at most this far apart.
+const SAME_WIN_US: u64 = 10_000_000;
+
 /// Minimum and maximum time displayed without zoom.
 const LEAST_US: u64 = 60_000_000;
 const MOST_US: u64 = 24 * 3_600_000_000;
@@ -85,6 +97,8 @@ pub struct Timeline {
     pub terms: BTreeMap<u64, WallTime>,
     /// Periods in which no write succeeded: their start by their end.
     outages: BTreeMap<WallTime, WallTime>,
+    /// Oldest first.
+    wins: Vec<Win>,
 }
 
 impl Timeline {
@@ -181,6 +195,8 @@ impl Timeline {
 
     /// Moves the intervals of a server ID to its node name.
     pub fn rename(&mut self, id: &str, name: &str) {
+        self.wins.iter_mut().filter(|win| win.node == id).for_each(|win| name.clone_into(&mut win.node));
+        self.wins.dedup_by(|a, b| a.term.is_some() && a.term == b.term && a.node == b.node);
         for stretch in self.rows.remove(id).unwrap_or_default() {
             self.record(name, stretch.at, stretch.phase);
         }
@@ -221,6 +237,7 @@ impl Timeline {
     pub fn record_leader(&mut self, leader: &str, term: u64, at: WallTime, history: bool) {
         if term > 0 {
             self.terms.entry(term).or_insert(at);
+            self.record_win(leader, Some(term), at);
         }
         while self.terms.len() > STRETCHES_MAX {
             self.terms.pop_first();
@@ -238,6 +255,29 @@ impl Timeline {
         // A re-elected leader starts a new interval, because it did not lead in between.
         let is_new = term > 0 && self.terms.get(&term) == Some(&at);
         self.enter(leader, at, Phase::Leader, is_new);
+    }
+
+    /// Records a win, unless another report of it came first.
+    pub fn record_win(&mut self, node: &str, term: Option<u64>, at: WallTime) {
+        if node.is_empty() || term.is_some() && self.wins.iter().any(|win| win.term == term && win.node == node) {
+            return;
+        }
+        if let Some(last) = self.wins.last_mut().filter(|last| last.node == node)
+            && (term.is_none() || last.term.is_none())
+            && last.at.micros().abs_diff(at.micros()) < SAME_WIN_US
+        {
+            last.term = last.term.or(term);
+            return;
+        }
+        self.wins.insert(self.wins.partition_point(|win| win.at <= at), Win { at, node: node.to_owned(), term });
+        if self.wins.len() > STRETCHES_MAX {
+            self.wins.remove(0);
+        }
+    }
+
+    /// Oldest first.
+    pub fn wins(&self) -> &[Win] {
+        &self.wins
     }
 
     /// Whether the node was the leader before its current phase as candidate or without leader.
@@ -290,6 +330,7 @@ impl Timeline {
     pub fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
         self.rows.retain(|node, _| is_kept(node));
         self.terms.clear();
+        self.wins.clear();
         self.outages.clear();
     }
 

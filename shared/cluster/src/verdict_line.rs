@@ -106,10 +106,13 @@ pub fn verdict_line(facts: Facts<'_>, form: Form) -> VerdictLine<'_> {
         }
         Verdict::NotInRaft => line(Mark::Warning, t!("NOT IN RAFT"), not_in_raft(facts, form)),
         Verdict::NoLeader { quorum, since } => {
-            let term = facts.raft.term.map(|term| if is_short { format!("T{term}") } else { t!("term {term}", term) });
+            let term = facts.raft.term.map(|term| t!("term {term}", term));
             let mut phrases: Vec<Phrase> = term.map(|term| phrase(Join::Gap, term)).into_iter().collect();
             if quorum.voters > 0 {
                 phrases.extend(arithmetic(form, quorum));
+            }
+            if is_short && let Some(voters) = phrases.get_mut(1) {
+                voters.join = Join::Dot;
             }
             phrases.push(phrase(Join::Gap, either(t!("only stale reads work, writes fail"), t!("writes fail"))));
             VerdictLine { since, ..line(Mark::Warning, t!("NO LEADER"), phrases) }
@@ -145,7 +148,7 @@ fn arithmetic(form: Form, quorum: Quorum) -> Vec<Phrase> {
         _ if is_only_down_known => {
             phrase(Join::Gap, t!("{down} of {voters} down{unseen}", down = quorum.down(), voters, unseen))
         }
-        Form::Short => phrase(Join::Blank, format!("{up}/{voters}{unseen}")),
+        Form::Short => phrase(Join::Blank, t!("{up}/{voters} up{unseen}", up, voters, unseen)),
         Form::Long => {
             let voters = wording::voters(voters);
             phrase(Join::Gap, t!("{up} of {voters} up{unseen}", up, voters, unseen))
@@ -251,14 +254,11 @@ fn unconfirmed_leader(raft: &ObservedRaft, form: Form) -> String {
     }
 }
 
-/// `srv-1 leads term 41 for 3h12m`, or `srv-1 T41 3h12m`.
+/// `srv-1 leads term 41 for 3h12m`, or `srv-1 term 41`.
 fn leader(facts: Facts<'_>, form: Form) -> Option<(&str, String)> {
     let name = facts.raft.leader_name()?;
     let words = match (facts.raft.leader_term(), term_age(facts)) {
-        (term, age) if form == Form::Short => {
-            let term = term.map_or(String::new(), |term| format!(" T{term}"));
-            format!("{term}{}", age.map_or(String::new(), |age| format!(" {age}")))
-        }
+        (term, _) if form == Form::Short => term.map_or(String::new(), |term| format!(" {}", t!("term {term}", term))),
         (Some(term), Some(age)) => t!(" leads term {term} for {age}", term, age),
         (Some(term), None) => t!(" leads term {term}", term),
         (None, Some(age)) => t!(" leads for {age}", age),
@@ -318,19 +318,19 @@ mod tests {
             Verdict::Ok(quorum),
             &raft(),
             "● QUORUM OK  3 of 3 voters up · needs 2 · can lose 1  ★ srv-1 leads term 41",
-            "● QUORUM OK 3/3 · needs 2 · can lose 1  ★ srv-1 T41",
+            "● QUORUM OK 3/3 up · needs 2 · can lose 1  ★ srv-1 term 41",
         );
         check(
             Verdict::NoSpare(Quorum { up: 2, ..quorum }),
             &raft(),
             "▲ QUORUM OK  2 of 3 voters up · needs 2 · !can lose 0! · !was 5 servers, is 3 since 00:01:00!  ★ srv-1 leads term 41",
-            "▲ QUORUM OK 2/3 · needs 2 · !can lose 0! · !was 5 servers, is 3 since 00:01:00!  ★ srv-1 T41",
+            "▲ QUORUM OK 2/3 up · needs 2 · !can lose 0! · !was 5 servers, is 3 since 00:01:00!  ★ srv-1 term 41",
         );
         check(
             Verdict::Ok(Quorum { voters: 5, up: 5, unhealthy: 1, ..quorum }),
             &raft(),
             "● QUORUM OK  5 of 5 voters up (1 unhealthy) · needs 3 · can lose 1  ★ srv-1 leads term 41",
-            "● QUORUM OK 5/5 (1 unhealthy) · needs 3 · can lose 1  ★ srv-1 T41",
+            "● QUORUM OK 5/5 up (1 unhealthy) · needs 3 · can lose 1  ★ srv-1 term 41",
         );
         check(
             Verdict::Unconfirmed(quorum),
@@ -349,7 +349,7 @@ mod tests {
             Verdict::NoQuorum { quorum, since },
             &raft,
             "✖ NO QUORUM 3.0s  1 of 3 voters up (1 not seen) · needs 2 · no leader can be elected, writes fail",
-            "✖ NO QUORUM 3.0s 1/3 (1 not seen) · needs 2 · no leader, writes fail",
+            "✖ NO QUORUM 3.0s 1/3 up (1 not seen) · needs 2 · no leader, writes fail",
         );
         check(
             Verdict::NoQuorum { quorum: Quorum { up: 0, ..quorum }, since },
@@ -361,7 +361,7 @@ mod tests {
             Verdict::NoLeader { quorum, since: None },
             &raft,
             "▲ NO LEADER  term 41  1 of 3 voters up (1 not seen) · needs 2  only stale reads work, writes fail",
-            "▲ NO LEADER  T41 1/3 (1 not seen) · needs 2  writes fail",
+            "▲ NO LEADER  term 41 · 1/3 up (1 not seen) · needs 2  writes fail",
         );
     }
 

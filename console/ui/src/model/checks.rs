@@ -13,6 +13,10 @@ use super::table_state::TableState;
 
 /// Nodes whose check definitions are kept.
 const DEFINITIONS_MAX: usize = 1_000;
+/// Bytes kept of each text of a [`Failure`].
+const FAILURE_BYTES_MAX: usize = 1_024;
+/// The most frequent comes first.
+const HEALTHS: [Health; 4] = [Health::Passing, Health::Critical, Health::Warning, Health::Other];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
@@ -26,10 +30,34 @@ pub struct Check {
     pub health: Health,
     /// The status as received.
     pub status: String,
+    /// The first line.
     pub output: String,
+    pub failure: Option<Box<Failure>>,
     /// Time of the last status change; `None` if that happened before the console connected.
     pub since: Option<WallTime>,
     pub history: CheckHistory,
+}
+
+/// The texts that are kept only of a check that does not pass.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// The output from its first line break on.
+    pub more_output: String,
+    pub notes: String,
+}
+
+impl Failure {
+    fn of(check: &HealthCheck) -> Option<Box<Self>> {
+        let more_output = check.output.find('\n').map_or("", |at| &check.output[at..]);
+        let has_text = !more_output.is_empty() || !check.notes.is_empty();
+        let kept = |text| head(text, FAILURE_BYTES_MAX).to_owned();
+        has_text.then(|| Box::new(Self { more_output: kept(more_output), notes: kept(&check.notes) }))
+    }
+}
+
+/// Returns at most `bytes` of a text, cut at a character boundary.
+pub(super) fn head(text: &str, bytes: usize) -> &str {
+    (0..=bytes.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
 }
 
 /// Node and check ID.
@@ -40,6 +68,7 @@ impl From<HealthCheck> for Check {
     fn from(check: HealthCheck) -> Self {
         let health = Health::parse(&check.status);
         Self {
+            failure: if health == Health::Passing { None } else { Failure::of(&check) },
             node: check.node,
             id: check.check_id,
             name: check.name,
@@ -57,13 +86,20 @@ impl From<HealthCheck> for Check {
 impl Check {
     /// Compares the fields that come from the catalog.
     fn has_same_report(&self, other: &Self) -> bool {
-        let Self { node, id, name, service, service_id, health: _, status, output, since: _, history: _ } = other;
+        let Self { node, id, name, service, service_id, health: _, status, output, failure, since: _, history: _ } =
+            other;
         [&self.node, &self.id, &self.name, &self.service, &self.service_id, &self.status, &self.output]
             == [node, id, name, service, service_id, status, output]
+            && self.failure == *failure
     }
 
     fn sort_key(&self) -> (Health, &str, &str) {
         (self.health, &self.node, &self.id)
+    }
+
+    /// Node and service ID.
+    pub fn instance(&self) -> (&str, &str) {
+        (&self.node, &self.service_id)
     }
 
     /// Service name, or the check ID of a node check.
@@ -138,7 +174,7 @@ impl Checks {
 
     fn position(&self, node: &str, id: &str) -> Option<usize> {
         let search = |health| self.rows.binary_search_by(|it| it.sort_key().cmp(&(health, node, id))).ok();
-        [Health::Passing, Health::Critical, Health::Warning, Health::Other].into_iter().find_map(search)
+        HEALTHS.into_iter().find_map(search)
     }
 
     /// Returns the new or changed rows, and the keys of the checks that `rows` lacks.
@@ -178,6 +214,19 @@ impl Checks {
     /// Removes all reported definitions of a node.
     pub fn clear_agent_definitions(&mut self, node: &str) {
         self.agent_definitions.remove(node);
+    }
+
+    /// The checks of a node itself, which count for each of its instances.
+    pub fn of_node<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Arc<Check>> {
+        let with = move |health| {
+            let first = self.rows.partition_point(|it| it.sort_key() < (health, node, ""));
+            self.rows[first..].iter().take_while(move |it| it.health == health && it.node == node)
+        };
+        HEALTHS.into_iter().flat_map(with).filter(|check| check.service_id.is_empty())
+    }
+
+    pub fn has_failing_node(&self) -> bool {
+        self.rows.iter().take_while(|it| it.health <= Health::Warning).any(|it| it.service_id.is_empty())
     }
 
     pub fn count(&self, health: Health) -> usize {

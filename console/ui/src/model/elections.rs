@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
-use shared_cluster::election::{Election, ElectionKey, ElectionLog};
+use shared_cluster::election::{Election, ElectionKey, ElectionLog, Outcome};
 use shared_time::WallTime;
 
 use super::table_state::TableState;
@@ -95,6 +95,19 @@ impl DerefMut for Elections {
 }
 
 impl Elections {
+    /// Until the user moves, selects the election of the leader: lost candidacies may be newer. Without a leader, the
+    /// first row stays selected.
+    pub fn preselect(&mut self, has_leader: bool) {
+        if self.table.list.selected.is_some() {
+            return;
+        }
+        let won = self.newest().position(|election| has_leader && election.outcome == Outcome::Won);
+        let is_by_time = self.table.settings.sort.is_none() && !self.table.settings.reversed;
+        let at = (0..self.table.len().min(self.table.list.page)).find(|at| is_by_time && self.table.row(*at) == won);
+        self.table.list.at = at.unwrap_or(0);
+        self.table.list.top = 0;
+    }
+
     pub fn selected(&self) -> Option<&Election> {
         self.newest().nth(self.table.selected()?)
     }

@@ -98,7 +98,17 @@ pub struct Entry {
     pub level: Level,
     pub mark: Mark,
     pub text: Arc<str>,
+    /// The Overview omits it: a raw log line, or a double from the WAN pool.
+    pub is_detail: bool,
     pub times: u32,
+}
+
+impl From<NewEntry> for Entry {
+    fn from(new: NewEntry) -> Self {
+        let NewEntry { at, node, kind, level, mark, text } = new;
+
+        Self { seq: 0, at, node: node.into(), kind, level, mark, text: text.into(), is_detail: false, times: 1 }
+    }
 }
 
 /// An entry without a position.
@@ -227,12 +237,19 @@ impl EventLog {
     }
 
     pub fn push(&mut self, new: NewEntry) {
-        let NewEntry { at, node, kind, level, mark, text } = new;
+        self.append(new.into());
+    }
+
+    /// Adds an entry that the Overview omits.
+    pub fn push_detail(&mut self, new: NewEntry) {
+        self.append(Entry { is_detail: true, ..new.into() });
+    }
+
+    fn append(&mut self, mut entry: Entry) {
         let seq = self.next_seq;
-        let (node, text) = (node.into(), text.into());
-        let mut entry = Entry { seq, at, node, kind, level, mark, text, times: 1 };
+        entry.seq = seq;
         if let Some(before) = self.take_duplicate(&entry) {
-            entry = Entry { seq: seq - 1, at: at.max(before.at), times: before.times.saturating_add(1), ..entry };
+            entry = Entry { seq: seq - 1, at: entry.at.max(before.at), times: before.times.saturating_add(1), ..entry };
         }
         self.next_seq = entry.seq + 1;
         if self.admits(&entry) {
@@ -272,8 +289,7 @@ impl EventLog {
         if self.entries.back().is_none_or(|newest| newest.at <= new.at) {
             return self.push(new);
         }
-        let NewEntry { at, node, kind, level, mark, text } = new;
-        self.place(Entry { seq: 0, at, node: node.into(), kind, level, mark, text: text.into(), times: 1 });
+        self.place(new.into());
     }
 
     /// Inserts the entries of another log at their times, except debug lines and those that this log has already.

@@ -258,7 +258,8 @@ impl History {
 
     /// Sequence number of the last message that arrived up to this time.
     pub fn seq_at(&self, at: WallTime) -> Option<u64> {
-        let index = self.kept.iter().rposition(|msg| msg.at().is_some_and(|arrived| arrived <= at))?;
+        // A recorder writes large responses late, so an earlier time may follow a later one.
+        let index = self.kept.iter().take_while(|msg| msg.at() <= Some(at)).count().checked_sub(1)?;
         Some(self.first + u64::try_from(index).ok()?)
     }
 
@@ -269,6 +270,6 @@ impl History {
 
     /// When the last message arrived.
     pub fn ended_at(&self) -> Option<WallTime> {
-        self.kept.iter().rev().find_map(Msg::at)
+        self.kept.iter().filter_map(Msg::at).max()
     }
 }

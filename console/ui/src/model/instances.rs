@@ -8,10 +8,10 @@ use shared_cluster::health::{Health, is_maintenance};
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::checks::{CheckDefinition, Checks};
+use super::checks::{Check, CheckDefinition, Checks, head};
 use super::filter::Filter;
 use super::search_texts::SearchTexts;
-use super::services::InstanceKey;
+use super::services::{InstanceKey, ListedInstance, Service};
 use super::table_state::{TableSettings, TableState};
 
 /// Maximum length of a check's output in bytes: Consul's own limit, and less for services with many instances.
@@ -35,7 +35,28 @@ pub struct InstanceCheck {
     pub definition: CheckDefinition,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+impl InstanceCheck {
+    /// A row of the list of all checks, with the definition from an earlier response about its instance.
+    fn of(check: &Check, earlier: Option<&Self>) -> Self {
+        let failure = check.failure.as_deref();
+        let output = format!("{}{}", check.output, failure.map_or("", |it| &it.more_output));
+        let whole =
+            earlier.filter(|it| it.status == check.status && !output.is_empty() && it.output.starts_with(&output));
+        Self {
+            id: check.id.clone(),
+            name: check.name.clone(),
+            is_node_check: check.service_id.is_empty(),
+            kind: earlier.map(|it| it.kind.clone()).unwrap_or_default(),
+            health: check.health,
+            status: check.status.clone(),
+            output: whole.map_or(output, |it| it.output.clone()),
+            notes: failure.map(|it| &it.notes).or(earlier.map(|it| &it.notes)).cloned().unwrap_or_default(),
+            definition: earlier.map(|it| it.definition.clone()).unwrap_or_default(),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     pub node: String,
     pub node_address: String,
@@ -55,6 +76,16 @@ pub struct Instance {
 impl Instance {
     pub fn key(&self) -> InstanceKey {
         (self.node.clone(), self.id.clone())
+    }
+
+    pub fn listed(&self) -> ListedInstance {
+        let own = self.checks.iter().filter(|check| !check.is_node_check);
+        ListedInstance::new(self.key(), own.map(|check| check.id.as_str()))
+    }
+
+    /// Whether address, tags and weights are known. A past moment may have only the checks of an instance.
+    pub fn has_registration(&self) -> bool {
+        !self.address.is_empty()
     }
 
     pub fn health(&self) -> Health {
@@ -128,6 +159,8 @@ pub struct Instances {
     pub has_ids: bool,
     /// The instances were received since the service was selected.
     pub known: bool,
+    /// The [`Service::revision`] that the rows of a past moment were rebuilt from.
+    rebuilt_from: Option<u64>,
     /// Texts that filters search, derived from the rows before they are filtered.
     #[serde(skip)]
     pub texts: Arc<SearchTexts>,
@@ -158,8 +191,8 @@ impl Instances {
         self.rows.get(self.table.selected()?)
     }
 
-    pub fn keys(&self) -> Arc<[InstanceKey]> {
-        self.rows.iter().map(Instance::key).collect()
+    pub fn shared_rows(&self) -> Arc<Vec<Instance>> {
+        Arc::clone(&self.rows)
     }
 
     /// Selects another service, or none.
@@ -172,6 +205,28 @@ impl Instances {
             next.table.settings = TableSettings { filter: Filter::default(), ..self.table.settings.clone() };
             *self = next;
         }
+    }
+
+    /// Rebuilds the rows for a past moment, of which nothing can be requested. The checks are always watched, so they
+    /// decide status and output; the last response about the service adds the registrations.
+    pub fn rebuild(&mut self, service: &Service, checks: &Checks) {
+        if self.rebuilt_from == Some(service.revision) || service.counts.is_none() {
+            return;
+        }
+        let earlier = service.registrations.as_ref().unwrap_or(&self.rows);
+        let row = |(key, own): ((&str, &str), &[Arc<Check>])| {
+            let (node, id) = key;
+            let mut row = match earlier.binary_search_by(|it| (it.node.as_str(), it.id.as_str()).cmp(&key)) {
+                Ok(at) => earlier[at].clone(),
+                Err(_) => Instance { node: node.to_owned(), id: id.to_owned(), ..Instance::default() },
+            };
+            let all = own.iter().chain(checks.of_node(node));
+            row.checks =
+                all.map(|check| InstanceCheck::of(check, row.checks.iter().find(|it| it.id == check.id))).collect();
+            row
+        };
+        self.replace(arrange(service.instances().map(row).collect()));
+        self.rebuilt_from = Some(service.revision);
     }
 
     /// Replaces all instances with those that [`arrange`] returned.
@@ -189,7 +244,7 @@ pub fn arrange(mut rows: Vec<Instance>) -> Arc<Vec<Instance>> {
     let most = if rows.len() > MANY { OUTPUT_OF_MANY_MAX } else { OUTPUT_MAX };
     for row in &mut rows {
         for check in &mut row.checks {
-            shorten(&mut check.output, most);
+            check.output.truncate(head(&check.output, most).len());
         }
         row.checks.sort_by(|a, b| {
             let key = |check: &InstanceCheck| (check.health, !is_maintenance(&check.id), check.is_node_check);
@@ -201,18 +256,10 @@ pub fn arrange(mut rows: Vec<Instance>) -> Arc<Vec<Instance>> {
     Arc::new(rows)
 }
 
-/// Truncates at a character boundary.
-fn shorten(text: &mut String, most: usize) {
-    if text.len() > most {
-        let end = (0..=most).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
-        text.truncate(end);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::check_history::CheckHistory;
-    use super::super::checks::Check;
+
     use super::*;
 
     #[test]
@@ -227,6 +274,7 @@ mod tests {
             health: Health::parse(status),
             status: status.into(),
             output: String::new(),
+            failure: None,
             since: None,
             history: CheckHistory::new(at(0), Health::parse(status)),
         };

@@ -157,6 +157,11 @@ impl Members {
         self.table.invalidate();
     }
 
+    /// Returns whether there was a list.
+    pub fn forget_unregistered(&mut self) -> bool {
+        self.unregistered.take().is_some()
+    }
+
     /// Whether the agent of a LAN member has registered with the servers. `None` if that is unknown.
     pub fn is_registered(&self, member: &Member) -> Option<bool> {
         self.unregistered.as_ref().map(|nodes| !nodes.contains(&member.state.name))

@@ -554,6 +554,7 @@ impl Model {
             servers: self.servers.len(),
             impacts: if self.shows_impacts() { self.impacts.len() } else { 0 },
             concerns: self.attention.rows.len(),
+            services: self.services.troubled().count().div_ceil(panes::services_across(self)),
             timeline: self.raft.timeline.len(),
             elections: self.raft.elections.len(),
         }

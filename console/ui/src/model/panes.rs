@@ -46,6 +46,10 @@ pub const LEAST: (u16, u16) = (60, 15);
 const WHOLE: (u16, u16) = (80, 20);
 /// From this width on, panes are placed side by side.
 const WIDE: u16 = 100;
+const RECENT_EVENTS_HEIGHT: u16 = 8;
+/// Columns beside the name of a service: on the Overview, and in the pane of the Services screen.
+const SERVICE_FIGURES_WIDTH: usize = 8;
+const SERVICE_COLUMNS_WIDTH: usize = 24;
 
 /// Layout by terminal size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +77,8 @@ pub struct RowCounts {
     pub servers: usize,
     pub impacts: usize,
     pub concerns: usize,
+    /// Lines of the services that are down or degraded.
+    pub services: usize,
     pub timeline: usize,
     pub elections: usize,
 }
@@ -82,6 +88,7 @@ pub struct RowCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Overview {
     pub servers: u16,
+    pub services: u16,
     pub timeline: u16,
     pub attention: u16,
     pub events: u16,
@@ -89,13 +96,23 @@ pub struct Overview {
 
 pub fn overview(body: u16, layout: Layout, needs: RowCounts) -> Overview {
     let wide = layout == Layout::Wide;
-    // Two borders, the header and the rows. The wide layout adds a line of sparklines.
-    let rows = if wide { needs.servers.max(needs.impacts.saturating_sub(1)) } else { needs.servers };
-    let servers = bounded(rows + if wide { 4 } else { 3 }, if wide { 6 } else { 4 }, body * 2 / 5);
+    // Two borders, the header and the rows.
+    let rows = if wide { needs.servers.max(needs.impacts) } else { needs.servers };
+    let servers = bounded(rows + 3, 4, body * 2 / 5);
+    let services = bounded(needs.services + 2, 3, body / 4);
     let attention = bounded(needs.concerns + 2, 3, body / 4);
-    let timeline = if wide && body >= 24 && needs.timeline > 0 { bounded(needs.timeline + 4, 5, 9) } else { 0 };
-    let used = servers + attention + timeline;
-    Overview { servers, timeline, attention, events: body.saturating_sub(used) }
+    let left = body.saturating_sub(servers + services + attention);
+    // The Raft screen has the timeline too, so it gets only the room that the events can spare.
+    let timeline = bounded(needs.timeline + 3, 4, 8);
+    let has_timeline = wide && needs.timeline > 0 && left >= timeline + RECENT_EVENTS_HEIGHT;
+    let timeline = if has_timeline { timeline } else { 0 };
+    Overview { servers, services, timeline, attention, events: left - timeline }
+}
+
+/// Number of services that are down or degraded in one line of the Overview.
+pub fn services_across(model: &Model) -> usize {
+    let name = model.services.troubled().map(|row| crate::text_width::of(&row.name)).max().unwrap_or(0);
+    (usize::from(model.width.saturating_sub(2)) / (name + SERVICE_FIGURES_WIDTH)).max(1)
 }
 
 /// Heights of the panes of the Raft screen, borders included.
@@ -179,9 +196,9 @@ pub fn access(model: &Model, pane: Pane) -> u16 {
     }
 }
 
-/// Width of the service table beside the instance table.
-pub fn services_width(width: u16) -> u16 {
-    (width * 7 / 20).clamp(42, 64)
+/// Width of the service table beside the instance table. Long names get up to half of the screen.
+pub fn services_width(width: u16, name_width: usize) -> u16 {
+    bounded(name_width + SERVICE_COLUMNS_WIDTH, (width * 7 / 20).clamp(46, 64), width / 2)
 }
 
 /// Height of the service table above the instance table.
@@ -222,12 +239,18 @@ mod tests {
     fn panes_fill_the_body_at_any_size() {
         for height in 15..80 {
             for servers in [0, 1, 3, 9, 40] {
-                let needs =
-                    RowCounts { servers, impacts: servers + 1, concerns: servers, timeline: servers, elections: 5 };
+                let needs = RowCounts {
+                    servers,
+                    impacts: servers + 1,
+                    concerns: servers,
+                    services: servers,
+                    timeline: servers,
+                    elections: 5,
+                };
                 let body = height - ABOVE - BELOW;
                 for layout in [Layout::Narrow, Layout::Wide] {
                     let o = overview(body, layout, needs);
-                    assert_eq!(o.servers + o.timeline + o.attention + o.events, body, "{o:?} {servers}");
+                    assert_eq!(o.servers + o.services + o.timeline + o.attention + o.events, body, "{o:?} {servers}");
                     let r = raft(body, layout, needs);
                     assert_eq!(r.replication + r.timeline + r.elections + r.detail, body, "{r:?} {servers}");
                 }

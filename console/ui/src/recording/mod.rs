@@ -5,6 +5,7 @@
 //! read without those before it. Then follow the messages as they arrived. Finished segments are compressed and have
 //! an [`Index`] of their steps. Readers skip lines that they do not know. `assets/docs/console.md` describes the format.
 
+mod check_changes;
 mod picture;
 mod reader;
 mod recorder;

@@ -222,7 +222,7 @@ pub(super) fn subject(msg: &Msg) -> Option<Subject> {
         Msg::Connection { agent, .. } => Some(Subject::Connection(*agent)),
         Msg::PollFailed { agent, source, .. } => Some(Subject::Failure(*agent, *source)),
         Msg::Polled { agent, polled, .. } => match polled {
-            Polled::MonitorLine(_) => None,
+            Polled::MonitorLine(_) | Polled::CheckChanges { .. } => None,
             Polled::Instances { service, .. } => endpoint(agent, Source::Instances, service),
             Polled::AgentChecks { node, .. } => endpoint(agent, Source::Checks, node),
             // These come with the identity, and must not replace it.

@@ -184,9 +184,12 @@ impl Recording {
             while let Ok(Some(line)) = lines.next() {
                 // Most lines are of other kinds, and days of them take long to decode.
                 let is_wanted =
-                    line.starts_with(br#"{"Polled""#) && line.windows(9).take(200).any(|it| it == br#""Checks":"#);
-                let Some(Msg::Polled { at, polled: Polled::Checks(rows), .. }) =
-                    is_wanted.then(|| serde_json::from_slice(line).ok()).flatten()
+                    line.starts_with(br#"{"Polled""#) && line.windows(7).take(200).any(|it| it == br#"{"Check"#);
+                let Some(Msg::Polled {
+                    at,
+                    polled: Polled::Checks(rows) | Polled::CheckChanges { changed: rows, .. },
+                    ..
+                }) = is_wanted.then(|| serde_json::from_slice(line).ok()).flatten()
                 else {
                     continue;
                 };

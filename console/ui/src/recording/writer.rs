@@ -17,6 +17,7 @@ use flate2::write::GzEncoder;
 use shared_client::Settings;
 use shared_time::WallTime;
 
+use super::check_changes::CheckChanges;
 use super::picture::{Picture, Subject, subject};
 use super::{
     EXTENSION, FORMAT, Header, HeaderLine, Index, IndexLine, PACKED_EXTENSION, Redactor, TEMPORARY_EXTENSION,
@@ -25,6 +26,7 @@ use super::{
 use crate::model::history::{History, Step};
 use crate::msg::{Msg, Source};
 use crate::platform::{create_private_directory, private_file};
+use crate::polled::Polled;
 
 const SECOND_US: u64 = 1_000_000;
 /// A segment is finished after this time, or when it is this large and several times its picture.
@@ -66,6 +68,7 @@ pub struct Writer {
     written: HashMap<Subject, Written>,
     /// Changed responses that are not due yet.
     held: HashMap<Subject, Held>,
+    check_changes: CheckChanges,
     segment: Option<Segment>,
     /// Lines that are not written yet.
     buffer: Vec<u8>,
@@ -80,7 +83,8 @@ pub struct Writer {
 #[derive(Clone, Copy, Debug)]
 struct Written {
     at: WallTime,
-    hash: u64,
+    /// `None` after changes were written, when the same response is no repetition.
+    hash: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -115,6 +119,7 @@ impl Writer {
             picture: Picture::default(),
             written: HashMap::new(),
             held: HashMap::new(),
+            check_changes: CheckChanges::default(),
             segment: None,
             buffer: Vec::new(),
             last_start: WallTime::default(),
@@ -129,10 +134,23 @@ impl Writer {
 
     /// Adds a message. It is written by the next [`Self::flush`].
     pub fn add(&mut self, msg: &Msg) {
-        if !History::records(msg) || !self.is_due(msg) {
+        if !History::records(msg) {
             return;
         }
-        self.write(msg);
+        if self.is_due(msg) {
+            self.write(msg);
+        } else {
+            self.write_check_changes(msg);
+        }
+    }
+
+    fn write_check_changes(&mut self, msg: &Msg) {
+        let Msg::Polled { agent, at, polled: Polled::Checks(rows) } = msg else { return };
+        let Some(polled) = self.check_changes.take(*at, rows) else { return };
+        self.write(&Msg::Polled { agent: *agent, at: *at, polled });
+        if let Some(written) = subject(msg).and_then(|subject| self.written.get_mut(&subject)) {
+            written.hash = None;
+        }
     }
 
     /// Whether a message says anything new.
@@ -164,7 +182,7 @@ impl Writer {
         }
         if let Some(written) = self.written.get(&subject) {
             let age_us = at.micros_since(written.at);
-            if written.hash == hash {
+            if written.hash == Some(hash) {
                 self.held.remove(&subject);
                 let is_timed = matches!(source, Some(Source::Members | Source::WanMembers));
                 let pause_us = REPEAT_US.max(bytes * SECOND_US / REPEATED_BYTES_PER_SECOND);
@@ -182,13 +200,16 @@ impl Writer {
             }
         }
         self.held.remove(&subject);
-        self.written.insert(subject, Written { at, hash });
+        self.written.insert(subject, Written { at, hash: Some(hash) });
         true
     }
 
     fn write(&mut self, msg: &Msg) {
         let Some(encoded) = self.redactor.encode(msg) else { return };
         self.picture.add(msg, &encoded);
+        if let Msg::Polled { polled: Polled::Checks(rows), .. } = msg {
+            self.check_changes.set_written(rows);
+        }
         if self.segment.is_none() {
             self.lost += 1;
             return;
@@ -202,7 +223,7 @@ impl Writer {
     pub fn flush(&mut self, now: WallTime, steps: &VecDeque<Step>) -> Vec<String> {
         let mut notes = Vec::new();
         for (subject, held) in self.held.extract_if(|_, held| held.due <= now).collect::<Vec<_>>() {
-            self.written.insert(subject, Written { at: now, hash: held.hash });
+            self.written.insert(subject, Written { at: now, hash: Some(held.hash) });
             self.write(&held.msg);
         }
         if self.segment.is_none() {

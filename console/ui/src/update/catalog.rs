@@ -26,14 +26,14 @@ pub(super) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<Str
     services.values_mut().for_each(|tags| tags.sort_unstable());
     model.services.replace(services);
     // The selected service is not requested again, and its instances may have arrived before its name.
-    if model.instances.known {
-        model.services.set_instances(&model.instances.service, model.instances.keys());
+    if model.instances.known && model.moment.is_none() {
+        model.services.set_registrations(&model.instances.service, &model.instances.shared_rows());
     }
 }
 
-/// Stores the instances of a service: keys only, or in full for the selected service.
+/// Stores the instances of a service, and shows those of the selected one.
 pub(super) fn instances(model: &mut Model, service: &str, rows: Arc<Vec<Instance>>) {
-    model.services.set_instances(service, rows.iter().map(Instance::key).collect());
+    model.services.set_registrations(service, &rows);
     if model.instances.service == service {
         model.instances.replace(rows);
     }
@@ -158,15 +158,19 @@ fn node_agent(model: &Model) -> Option<NodeAgent> {
 /// Requests the data that the screen needs beyond the regular polling, if that has changed.
 pub(super) fn watch(model: &mut Model) -> Vec<Effect> {
     let servers = if model.members.has_quorate_servers { ServerKind::Quorate } else { ServerKind::HashiCorp };
-    let registrations_at = matches!(model.screen, Screen::Overview | Screen::Members).then_some(servers);
+    let registrations_at = shows_registrations(model.screen).then_some(servers);
     let is_pushed = model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate));
     let has_foreign_servers = is_pushed && servers == ServerKind::HashiCorp && !model.servers.is_empty();
     let purpose = model.catalog_watch.purpose;
     let mut watch = CatalogWatch { registrations_at, purpose, has_foreign_servers, ..CatalogWatch::default() };
+
+    let is_offered = model.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered);
+    if model.screen == Screen::Overview && is_offered {
+        watch.counted = model.services.troubled_to_count(&model.checks);
+    }
     if model.screen == Screen::Services {
         watch.service = Some(model.instances.service.clone()).filter(|name| !name.is_empty());
-        // Do not repeat requests that the token forbids.
-        if model.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered) {
+        if is_offered {
             watch.counted = model.services.services_to_count();
             watch.counted.retain(|name| watch.service.as_ref() != Some(name));
         }
@@ -182,4 +186,16 @@ pub(super) fn watch(model: &mut Model) -> Vec<Effect> {
     }
     model.catalog_watch = watch.clone();
     vec![Effect::Watch(watch)]
+}
+
+/// Drops the list of unregistered clients when a screen begins to watch it again: they may have registered meanwhile.
+pub(super) fn expire_registrations(model: &mut Model) {
+    let is_resumed = shows_registrations(model.screen) && model.catalog_watch.registrations_at.is_none();
+    if is_resumed && model.members.forget_unregistered() {
+        model.attention.gathered_in = None;
+    }
+}
+
+fn shows_registrations(screen: Screen) -> bool {
+    matches!(screen, Screen::Overview | Screen::Members)
 }

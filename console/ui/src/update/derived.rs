@@ -36,6 +36,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     if model.raft.unobserved_since.is_none() && !model.raft.reports.is_empty() {
         timeline(model);
     }
+    catalog::expire_registrations(model);
     let second = model.second();
     if model.attention.gathered_in.replace(second) != Some(second) {
         model.members.find_late(model.now);

@@ -6,6 +6,7 @@
 
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Leader;
+use shared_events::Level;
 use shared_text::t;
 use shared_time::WallTime;
 
@@ -46,10 +47,15 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         msg => history.store(msg),
     };
     let (told, led) = (model.event_log.next_seq(), model.raft.leader_id().map(str::to_owned));
+    let repetition = last_repetition(model);
     let is_opening = model.is_loading_snapshot && model.raft.leader == Leader::Unknown;
     super::apply(model, msg);
-    let newest = model.event_log.newest().next().filter(|_| model.event_log.next_seq() > told);
+    let is_logged =
+        model.event_log.next_seq() > told || last_repetition(model).is_some_and(|it| Some(it) != repetition);
+    let newest = model.event_log.newest().next().filter(|_| is_logged);
     let is_leader_change = !is_opening && model.raft.leader_id() != led.as_deref();
+    // A HashiCorp agent logs a debug line for each of its services at every sync.
+    let newest = newest.filter(|entry| entry.level >= Level::Info || !entry.is_detail || entry.kind == Kind::Raft);
     let kind = newest.map(|entry| entry.kind).filter(|kind| !matches!(kind, Kind::Log | Kind::Console));
     // Events of the opening snapshot happened before the console connected.
     if !model.is_loading_snapshot && (kind.is_some() || is_leader_change) {
@@ -58,13 +64,25 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
     model.history = history;
 }
 
+/// Time and count of the newest event. One that happens again, such as a second failure, takes no new position in the log.
+fn last_repetition(model: &Model) -> Option<(WallTime, u32)> {
+    model.event_log.newest().next().filter(|entry| !entry.is_detail).map(|entry| (entry.at, entry.times))
+}
+
 /// Gives a list the form that it has in the model, so that the history keeps no more of it.
 fn reduce(model: &Model, msg: Msg) -> Msg {
     let Msg::Polled { agent, at, polled } = msg else { return msg };
     let polled = match polled {
         Polled::Checks(checks) => Polled::check_rows(checks),
-        Polled::Instances { service, entries } if service != model.instances.service => {
-            Polled::InstanceKeys { service, keys: entries.iter().map(InstanceEntry::key).collect() }
+        Polled::Instances { service, mut entries } if service != model.instances.service => {
+            if model.services.has_room_for(&service, entries.len()) {
+                // The list of all checks has the outputs.
+                let checks = entries.iter_mut().flat_map(|entry| entry.checks.iter_mut().flatten());
+                checks.for_each(|check| check.output = String::new());
+                Polled::InstanceRows { service, rows: super::catalog::instance_rows(entries) }
+            } else {
+                Polled::InstanceKeys { service, keys: entries.iter().map(InstanceEntry::listed).collect() }
+            }
         }
         Polled::Instances { service, entries } => {
             Polled::InstanceRows { service, rows: super::catalog::instance_rows(entries) }
@@ -363,6 +381,7 @@ fn copy_view(to: &mut Model, from: &Model) {
     to.attention.table.copy_view(&from.attention.table);
     to.checks.table.copy_view(&from.checks.table);
     to.services.table.copy_view(&from.services.table);
+    to.instances.select_service(&from.instances.service);
     to.instances.table.copy_view(&from.instances.table);
     (to.dialog, to.status_message) = (None, None);
     to.dirty = true;

@@ -268,6 +268,9 @@ fn close_gap(model: &mut Model, gap: &Gap, mut leader: LeaderInfo) {
             was_cut_off(model, elected.max(gap.start()), &node);
         }
         model.raft.timeline.record_leader(&node, leader.term.unwrap_or(0), elected, false);
+        if !gap.was_led_by(&leader) {
+            model.raft.timeline.record_win(&node, leader.term, elected);
+        }
         // Quorate's leaders measure the outage themselves.
         if is_polled {
             model.raft.record_outage(at, Some(outage));

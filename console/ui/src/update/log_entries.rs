@@ -5,7 +5,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
 use shared_cluster::{election_text, event_text};
-use shared_events::{Body, ElectionRecord, ElectionResult, Level, ServiceEvent, UserEvent};
+use shared_events::{Body, ElectionRecord, ElectionResult, Level, MemberState, Pool, ServiceEvent, UserEvent};
 use shared_text::{format, t};
 use shared_time::WallTime;
 
@@ -147,7 +147,17 @@ pub(super) fn vote(model: &mut Model, at: WallTime, from: &str, vote: &Vote<'_>)
 }
 
 pub(super) fn user_event(model: &mut Model, at: WallTime, from: &str, event: &UserEvent) {
-    gossip(model, at, from, Mark::Good, event_text::user(event));
+    let entry = gossip(at, from, Mark::Good, event_text::user(event));
+    if is_internal(event) {
+        model.event_log.push_detail(entry);
+    } else {
+        model.event_log.push(entry);
+    }
+}
+
+/// The agents fired it themselves, such as `consul:new-leader`.
+pub(super) fn is_internal(event: &UserEvent) -> bool {
+    matches!(event, UserEvent::Fired { event_id: None, .. })
 }
 
 pub(super) fn service_event(model: &mut Model, at: WallTime, from: &str, event: &ServiceEvent) {
@@ -163,13 +173,28 @@ pub(super) fn lock_event(model: &mut Model, at: WallTime, from: &str, event: &Bo
     model.event_log.push(NewEntry { at, node: from.into(), kind, level, mark, text });
 }
 
-pub(super) fn gossip(model: &mut Model, at: WallTime, from: &str, mark: Mark, text: String) {
+/// Logs a change of a member.
+pub(super) fn member(model: &mut Model, at: WallTime, from: &str, of: &MemberState, mark: Mark, text: String) {
+    let entry = gossip(at, from, mark, text);
+    if is_wan_double(model, of) {
+        model.event_log.push_detail(entry);
+    } else {
+        model.event_log.push(entry);
+    }
+}
+
+/// A server of this datacenter is in both pools, and each reports its changes.
+pub(super) fn is_wan_double(model: &Model, member: &MemberState) -> bool {
+    member.pool == Pool::Wan && member.tags.get("dc") == model.datacenter.as_ref()
+}
+
+fn gossip(at: WallTime, from: &str, mark: Mark, text: String) -> NewEntry {
     let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
-    model.event_log.push(NewEntry { at, node: from.into(), kind: Kind::Gossip, level, mark, text });
+    NewEntry { at, node: from.into(), kind: Kind::Gossip, level, mark, text }
 }
 
 /// Logs a line that has no meaning beyond its text.
 pub(super) fn log(model: &mut Model, at: WallTime, from: &str, level: Level, kind: Kind, text: String) {
     let (mark, level) = (event_text::level_mark(level), raw_level(level));
-    model.event_log.push(NewEntry { at, node: from.into(), kind, level, mark, text });
+    model.event_log.push_detail(NewEntry { at, node: from.into(), kind, level, mark, text });
 }

@@ -68,13 +68,14 @@ fn later(time: WallTime, ms: u64) -> WallTime {
 
 /// Writes an event log entry such as `server failed: srv-3, no response, 2 confirmations`.
 fn log(model: &mut Model, at: WallTime, from: &str, event: &MemberEvent, change: &MemberChangeText) {
-    log_entries::gossip(model, at, from, change.mark, member_text::line(event, change));
+    log_entries::member(model, at, from, event.state(), change.mark, member_text::line(event, change));
 }
 
 /// Records a status change found by polling. `before` is `None` for a new member.
 pub(super) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &str, before: Option<MemberStatus>) {
     let Some(member) = model.members.find(pool, name) else { return };
-    let status = member.state.status;
+    let state = member.state.clone();
+    let status = state.status;
     let word = match (before, status) {
         (None, MemberStatus::Alive) => "joined",
         (Some(MemberStatus::Failed | MemberStatus::Left), MemberStatus::Alive) => "rejoined",
@@ -85,7 +86,7 @@ pub(super) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &
     // Otherwise the agent's log has this change, with its cause.
     if pool == Pool::Wan || model.poll_errors.contains_key(&Source::Monitor) {
         let (reporter, pool) = (model.agent_node().to_owned(), pool_suffix(pool));
-        log_entries::gossip(model, at, &reporter, Mark::from(status), format!("{name}{pool} {word}"));
+        log_entries::member(model, at, &reporter, &state, Mark::from(status), format!("{name}{pool} {word}"));
     }
 }
 
@@ -93,7 +94,7 @@ pub(super) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &
 pub(super) fn unlisted(model: &mut Model, at: WallTime, member: &Member) {
     let (reporter, pool) = (model.agent_node().to_owned(), pool_suffix(member.state.pool));
     let text = t!("{name}{pool} is no longer listed", name = member.state.name, pool);
-    log_entries::gossip(model, at, &reporter, Mark::Quiet, text);
+    log_entries::member(model, at, &reporter, &member.state, Mark::Quiet, text);
 }
 
 /// Records a change of a LAN member from a log line.

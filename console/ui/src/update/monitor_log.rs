@@ -56,8 +56,29 @@ pub(super) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: 
         Some(_) => line.level,
         None => log_entries::raw_level(line.level),
     };
-    model.event_log.push(NewEntry { at, node, kind, level, mark, text });
+    let headline = fact.filter(|_| !line.logger.ends_with(".wan")).and_then(headline);
+    let entry = NewEntry { at, node, kind, level, mark, text };
+    match headline {
+        Some(text) => {
+            model.event_log.push_detail(NewEntry { level: Level::Debug, ..entry.clone() });
+            model.event_log.push(NewEntry { text, ..entry });
+        }
+        None => model.event_log.push_detail(entry),
+    }
     true
+}
+
+/// Words for the changes that only the log reports. Their lines stay behind the level filter.
+fn headline(fact: Fact<'_>) -> Option<String> {
+    let (node, word) = match fact {
+        Fact::NewLeader { node } => return Some(t!("{name} leads now", name = node)),
+        Fact::Joined { node, .. } => (node, "joined"),
+        Fact::Suspect { node } => (node, "suspected"),
+        Fact::Failed { node, .. } => (node, "failed"),
+        Fact::Left { node, .. } => (node, "left"),
+        _ => return None,
+    };
+    Some(format!("{node} {}", shared_text::translate(word)))
 }
 
 /// Autopilot could not ask this server, so it will repeat the last figures.

@@ -24,7 +24,19 @@ pub(super) fn received(model: &mut Model, events: Option<Vec<Event>>) {
     let is_repeated = |event: &Event| has_own && is_raft(event) && is_relayed(event) && !is_restore(event);
     let mut log = EventLog::default();
     let events = events.into_iter().filter(|event| !is_repeated(event));
-    events.filter_map(entry).for_each(|entry| log.push(entry));
+    for event in events {
+        let is_detail = match &event.body {
+            Body::Member(member) => super::log_entries::is_wan_double(model, member.state()),
+            Body::User(user) => super::log_entries::is_internal(user),
+            body => matches!(body, Body::Log(_)),
+        };
+        let Some(entry) = entry(event) else { continue };
+        if is_detail {
+            log.push_detail(entry);
+        } else {
+            log.push(entry);
+        }
+    }
     model.past_events = PastEvents::Pending(Box::new(log));
     add_to_log(model);
 }

@@ -21,7 +21,7 @@ use crate::model::member::serf_status;
 use crate::model::metrics::Sample;
 use crate::model::raft_metrics::{AutopilotLimits, LogSyncTimes};
 use crate::msg::{PollError, Source};
-use crate::polled::{Polled, SessionEntry};
+use crate::polled::{CheckRow, Polled, SessionEntry};
 
 /// Time for which a suspicion from the log is kept although the members endpoint, which has no such status, reports
 /// the member as alive.
@@ -31,12 +31,10 @@ const SUSPICION_US: u64 = 6_000_000;
 const AUTOPILOT_REPEATS_US: u64 = 3_500_000;
 
 pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Polled) -> bool {
-    if let Some(source) = Source::of(&polled) {
-        model.poll_errors.remove(&source);
-    }
+    let had_failed = Source::of(&polled).is_some_and(|source| model.poll_errors.remove(&source).is_some());
     match polled {
         Polled::Identity(it) => identity(model, agent, it),
-        Polled::Leader(address) => leader(model, agent, at, address),
+        Polled::Leader(address) => leader(model, agent, at, address, had_failed),
         Polled::Peers(_) | Polled::RaftConfiguration(_) if model.raft.is_configured_remotely => {}
         Polled::Peers(addresses) => peers(model, addresses),
         Polled::RaftConfiguration(configuration) => raft_configuration(model, agent, at, configuration),
@@ -47,6 +45,14 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         Polled::Checks(checks) => return self::polled(model, agent, at, Polled::check_rows(checks)),
         Polled::CheckRows(rows) => catalog::checks(model, at, rows),
         Polled::CheckDiff { changed, removed, .. } => catalog::apply_check_diff(model, at, changed, &removed),
+        Polled::CheckChanges { changed, removed } => {
+            catalog::apply_check_diff(
+                model,
+                at,
+                changed.into_iter().map(|row| CheckRow::from(row).0).collect(),
+                &removed,
+            );
+        }
         Polled::Services(services) => catalog::services(model, services),
         Polled::Instances { service, entries } => catalog::instances(model, &service, catalog::instance_rows(entries)),
         Polled::InstanceRows { service, rows } => catalog::instances(model, &service, rows),
@@ -157,7 +163,7 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
     }
 }
 
-fn leader(model: &mut Model, agent: AgentId, at: WallTime, address: Option<String>) {
+fn leader(model: &mut Model, agent: AgentId, at: WallTime, address: Option<String>, had_failed: bool) {
     let known = model.agents.get(usize::from(agent.0)).and_then(|agent| agent.witness.as_ref()?.report.leader.clone());
     let leader = address.map(|address| leader_at(model, address));
     if !leadership::named(model, agent, at, leader.clone()) {
@@ -166,6 +172,8 @@ fn leader(model: &mut Model, agent: AgentId, at: WallTime, address: Option<Strin
     let reporter = model.agent_node().to_owned();
     let name = |leader: LeaderInfo| model.raft.completed(leader).name().map(str::to_owned);
     match (leader.and_then(name), known.and_then(name)) {
+        // A failed request was no loss of the leader, and followers name a dead one for a while.
+        (Some(name), _) if had_failed && model.raft.elections.last_leader.as_ref() == Some(&name) => {}
         (Some(name), _) => log_entries::raft(model, at, &reporter, Mark::Leader, t!("{name} leads now", name)),
         (None, Some(name)) => log_entries::leader_lost(model, at, &reporter, &name, ""),
         (None, None) => {}

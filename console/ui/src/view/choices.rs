@@ -46,7 +46,7 @@ fn draw(scene: Scene<'_>, title: &str, hint: &str, mut lines: Vec<Vec<Piece<'_>>
     if let Some(line) = lines.get_mut(at) {
         let width = line.iter().map(|(text, _)| text_width::of(text)).sum::<usize>();
         line.push(piece(" ".repeat(usize::from(WIDTH).saturating_sub(width + 4)), theme.part(Part::Text)));
-        line.iter_mut().for_each(|(_, style)| *style = style.patch(theme.part(Part::Selected)));
+        line.iter_mut().for_each(|(_, style)| *style = style.patch(theme.selected_row(style.fg.unwrap_or_default())));
     }
     let top = (at + 1).saturating_sub(page);
     let lines: Vec<_> = lines.into_iter().skip(top).take(page).collect();

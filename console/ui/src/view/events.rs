@@ -112,7 +112,7 @@ fn follow_state(scene: Scene<'_>) -> Vec<Piece<'static>> {
     pieces
 }
 
-/// The newest events. Of log lines, sessions and locks, which are frequent, only warnings and errors.
+/// The newest events. Sessions and locks are frequent, so only their warnings appear.
 pub(super) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (model, theme) = (scene.model, scene.theme);
     let focused = scene.focused(Pane::RecentEvents);
@@ -124,8 +124,8 @@ pub(super) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         .event_log
         .newest()
         .filter(|entry| {
-            let is_frequent = matches!(entry.kind, Kind::Log | Kind::Session | Kind::Lock);
-            entry.level >= if is_frequent { Level::Warn } else { Level::Info }
+            let is_frequent = matches!(entry.kind, Kind::Session | Kind::Lock);
+            !entry.is_detail && entry.level >= if is_frequent { Level::Warn } else { Level::Info }
         })
         .take(usize::from(inner.height))
         .collect();
@@ -136,7 +136,7 @@ pub(super) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let wide = model.layout() == Layout::Wide;
     let columns = [
         Column::new("", if wide { 12 } else { 8 }),
-        Column::new("", labels::column_width(visible.iter().map(|entry| &*entry.node), 6, 14)),
+        Column::new("", labels::column_width(visible.iter().map(|entry| &*entry.node), 6, 24)),
         Column::new("", 7).rank(if wide { 1 } else { 9 }),
         Column::new("", 20).grows(),
         Column::new("", repetitions_width(&visible)).right(),

@@ -3,7 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use shared_cluster::health::{Health, is_maintenance};
+use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_text::{format, t};
@@ -24,6 +24,7 @@ use crate::widget::{line, piece, row};
 
 /// Consul: critical services are deregistered by a task that runs twice a minute.
 const DEREGISTRATION_PERIOD_S: u64 = 30;
+const LABEL_WIDTH: usize = 8;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (model, theme) = (scene.model, scene.theme);
@@ -57,6 +58,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if instances.shown() == 0 {
         let text = match instances.service.is_empty() {
             true => t!("no service is selected").to_owned(),
+            false if model.moment.is_some() && !instances.known => t!("not observed at that time").to_owned(),
             false if is_hidden && instances.known => t!("the token can read none").to_owned(),
             false => {
                 let is_filtered = instances.table.settings.filter.is_active() && instances.count() > 0;
@@ -70,9 +72,11 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         return placeholder::draw(scene, inner, &text, buf);
     }
     let lines = panes::instance_lines(area.height);
-    let body = Rect { height: inner.height.saturating_sub(lines), ..inner };
+    // The details follow a short list after a blank line.
+    let needed = u16::try_from(instances.shown() + 2).unwrap_or(u16::MAX);
+    let body = Rect { height: inner.height.saturating_sub(lines).min(needed), ..inner };
     list::draw(scene, Pane::Instances, body, buf);
-    if let Some(instance) = instances.selected() {
+    if let Some(instance) = instances.selected().filter(|_| lines > 0) {
         selected_instance(scene, instance, Rect { y: body.bottom(), height: inner.height - body.height, ..inner }, buf);
     }
 }
@@ -107,18 +111,33 @@ fn selected_instance(scene: Scene<'_>, instance: &Instance, area: Rect, buf: &mu
     let flaps = scene.model.checks.find(&instance.node, &check.id).and_then(|check| check.flaps(scene.model.now));
     let flaps = flaps.map_or(String::new(), |count| t!("   flapped {count}x in 10m", count));
     put_line(scene, t!("check"), &format!("{title}{flaps}"), text, row(area, 0), buf);
-    let (label, output) = output_line(check);
-    put_line(scene, label, output, text, row(area, 1), buf);
-    put_line(scene, t!("policy"), &policy(scene, instance, check), text, row(area, 2), buf);
+    let (label, output) = labelled_output(check);
+    let spare = usize::from(area.height.saturating_sub(3));
+    let mut lines: Vec<String> = output
+        .lines()
+        .filter(|line| !line.trim().is_empty())
+        .take(spare)
+        .map(|line| format::clean(line).into_owned())
+        .collect();
+    if spare > 1 {
+        let width = usize::from(area.width).saturating_sub(LABEL_WIDTH + 2);
+        lines = lines.iter().flat_map(|line| text_width::wrap(line, width)).take(spare).collect();
+    }
+    let mut at = 1;
+    for line in &lines {
+        put_line(scene, if at == 1 { label } else { "" }, line, text, row(area, at), buf);
+        at += 1;
+    }
+    put_line(scene, t!("policy"), &policy(scene, instance, check), text, row(area, at), buf);
     if let Some(time_left) = deregistration(scene, instance) {
-        put_line(scene, t!("removal"), &time_left, theme.mark(Mark::Warning), row(area, 3), buf);
+        put_line(scene, t!("removal"), &time_left, theme.mark(Mark::Warning), row(area, at + 1), buf);
     }
 }
 
-/// The output of a check in one line, or the reason of a maintenance.
-fn output_line(check: &InstanceCheck) -> (&'static str, &str) {
+/// The output of a check, or the reason of a maintenance.
+fn labelled_output(check: &InstanceCheck) -> (&'static str, &str) {
     match first_line(&check.output) {
-        Some(output) => (t!("output"), output),
+        Some(_) => (t!("output"), &check.output),
         None if is_maintenance(&check.id) => (t!("reason"), first_line(&check.notes).unwrap_or(t!("none"))),
         None => (t!("output"), t!("none yet")),
     }
@@ -130,7 +149,7 @@ fn first_line(text: &str) -> Option<&str> {
 
 fn put_line(scene: Scene<'_>, label: &str, text: &str, style: Style, area: Rect, buf: &mut Buffer) {
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
-    let pad = " ".repeat(8_usize.saturating_sub(text_width::of(label)).max(1));
+    let pad = " ".repeat(LABEL_WIDTH.saturating_sub(text_width::of(label)).max(1));
     let pieces = [piece(format!("{label}{pad}"), scene.theme.part(Part::Faint)), piece(text, style)];
     line(buf, area, &pieces, scene.ellipsis());
 }
@@ -159,7 +178,7 @@ fn policy(scene: Scene<'_>, instance: &Instance, check: &InstanceCheck) -> Strin
     parts.extend(deregister_ms.map(|ms| t!("deregisters after {span} critical", span = span(ms))));
     match check.kind.as_str() {
         _ if is_maintenance(&check.id) => return t!("set by an operator until disabled").to_owned(),
-        "" if check.is_node_check => return t!("updated by gossip, no interval").to_owned(),
+        _ if check.id == SERF_HEALTH => return t!("updated by gossip, no interval").to_owned(),
         "alias" => parts.push(t!("follows another service or node").to_owned()),
         _ if interval_ms.is_none() && ttl_ms.is_none() => {
             parts.push(t!("interval unknown: it is not in the catalog").to_owned())
@@ -192,15 +211,17 @@ pub(super) fn details(scene: Scene<'_>) -> Option<(String, Details)> {
         detail(t!("service"), model.instances.service.clone()),
         detail("ID", instance.id.clone()),
         detail(t!("node"), format!("{}  {}", instance.node, instance.node_address)),
-        detail(t!("address"), instance.host_port()),
+        detail(t!("address"), if instance.has_registration() { instance.host_port() } else { "?".to_owned() }),
         detail(t!("status"), format!("{} {}", scene.theme.glyph(mark(instance)), instance.status())),
         detail("DNS", instance.in_dns(&model.instances.service)),
     ];
     if !instance.tags.is_empty() {
         details.push(detail(t!("tags"), instance.tags.join("  ")));
     }
-    let (passing, warning) = instance.weights;
-    details.push(detail(t!("weights"), format!("{passing} passing, {warning} warning")));
+    if instance.has_registration() {
+        let (passing, warning) = instance.weights;
+        details.push(detail(t!("weights"), format!("{passing} passing, {warning} warning")));
+    }
     if instance.tag_override {
         details.push(detail(t!("tags"), t!("can be changed in the catalog (EnableTagOverride)").to_owned()));
     }

@@ -55,7 +55,7 @@ pub(super) fn draw(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
         table.header(&fit, row(area, 0), buf);
     }
     let selected = selected.filter(|_| focused || keeps_selection(pane));
-    let growing = fit.0.iter().find(|(column, _)| widths[*column].grows).filter(|_| list.settings(model).wraps);
+    let growing = fit.columns.iter().find(|(column, _)| widths[*column].grows).filter(|_| list.settings(model).wraps);
     let body = Rect { y: area.y + u16::from(has_header), height: u16::try_from(rows).unwrap_or(0), ..area };
     let mut line = 0;
     let lines = |at: usize| growing.map(|(column, width)| columns[*column].wrapped(at - visible.start, *width));

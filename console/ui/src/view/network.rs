@@ -93,7 +93,7 @@ pub(super) fn suspicions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (network, theme) = (&scene.model.network, scene.theme);
     let focused = scene.focused(Pane::Suspicions);
     let title = vec![piece(t!("Who suspects whom"), theme.part(Part::Strong))];
-    let hint = t!("refuted of all: 2/3   ? open");
+    let hint = if network.has_suspicions() { t!("refuted/all suspicions   ? undecided") } else { "" };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
     if network.nodes.is_empty() {
         return placeholder::draw(scene, inner, &placeholder::nodes(scene), buf);
@@ -157,7 +157,8 @@ pub(super) fn round_trips(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let focused = scene.focused(Pane::RoundTrips);
     let title =
         vec![piece(t!("Round trips"), theme.part(Part::Strong)), piece(t!("  estimated"), theme.part(Part::Text))];
-    let hint = if network.has_coordinates() { t!("others: median") } else { "" };
+    let matrix = Matrix::new(scene, area.width.saturating_sub(2));
+    let hint = if network.has_coordinates() && !matrix.others.is_empty() { t!("others: median") } else { "" };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
     if scene.model.sees_no_members() {
         return placeholder::draw(scene, inner, &placeholder::nodes(scene), buf);
@@ -167,7 +168,6 @@ pub(super) fn round_trips(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         let text = placeholder::reason(scene, Source::Coordinates, network.is_measured, false, none);
         return placeholder::draw(scene, inner, &text, buf);
     }
-    let matrix = Matrix::new(scene, inner.width);
     let farthest = Farthest::of(network);
     let body = Rect { height: inner.height.saturating_sub(1), ..inner };
     matrix.draw(scene, body, buf, focused, |from, to| {

@@ -1,4 +1,4 @@
-//! The Overview screen: servers, leadership, problems and events; while a server is missing, the impact of a crash.
+//! The Overview screen: servers, failing services, problems and events; while a server is missing, the impact of a crash.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -9,10 +9,12 @@ use shared_text::t;
 
 use super::{Scene, events, list, placeholder, raft};
 use crate::model::panes::{self, Layout, Pane};
+use crate::msg::Source;
+use crate::text_width;
 use crate::theme::Part;
 use crate::widget::panel::Panel;
 use crate::widget::table::{Cell, Column, Table};
-use crate::widget::{piece, row};
+use crate::widget::{line, piece, row};
 
 /// Width of the impact pane.
 const IMPACT_WIDTH: u16 = 46;
@@ -26,35 +28,86 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         y += height;
         band
     };
-    let (top, middle, bottom) = (band(heights.servers), band(heights.timeline), band(heights.attention));
-    let rest = band(heights.events);
+    let top = band(heights.servers);
     if room == Layout::Wide && scene.model.shows_impacts() {
         servers(scene, Rect { width: area.width - IMPACT_WIDTH, ..top }, buf);
         impact(scene, Rect { x: area.right() - IMPACT_WIDTH, width: IMPACT_WIDTH, ..top }, buf);
     } else {
         servers(scene, top, buf);
     }
-    if middle.height > 0 {
-        raft::timeline(scene, middle, buf);
+    troubled_services(scene, band(heights.services), buf);
+    attention(scene, band(heights.attention), buf);
+    if heights.timeline > 0 {
+        raft::timeline(scene, band(heights.timeline), buf);
     }
-    attention(scene, bottom, buf);
-    events::recent(scene, rest, buf);
+    events::recent(scene, band(heights.events), buf);
 }
 
 pub(super) fn servers(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (model, theme) = (scene.model, scene.theme);
-    let (focused, wide) = (scene.focused(Pane::Servers), model.layout() == Layout::Wide);
+    let focused = scene.focused(Pane::Servers);
     let mut title = vec![piece(t!("Servers"), theme.part(Part::Strong))];
     title.extend(list::order(scene, Pane::Servers));
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
     if model.servers.is_empty() {
         return placeholder::draw(scene, inner, &placeholder::waiting(scene), buf);
     }
-    let body = Rect { height: inner.height.saturating_sub(u16::from(wide)), ..inner };
-    list::draw(scene, Pane::Servers, body, buf);
-    if wide {
-        raft::commit_line(scene, row(inner, inner.height - 1), buf);
+    list::draw(scene, Pane::Servers, inner, buf);
+}
+
+/// `✖ payments-api 0/2`: the services that are down or degraded, as many as fit.
+fn troubled_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let Scene { model, theme, .. } = scene;
+    let services = &model.services;
+    let troubled = services.troubled().count();
+    let down = services.troubled().take_while(|row| row.is_down()).count();
+    let mut title = vec![piece(t!("Services"), theme.part(Part::Strong))];
+    if services.count() > 0 {
+        title.push(piece(format!(" {}", services.count()), theme.part(Part::Text)));
     }
+    if down > 0 {
+        title.push(piece(t!("  {count} down", count = down), theme.mark(Mark::Failed)));
+    }
+    if troubled > down {
+        title.push(piece(t!("  {count} degraded", count = troubled - down), theme.mark(Mark::Warning)));
+    }
+    let note = (troubled > 0).then(|| piece(t!("passing/all instances"), theme.part(Part::Faint)));
+    let across = panes::services_across(model);
+    let room = across * usize::from(area.height.saturating_sub(2));
+    let hint = if troubled > room { t!("{count} more: 4 shows all", count = troubled - room) } else { String::new() };
+    let inner = Panel { title, note: note.into_iter().collect(), hint: &hint, focused: false }.draw(theme, area, buf);
+    if troubled == 0 {
+        return placeholder::draw(scene, inner, &no_trouble(scene), buf);
+    }
+    let across = u16::try_from(across).unwrap_or(1);
+    let width = inner.width / across;
+    for (at, service) in (0..).zip(services.troubled().take(room)) {
+        let mark = if service.is_down() { Mark::Failed } else { Mark::Warning };
+        let counts = service.counts.unwrap_or_default();
+        let share = format!(" {}/{}", counts.passing, counts.total());
+        let name = text_width::fit(&service.name, usize::from(width).saturating_sub(share.len() + 3), scene.ellipsis());
+        let pieces = [
+            piece(format!(" {} ", theme.glyph(mark)), theme.mark(mark)),
+            piece(name, theme.part(Part::Strong)),
+            piece(share, theme.mark(mark)),
+        ];
+        line(buf, Rect { x: inner.x + at % across * width, width, ..row(inner, at / across) }, &pieces, "");
+    }
+}
+
+/// The reason why no service is listed.
+fn no_trouble(scene: Scene<'_>) -> String {
+    let model = scene.model;
+    if !model.services.known {
+        return placeholder::reason(scene, Source::Services, false, false, "");
+    }
+    if !model.checks.known || model.poll_errors.contains_key(&Source::Checks) {
+        return placeholder::reason(scene, Source::Checks, false, false, "");
+    }
+    if model.sees_no_services() || model.sees_no_checks() {
+        return t!("the token can read none").to_owned();
+    }
+    t!("none is down or degraded").to_owned()
 }
 
 /// The quorum after a crash of each server.

@@ -65,8 +65,7 @@ fn command(scene: Scene<'_>, command: &Command, is_selected: bool, width: usize)
         piece(columns(&command.key, key_width), theme.part(Part::Key)),
     ];
     if is_selected {
-        let selected = theme.part(Part::Selected);
-        pieces.iter_mut().for_each(|(_, style)| *style = style.patch(selected));
+        pieces.iter_mut().for_each(|(_, style)| *style = style.patch(theme.selected_row(style.fg.unwrap_or_default())));
     }
     pieces
 }

@@ -56,26 +56,27 @@ pub(super) fn replication(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
 }
 
-/// `contact p50 11ms ▁▁▂▁ max 41ms of 200ms   fsync 0.4ms, max 4.0ms`
+/// `follower contact ▁▁▂▁ median 11ms, worst 41ms (unhealthy above 200ms)   fsync here 0.4ms, max 4.0ms`
 fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (model, theme) = (scene.model, scene.theme);
     let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
     let Raft { contacts, sync_times, autopilot_limits: limits, .. } = &model.raft;
-    let mut pieces = vec![piece(t!("contact "), faint)];
+    let mut pieces = vec![piece(t!("follower contact "), faint)];
     match contacts.median_and_max() {
         None => pieces.push(piece(t!("not measured"), text)),
         Some((median, max)) => {
             let limit = limits.map(|limits| limits.contact_ms);
             // The highest bar is the limit, if it is known.
             let full = limit.unwrap_or(0).max(CONTACT_MS_MAX) as f64;
-            let columns = usize::from(area.width / 4).min(30);
+            let columns = usize::from(area.width / 10);
             let bars = sparkline::sparkline_relative_to(&contacts.values(), full, columns, theme.lines());
-            let of = limit.map_or(String::new(), |limit| t!(" of {limit}", limit = format::millis(limit)));
+            let of =
+                limit.map_or(String::new(), |limit| t!(" (unhealthy above {limit})", limit = format::millis(limit)));
             let mark = if limit.is_some_and(|limit| max > limit) { Mark::Warning } else { Mark::Good };
             pieces.push(piece(bars, theme.mark(mark)));
             let (median, max) = (format::millis(median), format::millis(max));
-            let words = t!(" p50 {median}, max {max}{of}", median, max, of);
+            let words = t!(" median {median}, worst {max}{of}", median, max, of);
             pieces.push(piece(words, text));
         }
     }
@@ -90,18 +91,18 @@ fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 /// Commits per second, the last snapshot, and the last time without writes.
-pub(super) fn commit_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+fn commit_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (raft, theme) = (&scene.model.raft, scene.theme);
     let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
     let rates = raft.commit_rates();
-    let bars = sparkline::sparkline(&rates, usize::from(area.width / 4).min(30), theme.lines());
-    let rate = rates.last().map_or("?".to_owned(), |rate| format!("{}/s", format::rate(*rate)));
-    let mut pieces = vec![
-        piece(t!("commit "), faint),
-        piece(bars, theme.mark(Mark::Good)),
-        piece(t!(" {commit} at {rate}", commit = wording::number(raft.commit()), rate), text),
-    ];
+    let bars = sparkline::sparkline(&rates, usize::from(area.width / 10), theme.lines());
+    let words = match (raft.commit().map(format::count), rates.last()) {
+        (Some(index), Some(rate)) => t!(" {rate}/s, up to index {index}", rate = format::rate(*rate), index),
+        (Some(index), None) => t!("up to index {index}", index),
+        (None, _) => t!("not reported by this agent").to_owned(),
+    };
+    let mut pieces = vec![piece(t!("commits "), faint), piece(bars, theme.mark(Mark::Good)), piece(words, text)];
     let snapshot = raft.local.snapshot.filter(|snapshot| *snapshot > 0);
     let snapshot = snapshot.map(|snapshot| (t!("   snapshot "), t!("at {index}", index = format::count(snapshot))));
     let gap = raft.last_outage.map(|gap| wording::gap(Some(gap)));
@@ -179,18 +180,35 @@ pub(super) fn elections(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (model, theme) = (scene.model, scene.theme);
     let focused = scene.focused(Pane::Elections);
     let elections = &model.raft.elections;
-    let mut title = vec![
-        piece(t!("Elections"), theme.part(Part::Strong)),
-        piece(format!(" {}", elections.len()), theme.part(Part::Text)),
-    ];
+    let wins = model.raft.timeline.wins();
+    let count = if elections.is_empty() { wins.len() } else { elections.len() };
+    let mut title =
+        vec![piece(t!("Elections"), theme.part(Part::Strong)), piece(format!(" {count}"), theme.part(Part::Text))];
     title.extend(list::order(scene, Pane::Elections));
     let hint = t!("- no answer   ? unknown");
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
+    if elections.is_empty() && !wins.is_empty() {
+        return leader_changes(scene, inner, buf);
+    }
     if elections.is_empty() {
         let text = if model.has_data() { t!("none observed").to_owned() } else { placeholder::waiting(scene) };
         return placeholder::draw(scene, inner, &text, buf);
     }
     list::draw(scene, Pane::Elections, inner, buf);
+}
+
+/// The elections of which only the winner is known, as at a HashiCorp client.
+fn leader_changes(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let Scene { model, theme, .. } = scene;
+    for (at, win) in (0..area.height).zip(model.raft.timeline.wins().iter().rev()) {
+        let pieces = [
+            piece(format!(" {} ", theme.glyph(Mark::Leader)), theme.mark(Mark::Leader)),
+            piece(format::when(win.at, model.now, model.setup.utc_offset_s), theme.part(Part::Faint)),
+            piece(t!("  {name} became leader", name = win.node), theme.part(Part::Text)),
+            piece(t!("; only the servers know the votes"), theme.part(Part::Faint)),
+        ];
+        line(buf, row(area, at), &pieces, scene.ellipsis());
+    }
 }
 
 /// The steps of the selected election.
@@ -206,7 +224,7 @@ fn election(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if election.steps.is_empty() {
         return placeholder::draw(scene, inner, t!("no steps were observed"), buf);
     }
-    let node = labels::column_width(election.steps.iter().map(|step| step.node.as_str()), 5, 14);
+    let node = labels::column_width(election.steps.iter().map(|step| step.node.as_str()), 5, 24);
     let shown = usize::from(inner.height);
     // The last steps matter most.
     let skipped = election.steps.len().saturating_sub(shown);

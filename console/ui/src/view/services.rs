@@ -24,7 +24,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
     let rest = filter_and_summary(scene, area, buf);
     if scene.model.layout() == Layout::Wide {
-        let width = panes::services_width(area.width);
+        let width = panes::services_width(area.width, scene.model.services.name_width);
         list(scene, Rect { width, ..rest }, buf);
         instances::draw(scene, Rect { x: rest.x + width, width: rest.width - width, ..rest }, buf);
     } else {

@@ -63,7 +63,7 @@ fn column_content(stretches: &[Interval], from: WallTime, to: WallTime) -> Colum
     let begin = stretches.partition_point(|stretch| stretch.at < from);
     let end = stretches.partition_point(|stretch| stretch.at < to);
     let starts = |phase: Phase| stretches[begin..end].iter().any(|stretch| stretch.phase == phase);
-    for phase in [Phase::Leader, Phase::Candidate, Phase::Down] {
+    for phase in [Phase::Candidate, Phase::Down] {
         if starts(phase) {
             return ColumnContent::ChangesTo(phase);
         }
@@ -93,7 +93,7 @@ impl TimelineView<'_> {
         let label_rows = 1 + u16::from(self.with_leader) + u16::from(self.with_terms);
         let rows = area.height.saturating_sub(label_rows);
         let longest = self.timeline.nodes().map(|(node, _)| text_width::of(node)).max().unwrap_or(0);
-        let name = u16::try_from(longest.clamp(6, 16)).unwrap_or(16);
+        let name = u16::try_from(longest.clamp(6, 24)).unwrap_or(24);
         let line = |at: u16| {
             let area = row(area, at);
             Rect { x: area.x + name + 2, width: area.width.saturating_sub(name + 3), ..area }
@@ -108,6 +108,7 @@ impl TimelineView<'_> {
         for (node, stretches) in self.timeline.nodes().take(usize::from(rows)) {
             label(buf, at, node, Part::Text);
             self.draw_phases(line(at), buf, stretches);
+            self.draw_wins(line(at), buf, node);
             at += 1;
         }
         if self.with_leader {
@@ -131,11 +132,7 @@ impl TimelineView<'_> {
                 ColumnContent::Blank | ColumnContent::Continues(Phase::Down) => continue,
                 ColumnContent::Continues(Phase::Unknown) => ("?", self.theme.part(Part::Faint)),
                 ColumnContent::ChangesTo(phase) => {
-                    let mark = match phase {
-                        Phase::Leader => Mark::Leader,
-                        Phase::Candidate => Mark::Candidate,
-                        _ => Mark::Failed,
-                    };
+                    let mark = if phase == Phase::Candidate { Mark::Candidate } else { Mark::Failed };
                     (self.theme.glyph(mark), self.theme.mark(mark))
                 }
                 ColumnContent::Continues(Phase::Leader) => (lines.leader, self.theme.mark(Mark::Leader)),
@@ -145,6 +142,13 @@ impl TimelineView<'_> {
                 ColumnContent::Continues(Phase::NoLeader) => (lines.no_leader, self.theme.mark(Mark::Quiet)),
             };
             put(buf, (area.x + column, area.y), 1, symbol, style, "");
+        }
+    }
+
+    fn draw_wins(&self, area: Rect, buf: &mut Buffer, node: &str) {
+        let wins = self.timeline.wins().iter().filter(|win| win.node == node);
+        for column in wins.filter_map(|win| self.window.column(win.at, area.width)) {
+            put(buf, (area.x + column, area.y), 1, self.theme.glyph(Mark::Leader), self.theme.mark(Mark::Leader), "");
         }
     }
 
@@ -201,8 +205,11 @@ impl TimelineView<'_> {
     fn draw_terms(&self, area: Rect, buf: &mut Buffer) {
         let mut free = 0;
         for (term, at) in &self.timeline.terms {
-            let Some(column) = self.window.column(*at, area.width).filter(|column| *column >= free) else { continue };
             let text = term.to_string();
+            // A number at the right edge moves left instead of being cut.
+            let last = area.width.saturating_sub(u16::try_from(text.len()).unwrap_or(0));
+            let column = self.window.column(*at, area.width).map(|column| column.min(last));
+            let Some(column) = column.filter(|column| *column >= free) else { continue };
             let taken =
                 put(buf, (area.x + column, area.y), area.width - column, &text, self.theme.part(Part::Text), "");
             free = column + taken + 1;
@@ -251,7 +258,7 @@ mod tests {
             Interval { at: t(50), phase: Phase::Down },
         ];
         assert_eq!(column_content(&row, t(0), t(10)), ColumnContent::Blank);
-        assert_eq!(column_content(&row, t(10), t(20)), ColumnContent::ChangesTo(Phase::Leader));
+        assert_eq!(column_content(&row, t(11), t(20)), ColumnContent::Continues(Phase::Leader));
         assert_eq!(column_content(&row, t(10), t(11)), ColumnContent::ChangesTo(Phase::Candidate));
         assert_eq!(column_content(&row, t(20), t(30)), ColumnContent::Continues(Phase::Leader));
         assert_eq!(column_content(&row, t(45), t(55)), ColumnContent::ChangesTo(Phase::Down));

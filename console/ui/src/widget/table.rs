@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::Style;
+use ratatui::style::{Modifier, Style};
 use shared_cluster::mark::Mark;
 use shared_text::format;
 
@@ -66,9 +66,16 @@ pub struct Lead {
     pub selected: bool,
 }
 
-/// The columns that fit, each with its index and final width.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fit(pub Vec<(usize, u16)>);
+pub struct Fit {
+    /// The columns that fit, each with its index and final width.
+    pub columns: Vec<(usize, u16)>,
+    /// Blanks between two columns.
+    gap: u16,
+}
+
+/// Columns from this rank on matter less than a second blank between the headers.
+const MINOR_RANK: u8 = 5;
 
 /// Width before the first cell: pointer, glyph and a blank.
 const LEAD_WIDTH: u16 = 3;
@@ -86,11 +93,23 @@ impl Table<'_> {
     /// Chooses the columns for a width: drops those with the highest rank, and gives the remaining width to the one
     /// that grows.
     pub fn fit(&self, width: u16) -> Fit {
+        let tight = self.fit_with_gap(width, 1);
+        let spaced = self.fit_with_gap(width, 2);
+        let survives = |(at, _): &(usize, u16)| {
+            let column = &self.columns[*at];
+            column.rank >= MINOR_RANK || spaced.columns.iter().any(|(kept, width)| kept == at && *width >= column.least)
+        };
+        let taken: u16 = spaced.columns.iter().map(|(_, width)| width + spaced.gap).sum();
+        let is_within = self.lead() + taken <= width.saturating_add(spaced.gap);
+        if is_within && tight.columns.iter().all(survives) { spaced } else { tight }
+    }
+
+    fn fit_with_gap(&self, width: u16, gap: u16) -> Fit {
         let width = width.saturating_sub(self.lead() + 1);
         let mut kept: Vec<usize> = (0..self.columns.len()).collect();
         let total_width = |kept: &[usize]| -> u16 {
             let columns: u16 = kept.iter().map(|at| self.columns[*at].least).sum();
-            columns + u16::try_from(kept.len().saturating_sub(1)).unwrap_or(0)
+            columns + gap * u16::try_from(kept.len().saturating_sub(1)).unwrap_or(0)
         };
         while total_width(&kept) > width {
             let Some(dropped) = kept.iter().copied().max_by_key(|at| self.columns[*at].rank) else { break };
@@ -113,12 +132,12 @@ impl Table<'_> {
                 if growing == Some(at) { (width + remaining).min(most).saturating_sub(excess).max(1) } else { width };
             (at, grown)
         };
-        Fit(kept.into_iter().zip(widths).map(final_width).collect())
+        Fit { columns: kept.into_iter().zip(widths).map(final_width).collect(), gap }
     }
 
     /// Whether all columns fit.
     pub fn fits(&self, width: u16) -> bool {
-        self.fit(width).0.len() == self.columns.len()
+        self.fit_with_gap(width, 2).columns.len() == self.columns.len()
     }
 
     fn lead(&self) -> u16 {
@@ -126,12 +145,16 @@ impl Table<'_> {
     }
 
     pub fn header(&self, fit: &Fit, area: Rect, buf: &mut Buffer) {
-        let style = self.theme.part(Part::Faint);
+        let mut style = self.theme.part(Part::Faint);
+        if fit.gap == 1 {
+            // A single blank also stands within a header, so a line shows where each one ends.
+            style = style.add_modifier(Modifier::UNDERLINED);
+        }
         let mut x = area.x + self.lead();
-        for (at, width) in &fit.0 {
+        for (at, width) in &fit.columns {
             let column = &self.columns[*at];
-            self.draw_text(buf, (x, area.y), *width, &column.header, style, column.right, area.right());
-            x += width + 1;
+            self.draw_text(buf, (x, area.y), *width, column.header.trim(), style, column.right, area.right());
+            x += width + fit.gap;
         }
     }
 
@@ -148,7 +171,7 @@ impl Table<'_> {
             put(buf, (area.x + 1, area.y), 1, theme.glyph(mark), theme.mark(mark), "");
         }
         let mut x = area.x + self.lead();
-        for (at, width) in &fit.0 {
+        for (at, width) in &fit.columns {
             let Cell { text, style, parts } = cell(*at);
             self.draw_text(buf, (x, area.y), *width, &text, style, self.columns[*at].right, area.right());
             for (part, style) in parts {
@@ -156,10 +179,14 @@ impl Table<'_> {
                 let (start, end) = (column(part.start).min(*width), column(part.end).min(*width));
                 buf.set_style(Rect { x: x + start, width: end - start, ..area }.intersection(area), style);
             }
-            x += width + 1;
+            x += width + fit.gap;
         }
         if lead.selected && self.focused {
-            buf.set_style(area, theme.part(Part::Selected));
+            for x in area.x..area.right() {
+                if let Some(cell) = buf.cell_mut((x, area.y)) {
+                    cell.set_style(theme.selected_row(cell.fg));
+                }
+            }
         }
     }
 
@@ -204,14 +231,14 @@ mod tests {
         let theme = Theme::new(TerminalCapabilities::default());
         let columns = [Column::new("NODE", 8).grows(), Column::new("ID", 8).rank(2), Column::new("TERM", 4).rank(1)];
         let table = Table { theme: &theme, columns: &columns, marked: true, focused: false };
-        assert_eq!(table.fit(width), Fit(expected.to_vec()), "{width}");
+        assert_eq!(table.fit(width).columns, expected, "{width}");
     }
 
     #[test]
     fn columns_are_dropped_by_rank_and_the_name_stays() {
-        check(40, &[(0, 22), (1, 8), (2, 4)]);
+        check(40, &[(0, 20), (1, 8), (2, 4)]);
         check(26, &[(0, 8), (1, 8), (2, 4)]);
-        check(25, &[(0, 16), (2, 4)]);
+        check(25, &[(0, 15), (2, 4)]);
         check(12, &[(0, 8)]);
         check(8, &[(0, 4)]);
     }
@@ -222,7 +249,7 @@ mod tests {
         let tags = Column { least: 4, ..Column::new("TAGS", 12) };
         let columns = [Column::new("NODE", 8).grows(), tags, Column::new("TERM", 4).rank(1)];
         let table = Table { theme: &theme, columns: &columns, marked: true, focused: false };
-        assert_eq!(table.fit(30), Fit(vec![(0, 8), (1, 12), (2, 4)]));
-        assert_eq!(table.fit(26), Fit(vec![(0, 8), (1, 8), (2, 4)]));
+        assert_eq!(table.fit(32).columns, [(0, 8), (1, 12), (2, 4)]);
+        assert_eq!(table.fit(28).columns, [(0, 8), (1, 8), (2, 4)]);
     }
 }

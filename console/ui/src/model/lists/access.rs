@@ -20,7 +20,7 @@ impl Rows for SessionRows {
         Column::<Session>::new("NAME", &["name", "session"], (8, 32), |_, row| row.name.as_str().into())
             .strong()
             .searched(),
-        Column::<Session>::new("NODE", &["node"], (6, 20), |_, row| row.node.as_str().into()).searched(),
+        Column::<Session>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).searched(),
         Column::<Session>::new("TTL", &["ttl"], (3, 8), |_, row| row.ttl.as_str().into()).right().rank(1),
         Column::<Session>::new("AT ITS END", &["behavior"], (10, 10), |_, row| row.behavior.as_str().into()).rank(3),
         Column::<Session>::new("CHECKS", &["check", "checks"], (6, 32), |_, row| {
@@ -71,7 +71,7 @@ impl Rows for TokenRows {
             .searched()
             .faint()
             .shrinks(),
-        Column::<TokenRow>::new("GRANTS", &["policy", "policies", "role", "roles"], (10, 10), |_, row| {
+        Column::<TokenRow>::new("GRANTS", &["policy", "policies", "role", "roles"], (10, 24), |_, row| {
             row.grants().join(" ").into()
         })
         .more(|row, test| row.grants().iter().any(|it| test(it.rsplit(':').next().unwrap_or(it))))

@@ -16,8 +16,8 @@ impl Rows for CheckRows {
     type Key = CheckKey;
 
     const COLUMNS: &'static [Column<Check>] = &[
-        Column::<Check>::new("SERVICE", &["service"], (6, 18), |_, row| row.subject().into()).strong().searched(),
-        Column::<Check>::new("NODE", &["node"], (5, 14), |_, row| row.node.as_str().into()).searched(),
+        Column::<Check>::new("SERVICE", &["service"], (6, 36), |_, row| row.subject().into()).strong().searched(),
+        Column::<Check>::new("NODE", &["node"], (5, 24), |_, row| row.node.as_str().into()).searched(),
         Column::<Check>::new("CHECK", &["check"], (6, 24), |_, row| row.name.as_str().into())
             .more(|row, test| test(&row.id))
             .searched()
@@ -79,7 +79,7 @@ impl Rows for AttentionRows {
         Column::<Concern>::new("KIND", &["kind"], (8, 8), |_, row| row.what.as_str().into())
             .mark(|_, row| Some(row.mark))
             .searched(),
-        Column::<Concern>::new("SUBJECT", &["subject"], (6, 20), |_, row| row.subject.as_str().into())
+        Column::<Concern>::new("SUBJECT", &["subject"], (6, 36), |_, row| row.subject.as_str().into())
             .strong()
             .searched(),
         Column::<Concern>::new("PROBLEM", &["problem"], (10, 10), |_, row| row.text.as_str().into()).searched().grows(),

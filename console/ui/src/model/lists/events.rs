@@ -20,7 +20,7 @@ pub struct EventRows;
 
 const COLUMNS: &[Column<Entry>] = &[
     Column::<Entry>::new("TIME", &["time"], (8, 12), |_, row| Value::Clock(row.at)).faint(),
-    Column::<Entry>::new("FROM", &["from", "node"], (6, 14), |_, row| (&*row.node).into()).strong().searched(),
+    Column::<Entry>::new("FROM", &["from", "node"], (6, 24), |_, row| (&*row.node).into()).strong().searched(),
     Column::<Entry>::new("KIND", &["kind"], (7, 7), |_, row| kind_word(row).into())
         .mark(|_, row| Some(row.mark))
         .rank(1),

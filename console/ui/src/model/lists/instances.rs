@@ -25,16 +25,18 @@ impl Rows for InstanceRows {
         })
         .title(|model| (!model.instances.marked.is_empty()).then_some("".into()))
         .strong(),
-        Column::<Instance>::new("NODE", &["node"], (6, 16), |_, row| row.node.as_str().into()).strong().searched(),
+        Column::<Instance>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).strong().searched(),
         // An ID that equals the service name adds nothing. If a node has several instances, only the ID tells them
         // apart.
-        Column::<Instance>::new("ID", &["id"], (4, 14), |_, row| row.id.as_str().into())
+        Column::<Instance>::new("ID", &["id"], (4, 40), |_, row| row.id.as_str().into())
             .title(|model| model.instances.has_ids.then_some("ID".into()))
-            .ranked(|model| if model.instances.shares_nodes { 2 } else { 6 })
+            .ranked(|model| if model.instances.shares_nodes { 1 } else { 4 })
             .searched(),
-        Column::<Instance>::new("ADDRESS", &["address"], (8, 26), |_, row| Value::Address(&row.address, row.port))
-            .searched()
-            .rank(1),
+        Column::<Instance>::new("ADDRESS", &["address"], (8, 26), |_, row| {
+            if row.has_registration() { Value::Address(&row.address, row.port) } else { Value::Unknown }
+        })
+        .searched()
+        .rank(2),
         Column::<Instance>::new("STATUS", &["status"], (8, 8), |_, row| row.status().into())
             .mark(|_, row| Some(mark(row)))
             .order(|_, row| row.health() as u64)
@@ -48,7 +50,7 @@ impl Rows for InstanceRows {
         })
         .searched()
         .grows()
-        .rank(4),
+        .rank(6),
         Column::<Instance>::new("CHANGED", &["changed"], (7, 7), |model, row| {
             Value::known(row.since(&model.checks), Value::Age)
         })

@@ -24,7 +24,7 @@ impl Rows for MemberRows {
     type Key = String;
 
     const COLUMNS: &'static [Column<Member>] = &[
-        Column::<Member>::new("NODE", &["node", "name"], (8, 24), |_, row| row.state.name.as_str().into())
+        Column::<Member>::new("NODE", &["node", "name"], (8, 40), |_, row| row.state.name.as_str().into())
             .strong()
             .searched(),
         Column::<Member>::new("ADDRESS", &["address"], (8, 45), |_, row| {
@@ -69,15 +69,16 @@ impl Rows for MemberRows {
             .ranked(|model| if model.members.is_mixed { 2 } else { 5 }),
         // The version of Consul's API, which AGENT has for HashiCorp's agents.
         Column::<Member>::new("BUILD", &["build"], (7, 7), |_, row| row.build().into()).searched().optional().rank(1),
-        Column::<Member>::new("PV", &["protocol"], (2, 2), |_, row| Value::Count(u64::from(row.state.protocol)))
+        Column::<Member>::new("PROTO", &["protocol"], (5, 5), |_, row| Value::Count(u64::from(row.state.protocol)))
             .right()
-            .rank(6),
+            .optional()
+            .rank(1),
         Column::<Member>::new("RTT", &["rtt"], (6, 6), rtt)
             .title(|model| (model.members.pool == Pool::Lan).then_some("RTT".into()))
             .duration()
             .right()
             .rank(4),
-        Column::<Member>::new("SINCE", &["since"], (6, 6), |_, row| Value::known(row.since, Value::Age))
+        Column::<Member>::new("SINCE", &["since"], (5, 6), |_, row| Value::known(row.since, Value::Age))
             .right()
             .rank(3),
         Column::<Member>::new("GOSSIP SAYS", &["gossip"], (12, 12), |model, row| gossip_note(model, row).into())

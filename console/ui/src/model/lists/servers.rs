@@ -25,13 +25,13 @@ impl Rows for ServerRows {
     type Key = String;
 
     const COLUMNS: &'static [Column<ServerRow>] = &[
-        Column::<ServerRow>::new("NODE", &["node", "name"], (8, 16), |_, row| row.name().into()).strong().searched(),
+        Column::<ServerRow>::new("NODE", &["node", "name"], (8, 28), |_, row| row.name().into()).strong().searched(),
         // Without permission to read the Raft configuration, the address replaces the ID.
         Column::<ServerRow>::new("ID", &["id"], (8, 8), |_, row| match row.id == row.address {
             true => Value::Unknown,
             false => row.id.as_str().into(),
         })
-        .title(|model| if_spacious(model, "ID"))
+        .title(|model| on_raft(model, "ID"))
         .cut()
         .searched()
         .rank(6),
@@ -50,19 +50,21 @@ impl Rows for ServerRows {
             .mark(|_, row| Some(wording::server_mark(row)))
             .searched(),
         Column::<ServerRow>::new("VOTE", &["vote"], (4, 4), |_, row| wording::vote_word(row.vote).into()).rank(1),
-        Column::<ServerRow>::new("TERM", &["term"], (4, 9), |_, row| count(row, |it| it.term)).right().rank(2),
+        Column::<ServerRow>::new("TERM", &["term"], (4, 9), |_, row| count(row, |it| it.term))
+            .right()
+            .ranked(|model| if is_raft(model) { 2 } else { 5 }),
         Column::<ServerRow>::new("INDEX", &["index", "last_log"], (7, 13), |_, row| count(row, |it| it.last_log))
             .title(|model| Some(if is_raft(model) { "LAST LOG" } else { "INDEX" }.into()))
             .right(),
-        Column::<ServerRow>::new("COMMIT", &["commit"], (9, 13), |_, row| count(row, |it| it.commit))
-            .title(|model| if_spacious(model, "COMMIT"))
+        Column::<ServerRow>::new("COMMIT", &["commit"], (6, 13), |_, row| count(row, |it| it.commit))
+            .title(|model| on_raft(model, "COMMIT"))
             .right()
             .rank(5),
-        Column::<ServerRow>::new("APPLIED", &["applied"], (9, 13), |_, row| count(row, |it| it.applied))
-            .title(|model| if_spacious(model, "APPLIED"))
+        Column::<ServerRow>::new("APPLIED", &["applied"], (6, 13), |_, row| count(row, |it| it.applied))
+            .title(|model| on_raft(model, "APPLIED"))
             .right()
             .rank(5),
-        Column::<ServerRow>::new("LAG", &["lag", "behind"], (5, 9), |_, row| Value::known(row.behind, Value::Count))
+        Column::<ServerRow>::new("LAG", &["lag", "behind"], (3, 9), |_, row| Value::known(row.behind, Value::Count))
             .title(|model| Some(if is_raft(model) { "BEHIND" } else { "LAG" }.into()))
             .right(),
         Column::<ServerRow>::new(" ", &[], (4, 4), |model, row| match row.behind {

@@ -18,7 +18,7 @@ impl Rows for ServiceRows {
     type Key = String;
 
     const COLUMNS: &'static [Column<Service>] = &[
-        Column::<Service>::new("SERVICE", &["service", "name"], (10, 10), |_, row| row.name.as_str().into())
+        Column::<Service>::new("SERVICE", &["service", "name"], (10, 64), |_, row| row.name.as_str().into())
             .strong()
             .searched()
             .grows(),
@@ -47,7 +47,7 @@ impl Rows for ServiceRows {
             .mark(|_, row| row.counts.filter(|counts| counts.critical > 0).map(|_| Mark::Failed))
             .faint()
             .right(),
-        Column::<Service>::new("TAGS", &["tags", "tag"], (6, 16), |_, row| Value::Texts(&row.tags))
+        Column::<Service>::new("TAGS", &["tags", "tag"], (6, 24), |_, row| Value::Texts(&row.tags))
             .searched()
             .shrinks()
             .rank(1),
@@ -105,8 +105,9 @@ fn count(model: &Model, service: &Service, of: fn(&HealthCounts) -> usize) -> Va
 
 fn urgency(service: &Service) -> u64 {
     match service.health {
-        Some(Health::Critical) => 0,
-        Some(Health::Warning) => 1,
-        Some(Health::Passing | Health::Other) | None => 2,
+        _ if service.is_down() => 0,
+        Some(Health::Critical) => 1,
+        Some(Health::Warning) => 2,
+        Some(Health::Passing | Health::Other) | None => 3,
     }
 }

@@ -2,14 +2,19 @@
 
 use super::{PaneHandler, raft};
 use crate::model::Model;
-use crate::model::panes::{self, Layout};
+use crate::model::panes;
 use crate::msg::Screen;
 
 /// The same list as [`raft::REPLICATION`], in another place.
 pub(super) static SERVERS: PaneHandler = PaneHandler {
     height: |model| heights(model).servers,
-    // Borders, header and, in the wide layout, the sparklines.
-    overhead: |model, _| 3 + u16::from(model.layout() == Layout::Wide),
+    // Borders and header.
+    overhead: |_, _| 3,
+    refreshed: |model, _, _| {
+        if model.screen == Screen::Overview {
+            model.services.count_instances(&model.checks);
+        }
+    },
     ..raft::SERVER_LIST
 };
 

@@ -13,6 +13,7 @@ pub(super) static ELECTIONS: PaneHandler = PaneHandler {
     open: |model| model.raft.elections.selected().is_some(),
     height: |model| heights(model).elections,
     overhead: |_, _| 3,
+    refreshed: |model, _, _| model.raft.elections.preselect(model.raft.observed.has_leader()),
     ..PaneHandler::EMPTY
 };
 

@@ -18,9 +18,12 @@ pub(super) static SERVICES: PaneHandler = PaneHandler {
     },
     refreshed: |model, _, mode| {
         let selected = model.services.selected().map(|row| row.name.clone());
-        // In the past, no instances can be requested, so keep those known then. A removed service may come back.
-        if model.moment.is_none() && (selected.is_some() || mode != SelectionMode::Held) {
+        // A removed service may come back.
+        if selected.is_some() || mode != SelectionMode::Held || model.moment.is_some() {
             model.instances.select_service(&selected.unwrap_or_default());
+        }
+        if let Some(service) = model.services.selected().filter(|_| model.moment.is_some()) {
+            model.instances.rebuild(service, &model.checks);
         }
     },
     height: |model| {
