@@ -353,7 +353,7 @@ fn leave_is_sent_to_the_configured_address_of_the_member() {
     let mut scenario = fixture::no_leader();
     scenario.send(Msg::Connection { agent: AgentId(1), at: t(36_400), state: ConnectionState::Idle });
     if let Some(agent) = scenario.model.agent_mut(AgentId(1)) {
-        agent.identity = Some(Identity { node: "srv-3".into(), ..Identity::default() });
+        agent.identity = Some(Identity { node: "srv-3".into(), datacenter: "dc1".into(), ..Identity::default() });
     }
     scenario.press("2");
     scenario.type_text("/srv-3");

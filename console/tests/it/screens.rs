@@ -45,7 +45,7 @@ fn file_name(keys: &str) -> String {
     keys.split(' ').map(name).collect::<Vec<_>>().join("_")
 }
 
-const SCREENS: [&str; 8] = ["1", "2", "3", "4", "5", "6", "7", "8"];
+const SCREENS: [&str; 9] = ["1", "2", "3", "4", "5", "6", "7", "8", "6 tab tab"];
 
 #[test]
 fn single_server() {

@@ -34,7 +34,7 @@ const POLLED: [(&str, Source); 7] = [
     ("coordinates", Source::Coordinates),
 ];
 /// Lists, by their names in the file.
-const LISTS: [(&str, Pane); 13] = [
+const LISTS: [(&str, Pane); 14] = [
     ("members", Pane::Members),
     ("servers", Pane::Servers),
     ("elections", Pane::Elections),
@@ -44,6 +44,7 @@ const LISTS: [(&str, Pane); 13] = [
     ("keys", Pane::Keys),
     ("attention", Pane::Attention),
     ("checks", Pane::Checks),
+    ("findings", Pane::Findings),
     ("sessions", Pane::Sessions),
     ("tokens", Pane::Tokens),
     ("policies", Pane::Policies),

@@ -127,6 +127,7 @@ impl History {
             msg => matches!(
                 msg,
                 Msg::Connection { .. }
+                    | Msg::Route { .. }
                     | Msg::Event { .. }
                     | Msg::Frame { .. }
                     | Msg::PollFailed { .. }

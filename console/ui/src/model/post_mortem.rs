@@ -73,7 +73,7 @@ fn votes(model: &Model, election: &Election) -> String {
         format!("{} {word}", escaped(voter))
     };
     let answers: Vec<String> = model.raft.elections.voters.iter().map(answer).collect();
-    format!("{}: {}", election_text::tally(election.tally, election.need), answers.join(", "))
+    format!("{}: {}", election_text::tally(election.granted_votes(), election.need), answers.join(", "))
 }
 
 /// Title of the list's column with the length of the outage.

@@ -220,6 +220,7 @@ pub(super) fn subject(msg: &Msg) -> Option<Subject> {
     let endpoint = |agent: &AgentId, source, of: &str| Some(Subject::Endpoint(*agent, source, of.to_owned()));
     match msg {
         Msg::Connection { agent, .. } => Some(Subject::Connection(*agent)),
+        Msg::Route { agent, .. } => endpoint(agent, Source::Identity, "route"),
         Msg::PollFailed { agent, source, .. } => Some(Subject::Failure(*agent, *source)),
         Msg::Polled { agent, polled, .. } => match polled {
             Polled::MonitorLine(_) | Polled::CheckChanges { .. } => None,

@@ -39,9 +39,7 @@ pub(super) fn open_subject(model: &mut Model) -> Vec<Effect> {
     let node = finding.member.as_deref().into_iter().chain(subject.split([',', '/', ' '])).find(is_member);
     let effects = match node {
         _ if finding.id == "large-value" => palette::select_key(model, subject),
-        _ if finding.member.is_none() && model.services.find(subject).is_some() => {
-            palette::select_service(model, subject)
-        }
+        _ if node != Some(subject) && model.services.find(subject).is_some() => palette::select_service(model, subject),
         Some(node) => palette::select_node(model, Screen::Members, node),
         None => {
             model.overlay = Overlay::Detail;

@@ -122,7 +122,16 @@ fn current_reports(model: &Model) -> Vec<Report> {
         }
         (report.is_active || is_of_this_cluster(model, agent, &report)).then_some(report)
     };
-    model.agents.iter().enumerate().filter_map(of).collect()
+    // A node may answer at several addresses, such as a balancer's and its own. The agent in use speaks for it.
+    let mut reports: Vec<Report> = Vec::new();
+    for report in model.agents.iter().enumerate().filter_map(of) {
+        match reports.iter_mut().find(|known| !known.id.is_empty() && known.id == report.id) {
+            Some(known) if report.is_active => *known = report,
+            Some(_) => {}
+            None => reports.push(report),
+        }
+    }
+    reports
 }
 
 /// Given addresses may belong to other clusters, and servers of one pool may have formed two.

@@ -247,7 +247,7 @@ fn election(scene: Scene<'_>, election: &Election) -> (String, Details) {
         detail(t!("candidate"), election.candidate.clone()),
         detail(t!("at"), format::when(election.at, model.now, model.setup.utc_offset_s)),
         detail(t!("cause"), cause),
-        detail(t!("tally"), election_text::tally(election.tally, election.need)),
+        detail(t!("tally"), election_text::tally(election.granted_votes(), election.need)),
         detail(t!("result"), wording::outcome_word(election.outcome).0),
         detail(t!("no leader"), wording::gap(election.outage)),
     ];

@@ -38,7 +38,7 @@ impl Rows for ElectionRows {
         vote::<5>(),
         vote::<6>(),
         Column::<Election>::new("TALLY", &["tally"], (5, 5), |_, row| {
-            Value::known(row.tally, |n| Value::Count(n.into()))
+            Value::known(row.granted_votes(), |n| Value::Count(n.into()))
         })
         .right(),
         Column::<Election>::new("NEED", &["need"], (4, 4), |_, row| Value::known(row.need, |n| Value::Count(n.into())))
