@@ -153,7 +153,7 @@ def main() -> bool:
     parser.add_argument("--times", type=int, default=4, help="console: runs of each drill on each program")
     parser.add_argument("--at", choices=list(VANTAGES), help="console: only this vantage point")
     parser.add_argument("--quick", action="store_true", help="console: only the drills of .ci/run")
-    args = parser.parse_args()
+    args = parser.parse_intermixed_args()
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     programs.require("ip", "ss", "openssl", "haproxy", "ssh", "sshd")

@@ -91,6 +91,11 @@ pub(crate) fn summary(model: &Model) -> String {
     let counts = match verdict {
         Verdict::Forming { expected, here } => wording::forming(expected, here),
         Verdict::Unseen { .. } => format!("no leader {}", verdict_line::point_of_view(&model.raft)),
+        // "0 up" would read as if the voters that are not seen were down.
+        _ if are_votes_known(model) && quorum.up == 0 && quorum.unseen > 0 => {
+            let voters = format::counted(quorum.voters, "voter");
+            format!("{} of {voters} down{unseen}, needs {}, can lose 0", quorum.down(), quorum.need())
+        }
         _ if are_votes_known(model) => format!(
             "{} of {} up{unseen}, needs {}, can lose {}",
             quorum.up,

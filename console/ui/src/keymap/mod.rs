@@ -55,7 +55,7 @@ impl Binding {
             Valid::On(keys) => has(keys),
             Valid::Without(keys) => !has(keys),
             Valid::SeveralAgents => {
-                model.moment.is_none() && (model.agents.len() > 1 || !model.setup.preferences.contexts.is_empty())
+                model.moment.is_none() && (model.has_other_agent() || !model.setup.preferences.contexts.is_empty())
             }
             Valid::Present => model.moment.is_none(),
             Valid::Past => model.moment.is_some(),

@@ -389,6 +389,11 @@ impl Model {
         self.agents.get_mut(usize::from(id.0))
     }
 
+    /// Whether another agent could be the one in use.
+    pub fn has_other_agent(&self) -> bool {
+        self.agents.iter().filter(|agent| agent.can_be_used()).count() > 1
+    }
+
     pub fn identity(&self) -> Option<&Identity> {
         self.agent()?.identity.as_ref()
     }

@@ -129,7 +129,7 @@ fn reach(model: &Model) -> Option<String> {
         Some(names) if is_on_servers || is_blind => {
             Some(t!("Without a token, the state and the votes of {names} are unknown: D sends this console's.", names))
         }
-        _ if is_blind && model.agents.len() == 1 && !discovery::unconnected(model).is_empty() => {
+        _ if is_blind && !model.has_other_agent() && !discovery::unconnected(model).is_empty() => {
             Some(t!("d connects to the other servers, D with this console's token.").to_owned())
         }
         _ if is_blind || !model.raft.is_view_partial() => None,

@@ -50,7 +50,7 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
     let advice = match () {
         () if discovery::needing_token(model).is_some() => t!("D asks them with the token"),
         () if model.setup.discover == Discover::Off && model.agents.len() == 1 => t!("d asks them"),
-        () if model.agents.len() > 1 && model.is_outside_raft() => t!("a: other agent"),
+        () if model.has_other_agent() && model.is_outside_raft() => t!("a: other agent"),
         () => t!("connect to another server (--addr)"),
     };
     let facts = Facts {
@@ -163,7 +163,7 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let mut keys = Vec::new();
     if agent.lost_at.is_some() {
         keys.extend([piece("  r", theme.part(Part::Key)), piece(t!(" now"), faint)]);
-        if model.agents.len() > 1 {
+        if model.has_other_agent() {
             keys.extend([piece("  a", theme.part(Part::Key)), piece(t!(" other agent"), faint)]);
         }
     }
