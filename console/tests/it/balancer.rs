@@ -10,6 +10,7 @@ use console_ui::polled::Polled;
 use shared_cluster::change_request::ChangeRequest;
 
 use crate::fake_agent::{FakeAgent, TestClient, agent_self, hashicorp, status};
+use crate::pty::run_without_terminal;
 
 const NODES: [&str; 3] = ["srv-1", "srv-2", "srv-3"];
 
@@ -113,4 +114,15 @@ async fn a_proxy_that_fails_over_is_a_balancer_from_then_on() {
     assert_eq!(client.wait_for("the route", route).await, Route::Proxy);
     has_failed_over.store(true, Ordering::Relaxed);
     assert_eq!(client.wait_for("the route", route).await, Route::Balancer(["srv-1".into(), "srv-2".into()].into()));
+}
+
+#[test]
+fn status_outlasts_a_balancer_that_has_not_noticed_a_dead_agent_yet() {
+    let has_noticed = AtomicBool::new(false);
+    let fake = FakeAgent::new(move |request| match request.path() {
+        "/v1/agent/events" if !has_noticed.swap(true, Ordering::Relaxed) => status(503, "<html>"),
+        _ => hashicorp(request),
+    });
+    let (_, text) = run_without_terminal(&[], &["status", "--no-discover", "--addr", &fake.address]);
+    assert!(text.contains("leader  127.0.9.1:8300"), "{text}");
 }

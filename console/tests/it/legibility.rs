@@ -127,6 +127,25 @@ fn a_list_of_unregistered_clients_expires_while_it_is_not_watched() {
 }
 
 #[test]
+fn a_client_that_joined_just_before_the_console_connected_has_time_to_register() {
+    use shared_events::{Body, Event, EventId, MemberEvent, MemberStatus, Origin};
+
+    let mut scenario = fixture::three();
+    let joined = Event {
+        id: EventId { boot: "ab12".into(), seq: 1 },
+        origin: Origin { node: "srv-1".into(), boot: "ab12".into(), seq: 1 },
+        time: scenario.model.now,
+        node: "srv-1".into(),
+        body: Body::Member(MemberEvent::Joined(fixture::member("db-1", "", "", MemberStatus::Alive).into())),
+    };
+    scenario.polled(61_000, Polled::PastEvents(Some(vec![joined])));
+    scenario.polled(61_000, Polled::Unregistered(vec![EntryNode { node: "db-1".into(), ..EntryNode::default() }]));
+    assert_hides(&mut scenario, &["not registered yet"]);
+    scenario.tick(120_000);
+    assert_shows(&mut scenario, &["not registered yet: db-1"]);
+}
+
+#[test]
 fn a_failed_request_announces_no_leader_and_a_debug_line_is_no_step() {
     let mut scenario = fixture::hashicorp_three();
     scenario.send(Msg::PollFailed {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::client::{Client, QUEUE_CAPACITY, REQUEST_TIMEOUT};
 use crate::clock;
-use crate::connection::ConnectionState;
+use crate::connection::{ConnectionError, ConnectionState};
 use crate::model::discovery::Discover;
 use crate::model::{Agent, Model, Setup};
 use crate::msg::{CatalogPurpose, Msg, Screen, Source, StreamFrame};
@@ -24,6 +24,8 @@ use crate::update::{refresh_derived, update};
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Servers that have not answered this long after the first agent are out of reach.
 const REACH_DEADLINE: Duration = Duration::from_secs(2);
+/// Attempts after a failure that may pass. Their pauses take three seconds at most.
+const ATTEMPTS_MAX: u32 = 3;
 /// Conditions of time are checked this often while nothing arrives.
 const TICK: Duration = Duration::from_millis(100);
 /// Size of the screen that the model believes in: the instances of as many services are requested.
@@ -250,11 +252,15 @@ impl Observer {
             && (self.model.screen != Screen::Services || self.model.services.services_to_count().is_empty())
     }
 
-    /// Fails when every agent refused the first attempt.
+    /// Fails when every agent has failed.
     fn fail_if_unreachable(&self) -> Result<()> {
         let mut errors = Vec::new();
         for agent in &self.model.agents {
             match &agent.connection {
+                // A balancer answers 503 until it has noticed which of its agents are down.
+                ConnectionState::Lost { error: ConnectionError::Other(_), attempt: ..ATTEMPTS_MAX, .. } => {
+                    return Ok(());
+                }
                 ConnectionState::Lost { error, .. } if !self.model.has_data() => {
                     errors.push(format!("{} {error}", agent.address));
                 }

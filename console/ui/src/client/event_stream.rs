@@ -97,7 +97,6 @@ pub(super) async fn follow(
         reason = key_values::value(session) => reason,
         reason = key_values::holder(session) => reason,
         reason = poll::coordinates(session) => reason,
-        reason = poll::registrations(session) => reason,
         reason = poll::autopilot(session) => reason,
         reason = super::metrics::follow(session) => reason,
         reason = super::access::follow(session) => reason,

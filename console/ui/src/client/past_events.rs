@@ -6,6 +6,7 @@ use shared_events::{Event, KINDS, SNAPSHOT_END};
 
 use super::agent_session::{AgentSession, REQUEST_TIMEOUT};
 use super::event_stream::{EVENT_BYTES_MAX, is_event_stream};
+use super::poll;
 use crate::connection::ConnectionError;
 use crate::polled::Polled;
 
@@ -13,7 +14,7 @@ use crate::polled::Polled;
 const COUNT: usize = 1_000;
 pub(super) const PATH: &str = "/v1/agent/events";
 
-/// Reports them once. Completes only if the connection is lost.
+/// Reports them once, and then the unregistered clients. Completes only if the connection is lost.
 pub(super) async fn report(session: &AgentSession) -> ConnectionError {
     // The progress of replication is frequent, and has no line in the event log.
     let kinds: Vec<&str> = KINDS.into_iter().filter(|kind| *kind != "replication").collect();
@@ -21,7 +22,8 @@ pub(super) async fn report(session: &AgentSession) -> ConnectionError {
     let events = read(session.get(PATH).within(REQUEST_TIMEOUT), &kinds.join(",")).await;
     drop(permit);
     match session.report_polled(Polled::PastEvents(events)).await {
-        Ok(()) => std::future::pending().await,
+        // A client that has just joined is not late with its registration, and only these events tell.
+        Ok(()) => poll::registrations(session).await,
         Err(reason) => reason,
     }
 }

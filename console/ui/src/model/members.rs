@@ -73,6 +73,8 @@ pub struct Members {
     /// The clients that should have registered by now.
     #[serde(default)]
     pub late: Unregistered,
+    /// The times of the joins among the events from before the console connected, by name.
+    pub earlier_joins: HashMap<String, WallTime>,
     /// The displayed pool has agents of several programs or versions.
     #[serde(default)]
     pub is_mixed: bool,
@@ -92,6 +94,7 @@ impl Default for Members {
             table: TableState::default(),
             rtts_us: HashMap::new(),
             unregistered: None,
+            earlier_joins: HashMap::new(),
             late: Unregistered::default(),
             is_mixed: false,
             has_quorate_servers: false,
@@ -172,7 +175,8 @@ impl Members {
         // Usually there are none.
         let missing = self.unregistered.as_ref().filter(|nodes| !nodes.is_empty());
         let late = missing.map_or_else(Unregistered::default, |nodes| {
-            let members = self.lan().map(|member| (&member.state, member.since));
+            let since = |member: &Member| member.since.or_else(|| self.earlier_joins.get(&member.state.name).copied());
+            let members = self.lan().map(|member| (&member.state, since(member)));
             Unregistered::among(members, now, |name| nodes.contains(name))
         });
         if late != self.late {

@@ -2,7 +2,7 @@
 
 use shared_cluster::event_text;
 use shared_cluster::mark::Mark;
-use shared_events::{Body, ElectionEvent, Event, Level, LogEvent, RaftEvent};
+use shared_events::{Body, ElectionEvent, Event, Level, LogEvent, MemberEvent, RaftEvent};
 
 use crate::model::event_log::{EventLog, Kind, NewEntry};
 use crate::model::{Model, PastEvents};
@@ -25,6 +25,9 @@ pub(super) fn received(model: &mut Model, events: Option<Vec<Event>>) {
     let mut log = EventLog::default();
     let events = events.into_iter().filter(|event| !is_repeated(event));
     for event in events {
+        if let Body::Member(joined @ MemberEvent::Joined(_)) = &event.body {
+            model.members.earlier_joins.insert(joined.state().name.clone(), event.time);
+        }
         let is_detail = match &event.body {
             Body::Member(member) => super::log_entries::is_wan_double(model, member.state()),
             Body::User(user) => super::log_entries::is_internal(user),
