@@ -58,6 +58,8 @@ fn permissions_are_reported_as_by_consul() {
         let body = json!([{ "Resource": resource, "Access": access }]).to_string();
         http_request(&agent.http(), &line, &body, Duration::from_secs(60)).expect("an answer").body
     };
+    // The leader creates the anonymous token after its election.
+    eventually("the anonymous token", || ask("", "operator", "read"), |answer| answer.contains("Allow"));
     for (query, resource, access, expected) in [
         ("", "operator", "WRITE", "true"),
         ("", "acl", "write", "false"),
