@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_form_without_the_token_of_this_process_is_not_genuine() {
-        let (token, other) = (Token::random("one"), Token::random("one"));
+        let token = Token::random("one");
+        let other = Token::random("one");
         let body = format!("token={}&node=a+b%26c", token.secret);
         let fields = Fields::parse(&Bytes::from(body));
         assert!(fields.has(&token) && !fields.has(&other));

@@ -197,7 +197,8 @@ fn request_without_a_response_may_still_take_effect() {
     assert_shows(&mut scenario, &["stopped waiting, the change may still happen"]);
     send_response(&mut scenario, 90_000, 0, Response::NoAnswer(ConnectionError::TimedOut));
     scenario.press("5");
-    assert_shows(&mut scenario, &["no response after 41ms, 172.20.20.10:8500 did"]);
+    let screen = scenario.screen(160, 36);
+    assert!(screen.contains("no response after 41ms, 172.20.20.10:8500 did not answer in time"), "{screen}");
     send_member(&mut scenario, 91_000, member("srv-3", "172.20.20.12", IDS[2], MemberStatus::Left));
     remove_from_raft(&mut scenario, 91_500, 2);
     assert_shows(&mut scenario, &["force-leave srv-3: srv-3 has left and was removed from Raft"]);

@@ -64,15 +64,11 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     let mut first = first?;
     let mut unobserved = Model::new(Setup::default());
     unobserved.now = clock::now();
+    let in_use = first.survey.agents.first();
+    let is_at_limit = in_use.is_some_and(|agent| agent.symptoms.of(Trouble::ConnectionLimit).count() > 0);
     let mut observer = match observer {
         Ok(observer) => Some(observer),
-        Err(_)
-            if first
-                .survey
-                .agents
-                .first()
-                .is_some_and(|agent| agent.symptoms.of(Trouble::ConnectionLimit).count() > 0) =>
-        {
+        Err(_) if is_at_limit => {
             first.gaps.add(
                 "members and servers",
                 "the agent takes no further connection",
