@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use shared_acl::{Authorizer, DefaultPolicy, Denial, DownPolicy, Holder, Rules};
 use shared_time::{Moment, WallTime};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::calls::Read;
@@ -27,9 +27,12 @@ use super::exchange::Reading;
 use super::route::AttemptError;
 use super::{Backend, Error, Primary, ReadOptions};
 use crate::agent_tokens::AgentTokens;
+use crate::token_offers::TokenOffer;
 
 /// The secret of the token for requests without one.
 const ANONYMOUS: &str = "anonymous";
+const NO_CERTIFICATE: &str = "this client has no valid certificate (auto_encrypt), and cannot resolve tokens: \
+    give it a token that may write its node with `acl set-agent-token agent`";
 /// Tokens that are remembered. Beyond it, the least recently used one is forgotten.
 const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(4096).expect("not 0");
 /// How long a request on a client waits for the servers to say what its token may do.
@@ -69,6 +72,8 @@ struct Inner {
     remembered: Mutex<Remembered>,
     /// The tokens of those who read events on this client.
     reader_tokens: watch::Sender<VecDeque<Secret>>,
+    /// Open while this client asks for its certificate.
+    token_offers: Mutex<Option<mpsc::Sender<TokenOffer>>>,
     /// Set on the servers of a secondary datacenter.
     primary: OnceLock<Primary>,
     tasks: Tasks,
@@ -179,6 +184,7 @@ impl AccessControl {
             unrestricted: Arc::new(Authorizer::unrestricted()),
             remembered: Mutex::new(remembered),
             reader_tokens: watch::Sender::default(),
+            token_offers: Mutex::default(),
             primary: OnceLock::new(),
             tasks: tasks.clone(),
         }))
@@ -203,6 +209,14 @@ impl AccessControl {
 
     pub(super) fn tokens(&self) -> &AgentTokens {
         &self.0.tokens
+    }
+
+    pub(super) fn token_offers(&self) -> &Mutex<Option<mpsc::Sender<TokenOffer>>> {
+        &self.0.token_offers
+    }
+
+    pub(super) fn reset_backoff(&self) {
+        self.0.remembered.lock().retry_at = None;
     }
 
     pub(super) fn add_reader_token(&self, secret: &str) {
@@ -295,6 +309,9 @@ impl AccessControl {
                 Err(Denial::with_cause("no server resolves the token, and acl.down_policy is deny").into())
             }
             (Lookup::Down | Lookup::Failed(_), _, Some(known)) => known.authorizer(clock::wall()),
+            (Lookup::Down, _, None) if backend.servers.connections().lacks_certificate() => {
+                Err(Denial::with_cause(NO_CERTIFICATE).into())
+            }
             (Lookup::Down, _, None) => Err(Error::AclNotFound),
             (Lookup::Failed(error), _, None) => Err(error),
         }

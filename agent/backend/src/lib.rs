@@ -54,6 +54,7 @@ pub mod testing;
 mod tests;
 mod token_expansion;
 mod token_expiry;
+pub mod token_offers;
 mod tokens;
 pub mod topology;
 mod translation;

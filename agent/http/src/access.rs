@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use agent_store::command::Secret;
 use axum::http::header::{AUTHORIZATION, HeaderMap};
+use futures_util::FutureExt;
 use shared_acl::{Access, Authorizer, Denial, Resource, Scope};
 
 use super::error::Error;
@@ -100,7 +101,10 @@ impl ApiRequest {
         match needs {
             Needs::Nothing | Needs::ByRequest => Ok(()),
             Needs::AgentRead => self.require(agent, node, Access::Read).await,
-            Needs::AgentWrite => self.require(agent, node, Access::Write).await,
+            Needs::AgentWrite => {
+                self.backend.offer_token(&self.backend.secret()).boxed().await;
+                self.require(agent, node, Access::Write).await
+            }
             Needs::OperatorRead => self.require_scope(Scope::Operator, Access::Read).await,
             Needs::OperatorWrite => self.require_scope(Scope::Operator, Access::Write).await,
         }

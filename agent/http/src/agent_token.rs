@@ -4,6 +4,7 @@ use agent_backend::agent_tokens::TokenKind;
 use axum::response::Response;
 use shared_go::unmarshal::{Decoding, Struct, TEXT, field};
 
+use super::access::Needs;
 use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;
 use super::response;
@@ -22,11 +23,18 @@ pub(super) async fn set(mut request: ApiRequest) -> Result<Response, ErrorRespon
     if !request.backend.has_access_control() {
         return Err(Error::AclsDisabled.into());
     }
-    let body = request.take_fields(BODY_BYTES_MAX, &BODY).await.map_err(|error| match error {
+    let body = request.take_fields(BODY_BYTES_MAX, &BODY).await;
+    let kind = TokenKind::parse(&request.tail);
+    // The caller may lack `node:write`, which the new token has.
+    if let (Ok(body), Some(TokenKind::Agent | TokenKind::Default)) = (&body, kind) {
+        request.backend.offer_token(&body.text("Token")).await;
+    }
+    request.require_needed(Needs::AgentWrite).await?;
+    let body = body.map_err(|error| match error {
         Error::DecodeBody(_) => Error::BadRequest(error.to_string()),
         other => other,
     })?;
-    let kind = TokenKind::parse(&request.tail).ok_or_else(|| Error::UnknownToken(request.tail.clone()))?;
+    let kind = kind.ok_or_else(|| Error::UnknownToken(request.tail.clone()))?;
     let (tokens, secret) = (request.context.backend.agent_tokens().clone(), body.text("Token"));
     let kept = tokio::task::spawn_blocking(move || tokens.set(kind, &secret)).await;
     let kept = kept.map_err(std::io::Error::other).and_then(|kept| kept);

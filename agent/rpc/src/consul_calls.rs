@@ -63,6 +63,13 @@ impl Default for ConsulConnections {
     }
 }
 
+impl ConsulConnections {
+    pub(super) fn reset_backoff(&self) {
+        let is_open = |slot: &Slot| slot.connection.as_ref().is_some_and(|it| !it.closed.is_cancelled());
+        self.slots.lock().retain(|_, slot| slot.try_lock().is_ok_and(|slot| is_open(&slot)));
+    }
+}
+
 #[derive(Default)]
 struct Slot {
     connection: Option<Connection>,

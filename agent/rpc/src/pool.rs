@@ -159,6 +159,17 @@ impl Pool {
         let _ = self.inner.wan_members.set(members);
     }
 
+    /// Whether this is an `auto_encrypt` client without a valid certificate.
+    pub fn lacks_certificate(&self) -> bool {
+        self.inner.certificates.is_waiting()
+    }
+
+    /// Lets the next call to each address dial, even if the last dial has just failed.
+    pub fn reset_backoff(&self) {
+        self.lock().retain(|_, slot| matches!(slot, Slot::Up(_)));
+        self.inner.consul.reset_backoff();
+    }
+
     /// How to encrypt a new connection to this address. None: not at all.
     pub(super) fn tls(&self, address: SocketAddr) -> Option<RpcClient> {
         let find = |pool: &OnceLock<watch::Receiver<Arc<Vec<MemberState>>>>| {

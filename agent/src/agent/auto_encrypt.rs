@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use agent_backend::token_offers::TokenOffer;
 use agent_backend::{Backend, ReadOptions};
 use agent_gossip::Gossip;
 use agent_rpc::msgpack::{DecodeError, StructWriter, decode};
@@ -31,6 +32,8 @@ const WAIT_MAX: Duration = Duration::from_secs(300);
 const ROTATION_SPREAD: Duration = Duration::from_secs(30);
 /// After so many failed reads of the roots, servers may be refusing the certificate, as after the restore of a snapshot.
 const FAILURES_MAX: u32 = 3;
+/// Servers that are tried with an offered token, while none answers.
+const OFFER_ATTEMPTS_MAX: usize = 3;
 
 pub(super) fn start(start: &StartContext, pool: &agent_rpc::Pool, lan: &Gossip, backend: &Backend, tasks: &Tasks) {
     let (config, end) = (&start.config, tasks.token());
@@ -137,12 +140,14 @@ impl Client {
         }
     }
 
-    /// Asks until a server has signed.
+    /// Asks until a server has signed for the agent's own token.
     async fn obtain(&self) -> SignedResponse {
+        let mut offers = self.backend.accept_token_offers();
+        let mut tokens = self.backend.agent_tokens().subscribe();
         let mut failures = 0;
         loop {
-            let address = self.server().await;
-            match self.request(address).await {
+            let address = self.servers().await[0];
+            match self.request(address, &self.backend.with_agent_token().secret()).await {
                 Ok(signed) => return signed,
                 Err(error) => {
                     error!(target: "agent.auto_config", addr = %address, %error, "AutoEncrypt.Sign RPC failed")
@@ -150,19 +155,40 @@ impl Client {
             }
             metrics::counter!("quorate.tls.auto_encrypt_failed").increment(1);
             failures += 1;
-            sleep(backoff(FIRST_PAUSE, PAUSE_MAX, failures).mul_f64(0.5 + random_share() / 2.0)).await;
+            let retry_at = clock::now() + backoff(FIRST_PAUSE, PAUSE_MAX, failures).mul_f64(0.5 + random_share() / 2.0);
+            loop {
+                tokio::select! {
+                    () = sleep(retry_at.since(clock::now())) => break,
+                    Ok(()) = tokens.changed() => break,
+                    Some(offer) = offers.recv() => self.request_with(offer).await,
+                }
+            }
         }
     }
 
-    /// Waits for a live server, and chooses one at random.
-    async fn server(&self) -> SocketAddr {
+    async fn request_with(&self, offer: TokenOffer) {
+        for address in self.servers().await.into_iter().take(OFFER_ATTEMPTS_MAX) {
+            let Err(error) = self.request(address, &offer.secret).await else {
+                return info!(target: "agent.auto_config", "got a certificate with the token of a request");
+            };
+            debug!(target: "agent.auto_config", addr = %address, %error, "no certificate for the token of a request");
+            if !matches!(error, Failure::Call(_)) {
+                return;
+            }
+        }
+    }
+
+    /// Waits for at least one live server, and returns them from a random one on.
+    async fn servers(&self) -> Vec<SocketAddr> {
         let mut members = self.lan.members();
         loop {
             let all = members.borrow_and_update().clone();
             let servers = all.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
-            let addresses: Vec<_> = servers.filter_map(|server| server.rpc_socket()).collect();
-            if let Some(address) = addresses.get((random_share() * addresses.len() as f64) as usize) {
-                return *address;
+            let mut addresses: Vec<_> = servers.filter_map(|server| server.rpc_socket()).collect();
+            if !addresses.is_empty() {
+                let first = (random_share() * addresses.len() as f64) as usize;
+                addresses.rotate_left(first);
+                return addresses;
             }
             if members.changed().await.is_err() {
                 std::future::pending::<()>().await;
@@ -170,10 +196,10 @@ impl Client {
         }
     }
 
-    async fn request(&self, address: SocketAddr) -> Result<SignedResponse, Failure> {
+    async fn request(&self, address: SocketAddr, token: &str) -> Result<SignedResponse, Failure> {
         let (request, key) = authority::request(&self.subject, &self.dns_names, &self.addresses)?;
         let arguments = StructWriter::default().field("Datacenter", &self.subject.datacenter).field("CSR", &request);
-        let arguments = arguments.field("Token", &*self.backend.with_agent_token().secret());
+        let arguments = arguments.field("Token", token);
         let answer = self.pool.request_certificate(address, arguments.finish()).await?;
         if !answer.error.is_empty() {
             return Err(Failure::Refused(answer.error));
@@ -181,6 +207,7 @@ impl Client {
         let mut signed: SignedResponse = decode(&answer.body)?;
         signed.issued_cert.private_key_pem = key;
         self.certificates.install(&signed)?;
+        self.backend.reset_backoff();
         if let Some(file) = self.file.clone() {
             let content = serde_json::json!(signed).to_string();
             if let Ok(Err(error)) =

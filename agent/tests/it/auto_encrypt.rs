@@ -169,3 +169,86 @@ fn snapshots_carry_the_roots_and_their_key_in_both_directions() {
     let leaf = || new.http("/v1/agent/connect/ca/leaf/db");
     eventually("a certificate by our key", leaf, |leaf| leaf.contains("BEGIN CERTIFICATE"));
 }
+
+const DENY: &str = r#"primary_datacenter = "dc1" acl { enabled = true default_policy = "deny" token_ttl = "1ms" }"#;
+const ROOT_TOKEN: &str = r#"acl { tokens { master = "root" agent = "root" } }"#;
+
+/// Starts a client with ACLs and without a token.
+fn start_refused_client(dir: &Path, server_ip: &str, config: &str) -> Agent {
+    let home = dir.join("ours");
+    std::fs::create_dir(&home).unwrap();
+    let data = format!("-data-dir={}", home.join("data").display());
+    let client = Agent::start(&home, &["-node=ours", config, "-hcl", DENY, &data, "-retry-join", server_ip]);
+    eventually("a refused request", || client.log(), |log| log.contains("Permission denied"));
+    client
+}
+
+fn create_token(server: &str, name: &str, rules: &str) -> Value {
+    ask(server, "PUT /v1/acl/policy?token=root", &json!({"Name": name, "Rules": rules}).to_string());
+    ask(server, "PUT /v1/acl/token?token=root", &json!({"Policies": [{"Name": name}]}).to_string())
+}
+
+fn secret(token: &Value) -> &str {
+    token["SecretID"].as_str().unwrap()
+}
+
+fn set_agent_token(client: &Agent, caller: &str, token: &str) -> u16 {
+    let line = format!("PUT /v1/agent/token/agent?token={caller}");
+    http_request(&client.http(), &line, &json!({"Token": token}).to_string(), RENEWAL_MAX).unwrap().status
+}
+
+/// Returns the agent token.
+fn set_first_token(server: &str, client: &Agent) -> Value {
+    let token = create_token(server, "node", r#"node "ours" { policy = "write" }"#);
+    let operator = create_token(server, "operator", r#"agent "ours" { policy = "write" }"#);
+    assert_eq!(set_agent_token(client, "", "unknown"), 403);
+    assert_eq!(set_agent_token(client, "unknown", "unknown"), 403);
+    assert!(client.get("/v1/agent/self?token=root").body.contains("no valid certificate"));
+    assert_eq!(set_agent_token(client, secret(&operator), secret(&token)), 200);
+    assert_eq!(client.get("/v1/agent/self?token=root").status, 200);
+    eventually("its own certificate", || client.log(), |log| log.contains("automatically upgraded to TLS"));
+    token
+}
+
+#[test]
+fn a_client_without_a_valid_certificate_takes_its_token_only_from_an_operator() {
+    let dir = scratch();
+    let (config, of_client) = configure(dir.path(), &format!("{SHORT_LIVES} {DENY}"));
+    let config = format!("-config-file={}", config.display());
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let mut server = Agent::start(dir.path(), &["-server", "-bootstrap", &config, &data, "-hcl", ROOT_TOKEN]);
+    let mut client = start_refused_client(dir.path(), &server.address, &of_client);
+    let old = set_first_token(&server.http(), &client);
+
+    ask(&server.http(), &format!("DELETE /v1/acl/token/{}?token=root", old["AccessorID"].as_str().unwrap()), "");
+    let new = create_token(&server.http(), "new", r#"node "ours" { policy = "write" }"#);
+    server.stop(Signal::KILL);
+    let refusal = || client.get("/v1/agent/self?token=unknown").body;
+    within(RENEWAL_MAX, "the expiry", refusal, |body| body.contains("no valid certificate"));
+    server.start_again();
+    // The new token gets the certificate, but may not write the agent.
+    let is_resolved = || {
+        assert_eq!(set_agent_token(&client, secret(&new), secret(&new)), 403);
+        client.get(&format!("/v1/agent/members?token={}", secret(&new))).status
+    };
+    within(RENEWAL_MAX, "a resolved token", is_resolved, |status| *status == 200);
+    assert_eq!(set_agent_token(&client, "root", secret(&new)), 200);
+    eventually("a renewal", || client.log(), |log| log.contains("renewed the certificate"));
+
+    client.stop(Signal::TERM);
+    std::fs::remove_file(dir.path().join("ours/data/auto-encrypt.json")).unwrap();
+    client.start_again();
+    let reload = || http_request(&client.http(), "PUT /v1/agent/reload?token=root", "", RENEWAL_MAX).unwrap().status;
+    eventually("a reload", reload, |status| *status == 200);
+}
+
+#[test]
+#[ignore = "needs a real Consul"]
+fn a_client_of_a_genuine_server_takes_its_first_token() {
+    let dir = scratch();
+    let (config, of_client) = configure(dir.path(), DENY);
+    let config = format!("-config-file={}", config.display());
+    let server = RealConsul::start_with(&program(), &[&config, "-hcl", ROOT_TOKEN]);
+    let client = start_refused_client(dir.path(), &server.ip.to_string(), &of_client);
+    set_first_token(&server.address(), &client);
+}

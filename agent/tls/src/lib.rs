@@ -21,6 +21,7 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use agent_runtime::clock;
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
@@ -30,6 +31,7 @@ use shared_client::verifier::verify_name;
 use shared_go::os::OpenError;
 use shared_time::WallTime;
 
+use self::authority::Lifetime;
 use self::configs::Interface;
 pub use self::configs::{Outgoing, RpcClient};
 pub use self::error::{Content, FileError, LoadError};
@@ -87,6 +89,7 @@ struct Automatic {
     roots: Vec<CertificateDer<'static>>,
     /// On a client: its certificate, and how the servers verify each other.
     identity: Option<Identity>,
+    lifetime: Option<Lifetime>,
     server_cas: Vec<CertificateDer<'static>>,
     verify_server_hostname: bool,
 }
@@ -152,10 +155,22 @@ impl Certificates {
         let automatic = Automatic {
             roots: Vec::new(),
             identity: Some(Identity::issued(&response.issued_cert)?),
+            lifetime: Some(Lifetime::of(&response.issued_cert)),
             server_cas: decode(&response.manual_roots),
             verify_server_hostname: response.verify_server_hostname,
         };
         self.change(|old| Some(Sources { automatic, ..old? }))
+    }
+
+    /// The lifetime of the certificate that a server has signed for this client.
+    pub fn automatic_lifetime(&self) -> Option<Lifetime> {
+        self.current.load().sources.as_ref()?.automatic.lifetime
+    }
+
+    /// Whether the certificate of `auto_encrypt` has not arrived, or has expired.
+    pub fn is_waiting(&self) -> bool {
+        let has_expired = self.automatic_lifetime().is_some_and(|lifetime| lifetime.until < clock::wall());
+        has_expired || matches!(&self.current.load().outgoing, Outgoing::Always(client) if client.is_waiting)
     }
 
     fn change(&self, change: impl FnOnce(Option<Sources>) -> Option<Sources>) -> Result<(), LoadError> {

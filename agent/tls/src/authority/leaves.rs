@@ -222,3 +222,19 @@ pub fn renewal_time(certificate: &IssuedCert, now: WallTime) -> WallTime {
     let per_mille = 500 + i64::from(uuid::Uuid::new_v4().as_fields().1 % 200);
     WallTime::from_micros(now.micros() + (left / 1_000 * per_mille).max(1_000_000))
 }
+
+/// The end of a certificate that is renewed automatically.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lifetime {
+    /// After 75 % of it: well past the latest [`renewal_time`].
+    pub overdue_at: WallTime,
+    pub until: WallTime,
+}
+
+impl Lifetime {
+    pub(crate) fn of(certificate: &IssuedCert) -> Self {
+        let until = WallTime::from_micros(certificate.valid_before.micros().unwrap_or_default());
+        let since_signing = backdated(until).micros() - certificate.valid_after.micros().unwrap_or_default();
+        Self { overdue_at: WallTime::from_micros(until.micros() - since_signing / 4), until }
+    }
+}

@@ -14,7 +14,7 @@ use shared_api::options::OptionError;
 use shared_client::identity::IdentityError;
 use shared_go::duration::format;
 
-pub use self::leaves::{Request, Signer, Subject, renewal_time, request};
+pub use self::leaves::{Lifetime, Request, Signer, Subject, renewal_time, request};
 pub use self::roots::{configure, without_old_roots};
 pub use self::settings::{Settings, initial_configuration};
 use crate::pki;

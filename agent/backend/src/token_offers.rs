@@ -1,0 +1,50 @@
+//! Lets an operator's token fetch the certificate of an `auto_encrypt` client whose own token is refused.
+//!
+//! Such a client cannot resolve tokens, not even that of the request that sets its agent token. An offer authorizes
+//! nothing: the servers decide whether the token gets the certificate, and the request is then authorized as any other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use crate::Backend;
+
+const OFFERS_MAX: usize = 16;
+const WAIT_MAX: Duration = Duration::from_secs(20);
+
+/// A token for one request of the certificate. Its caller waits until this is dropped.
+pub struct TokenOffer {
+    pub secret: Arc<str>,
+    _done: oneshot::Sender<()>,
+}
+
+impl Backend {
+    /// Takes offers until the receiver is dropped.
+    pub fn accept_token_offers(&self) -> mpsc::Receiver<TokenOffer> {
+        let (tx, rx) = mpsc::channel(OFFERS_MAX);
+        *self.access.token_offers().lock() = Some(tx);
+        rx
+    }
+
+    /// Requests the certificate with `secret`, if this client needs one to resolve the token of this backend.
+    pub async fn offer_token(&self, secret: &str) {
+        let offers = self.access.token_offers().lock().clone();
+        let Some(offers) = offers.filter(|offers| !offers.is_closed()) else { return };
+        if secret.is_empty() || self.authorizer().await.is_ok() || self.servers.count() == 0 {
+            return;
+        }
+        let (done, tried) = oneshot::channel();
+        if offers.try_send(TokenOffer { secret: secret.into(), _done: done }).is_err() {
+            metrics::counter!("quorate.tls.auto_encrypt_failed").increment(1);
+        }
+        let _ = timeout(WAIT_MAX, tried).await;
+    }
+
+    /// Ends the backoff after failed calls, whose cause was the missing certificate.
+    pub fn reset_backoff(&self) {
+        self.servers.connections().reset_backoff();
+        self.access.reset_backoff();
+    }
+}
