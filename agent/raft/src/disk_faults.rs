@@ -117,8 +117,13 @@ async fn watch_quorum(raft: &Reconfiguration, stall: &watch::Sender<Option<Arc<s
     while let Ok(commit) = state.wait_for(is_pending).await.map(|state| state.commit) {
         let has_moved = |state: &RaftState| !is_pending(state) || state.commit != commit;
         sleep(STALLED_AFTER).await;
+        let mut reported_since = None;
         while !has_moved(&state.borrow()) {
             let cause = stall_cause(raft).await;
+            reported_since = cause.as_ref().map(|_| reported_since.unwrap_or_else(clock::now));
+            // A follower reports its disk as soon as that is slow. Writes fail only when it hangs.
+            let is_lasting = reported_since.is_some_and(|since| SLOW_AFTER + clock::now().since(since) >= HANGS_AFTER);
+            let cause = cause.filter(|_| is_lasting);
             if let Some(cause) = cause.as_ref().filter(|_| stall.borrow().is_none()) {
                 tracing::error!(target: "agent.server.raft", "{cause}");
             }

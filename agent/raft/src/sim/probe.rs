@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::client::{RunningServers, leader};
+use super::seams;
 use crate::Raft;
 
 const LOCK_DELAY: Duration = Duration::from_secs(1);
@@ -36,4 +37,20 @@ pub(super) async fn run(running: &RunningServers, number: u64) -> Result<(), Str
         sleep(LOCK_DELAY + LOCK_DELAY / 10).await;
     }
     Ok(())
+}
+
+/// Writes while the disks of all followers pause.
+pub(super) async fn with_slow_followers(running: &RunningServers, pause: Duration) -> Result<(), String> {
+    let raft = leader(running).ok_or("no leader")?;
+    let mut followers = raft.state().borrow().peers.clone();
+    followers.retain(|peer| peer.id != raft.id().to_string());
+    followers.iter().for_each(|peer| seams::hang(&peer.node));
+    let node = NodeFields { name: "slow".to_owned(), ..NodeFields::default() };
+    let mut writing = std::pin::pin!(raft.write(Registration { node, ..Registration::default() }.into()));
+    let early = timeout(pause, &mut writing).await;
+    followers.iter().for_each(|peer| seams::slow(&peer.node, None));
+    if let Ok(result) = early {
+        return Err(format!("the write returned {result:?} during the pause"));
+    }
+    writing.await.map(drop).map_err(|error| format!("the write returned {error:?}"))
 }

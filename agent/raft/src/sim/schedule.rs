@@ -69,6 +69,8 @@ pub(crate) enum Fault {
     Wall(i64),
     /// No fault: the leader must accept writes now, and a lock delay must end in its time.
     Probe,
+    /// The disks of all but the leader pause for this number of milliseconds. A write must succeed after that.
+    SlowFollowers(u64),
 }
 
 impl fmt::Display for Fault {

@@ -111,6 +111,12 @@ fn a_leader_whose_disk_hangs_hands_over() {
     }
 }
 
+/// Regression: a disk counted as hanging after one second, and the write failed.
+#[test]
+fn a_write_waits_for_followers_whose_disks_are_slow() {
+    check(vec![(2_000, Fault::SlowFollowers(3_500))]);
+}
+
 /// Regression: the log's time stood still until the wall clock had reached it.
 #[test]
 fn lock_delays_end_after_a_clock_was_wrong() {

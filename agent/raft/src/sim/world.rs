@@ -410,6 +410,11 @@ impl World {
             Fault::RestoreAll(n) => self.restores_all(*n).await,
             Fault::Copy(n) => self.copies(*n).await,
             Fault::Wall(by_ms) => clock::set_wall(by_ms * 1_000),
+            Fault::SlowFollowers(pause_ms) => {
+                if let Err(step) = probe::with_slow_followers(&self.running, Duration::from_millis(*pause_ms)).await {
+                    self.violation(format!("slow followers: {step}"));
+                }
+            }
             Fault::Probe => {
                 if let Err(step) = probe::run(&self.running, self.rng.random()).await {
                     self.violation(format!("the probe failed: {step}\n{}", self.states()));

@@ -26,6 +26,8 @@ pub(super) const COMMITTED_LINGER: Duration = Duration::from_millis(20);
 pub(super) const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk operation that takes this long is logged.
 pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(1);
+/// A longer write is synced in pieces, each an operation of its own: a disk that makes progress does not hang.
+const PIECE_BYTES: usize = 8 << 20;
 /// The name of the next segment until it is in use. A file with this name is deleted when the log is opened.
 const NEXT: &str = "next.tmp";
 
@@ -246,12 +248,20 @@ impl<'a> Writer<'a> {
     }
 
     fn write(&mut self, batch: &mut Batch) -> Result<(), BatchError> {
-        let _busy = Busy::begin(self.shared);
+        let mut busy = Busy::begin(self.shared);
         while let Some(step) = batch.steps.get(batch.done) {
             match step {
                 DiskStep::Create { number, size, head } => self.create(*number, *size, head)?,
                 DiskStep::Write { number, offset, bytes } => {
-                    self.segment(*number)?.write_at(*offset, bytes).map_err(write_error)?;
+                    for (index, piece) in bytes.chunks(PIECE_BYTES).enumerate() {
+                        if index > 0 {
+                            self.sync()?;
+                            drop(busy);
+                            busy = Busy::begin(self.shared);
+                        }
+                        let position = offset + (index * PIECE_BYTES) as u64;
+                        self.segment(*number)?.write_at(position, piece).map_err(write_error)?;
+                    }
                 }
                 DiskStep::Remove { .. } => {}
             }
