@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use agent_runtime::connection_limit::ConnectionPermit;
 use axum::http::Request;
-use tokio::sync::Semaphore;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::request_coalescing::Coalescer;
@@ -26,7 +28,7 @@ pub(super) struct Listener {
     /// How long a connection waits for the head of the next request.
     pub(super) head_timeout: Duration,
     /// Limits the half-closed connections whose blocking queries continue.
-    pub(super) half_closed: Semaphore,
+    pub(super) half_closed: Arc<Semaphore>,
 }
 
 /// The client of a connection, and the kind of its current request.
@@ -38,6 +40,13 @@ pub(super) struct Client {
     pub(super) cancel_waits: CancellationToken,
     /// A [`RequestKind`].
     request: AtomicU8,
+    permit: Mutex<Permit>,
+}
+
+/// The limit that a connection counts against.
+enum Permit {
+    Open { _of_client: ConnectionPermit },
+    HalfClosed { _of_listener: OwnedSemaphorePermit },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,8 +58,24 @@ pub(super) enum RequestKind {
 }
 
 impl Client {
-    pub(super) fn new(peer: SocketAddr, stop: CancellationToken) -> Self {
-        Self { peer, cancel_waits: stop.child_token(), stop, request: AtomicU8::new(RequestKind::Read as u8) }
+    pub(super) fn new(peer: SocketAddr, permit: ConnectionPermit, stop: CancellationToken) -> Self {
+        Self {
+            peer,
+            cancel_waits: stop.child_token(),
+            stop,
+            request: AtomicU8::new(RequestKind::Read as u8),
+            permit: Mutex::new(Permit::Open { _of_client: permit }),
+        }
+    }
+
+    /// Frees the place of this connection in its client's limit: most likely the client has closed it, and may open the
+    /// next. False: the listener has too many such connections.
+    pub(super) fn count_as_half_closed(&self, listener: &Listener) -> bool {
+        let mut permit = self.permit.lock();
+        if let Ok(half_closed) = Arc::clone(&listener.half_closed).try_acquire_owned() {
+            *permit = Permit::HalfClosed { _of_listener: half_closed };
+        }
+        matches!(*permit, Permit::HalfClosed { .. })
     }
 
     pub(super) fn caller(&self, context: &Arc<Context>) -> Caller {

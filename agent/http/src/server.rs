@@ -70,13 +70,13 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
 ) {
     let connections = context.max_conns_per_client.with_own_counts();
     let stop = tasks.token();
-    let (half_closed, https) = (Semaphore::new(HALF_CLOSED_MAX), https.map(Arc::new));
+    let https = https.map(Arc::new);
     let shared = Arc::new(Listener {
         context,
         coalescer: Arc::default(),
         stop: stop.clone(),
         head_timeout: HEAD_TIMEOUT,
-        half_closed,
+        half_closed: Arc::new(Semaphore::new(HALF_CLOSED_MAX)),
     });
     let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
     let mut refusal_logged_at = None;
@@ -101,11 +101,11 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
         let (shared, https) = (Arc::clone(&shared), https.clone().map(|https| (https, tasks.clone())));
         // Boxed: a task holds its future twice.
         let connection = Box::pin(async move {
+            let client = Client::new(peer, connection_permit, shared.stop.child_token());
             match https {
-                Some((https, tasks)) => serve_https(stream, peer, &https, &shared, &tasks).boxed().await,
-                None => serve_connection(stream, peer, &shared).await,
+                Some((https, tasks)) => serve_https(stream, &client, &https, &shared, &tasks).boxed().await,
+                None => serve_connection(stream, &client, &shared).await,
             }
-            drop(connection_permit);
         });
         tasks.spawn("http connection", connection);
     }
@@ -132,35 +132,33 @@ async fn write_refusal(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::
     tokio::io::copy(&mut stream.take(HEAD_BYTES_MAX as u64), &mut tokio::io::sink()).await.map(drop)
 }
 
-async fn serve_connection(stream: TcpStream, peer: SocketAddr, listener: &Listener) {
+async fn serve_connection(stream: TcpStream, client: &Client, listener: &Listener) {
     // Without Nagle's algorithm, small responses do not wait for the acknowledgement of the previous one.
     let _ = stream.set_nodelay(true);
     let stream = Arc::new(stream);
-    let client = Client::new(peer, listener.stop.child_token());
     if let Some((buffer, Wire::Plain(socket))) =
-        serve_fast_path(Wire::Plain(Arc::clone(&stream)), &stream, &client, listener).await
+        serve_fast_path(Wire::Plain(Arc::clone(&stream)), &stream, client, listener).await
     {
         let io = TargetEscaper::after(buffer, SharedStream(socket));
-        serve_with_hyper(io, &stream, &client, listener).boxed().await;
+        serve_with_hyper(io, &stream, client, listener).boxed().await;
     }
 }
 
-async fn serve_https(stream: TcpStream, peer: SocketAddr, https: &Https, listener: &Listener, tasks: &Tasks) {
+async fn serve_https(stream: TcpStream, client: &Client, https: &Https, listener: &Listener, tasks: &Tasks) {
     let _ = stream.set_nodelay(true);
     let stream = Arc::new(stream);
     let accepted = tokio::select! {
-        accepted = accept(https, SharedStream(Arc::clone(&stream)), &stream, peer) => accepted,
+        accepted = accept(https, SharedStream(Arc::clone(&stream)), &stream, client.peer) => accepted,
         () = listener.stop.cancelled() => return,
     };
     let Some(accepted) = accepted else { return };
-    let client = Client::new(peer, listener.stop.child_token());
     if accepted.get_ref().1.alpn_protocol() == Some(b"h2") {
-        return http2::serve(accepted, &client, listener, tasks).boxed().await;
+        return http2::serve(accepted, client, listener, tasks).boxed().await;
     }
     if let Some((buffer, Wire::Tls(accepted))) =
-        serve_fast_path(Wire::Tls(Box::new(accepted)), &stream, &client, listener).await
+        serve_fast_path(Wire::Tls(Box::new(accepted)), &stream, client, listener).await
     {
-        serve_with_hyper(TargetEscaper::after(buffer, *accepted), &stream, &client, listener).boxed().await;
+        serve_with_hyper(TargetEscaper::after(buffer, *accepted), &stream, client, listener).boxed().await;
     }
 }
 
@@ -204,17 +202,16 @@ async fn client_gone(stream: &TcpStream, client: &Client, listener: &Listener) {
     let _ = sockets::read_closed(stream).await;
     // Boxed: few connections get here, and all would need the memory.
     Box::pin(async {
-        let permit = listener.half_closed.try_acquire();
-        if permit.is_err() {
+        let may_wait = client.count_as_half_closed(listener);
+        if !may_wait {
             ::metrics::counter!("quorate.http.half_closed_over_limit").increment(1);
             if client.has_request(RequestKind::BlockingQuery) {
                 return;
             }
         }
-        let time = if permit.is_ok() { HALF_CLOSED_TIMEOUT } else { Duration::ZERO };
+        let time = if may_wait { HALF_CLOSED_TIMEOUT } else { Duration::ZERO };
         if timeout(time, stream.ready(Interest::ERROR)).await.is_err() {
             client.cancel_waits.cancel();
-            drop(permit);
             let _ = stream.ready(Interest::ERROR).await;
         }
     })

@@ -260,6 +260,18 @@ async fn half_closed_client_gets_its_response() {
 }
 
 #[tokio::test]
+async fn closed_streams_do_not_count_against_the_limit_of_their_client() {
+    let server = TestServer::new().await;
+    let address = serve(&server).await;
+    for number in 0..10 {
+        let mut stream = connect(address, "GET /v1/agent/events HTTP/1.1\r\nHost: x\r\n\r\n").await;
+        let response = read_until(&mut stream, "snapshot-end").await;
+        assert!(response.starts_with("HTTP/1.1 200"), "stream {number}: {response}");
+    }
+    assert!(server.tasks.end(TIMEOUT).await);
+}
+
+#[tokio::test]
 async fn half_closed_blocking_query_returns_on_a_change_or_early() {
     let server = TestServer::new().await;
     let address = serve(&server).await;
