@@ -26,6 +26,8 @@ use crate::{Backend, Error, LazyAnswer, ReadOptions, Reply, SharedWatch, release
 
 /// The pause between two attempts.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// The wait of a blocking query that is to return at once. 0 would mean the default.
+const PROBE_WAIT: Duration = Duration::from_millis(1);
 
 impl Backend {
     /// Reads the state, with the token and in the datacenter of this backend.
@@ -138,6 +140,7 @@ impl Backend {
         self.admit(kind, is_limited).await?;
         let start = clock::now();
         let mut hold_until = start + self.options.rpc_hold_timeout;
+        let wait_until = start + exchange.wait().map_or(Duration::ZERO, |wait| self.options.wait(*wait));
         let mut last: Option<AttemptError> = None;
         // Every request gets one attempt, even when `rpc_hold_timeout` is 0.
         let mut is_first = true;
@@ -172,6 +175,10 @@ impl Backend {
             };
             drop(turn);
             match attempt {
+                Ok(output) if exchange.is_unchanged(&output) && resume_wait(exchange.wait(), wait_until) => {
+                    is_first = true;
+                    continue;
+                }
                 Ok(output) => {
                     if resolved.own.is_some() && exchange.wait().is_some() {
                         // The primary may have deleted the token during the wait.
@@ -192,7 +199,9 @@ impl Backend {
             }
             tokio::time::sleep(RETRY_PAUSE).await;
             if let Some(wait) = exchange.wait() {
-                let remaining = self.shorten_wait(wait, start);
+                // The next server may have an older state, whose index would never pass that of the query.
+                *wait = PROBE_WAIT;
+                let remaining = wait_until.since(clock::now());
                 // The server that held the blocking query is gone: the time limit for finding a leader starts again.
                 hold_until = hold_until.max(clock::now() + self.options.rpc_hold_timeout.min(remaining));
             }
@@ -227,14 +236,6 @@ impl Backend {
         }
     }
 
-    /// Reduces the wait of a blocking query by the time since `start`, and returns what remains.
-    fn shorten_wait(&self, wait: &mut Duration, start: Moment) -> Duration {
-        let remaining = self.options.wait(*wait).saturating_sub(clock::now().since(start));
-        // 0 would mean the default.
-        *wait = remaining.max(Duration::from_millis(1));
-        remaining
-    }
-
     fn role(&self) -> LocalRole {
         match &self.local {
             Some(server) => server.role(),
@@ -257,6 +258,13 @@ impl Backend {
         let responds = || Box::pin(self.servers.responds(address, &self.options));
         server_pool::response_unless_lost(sending, server.leader_replaced(id), responds, request).await
     }
+}
+
+/// Lets a blocking query wait on after a probe. False: it was no probe, or its time is over.
+fn resume_wait(wait: Option<&mut Duration>, until: Moment) -> bool {
+    let Some(wait) = wait.filter(|wait| **wait == PROBE_WAIT) else { return false };
+    *wait = until.since(clock::now()).max(PROBE_WAIT);
+    *wait > PROBE_WAIT
 }
 
 fn logged(failure: AttemptError) -> AttemptError {

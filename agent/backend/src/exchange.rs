@@ -40,6 +40,11 @@ pub(crate) trait Exchange: Send + Sync {
     /// The wait of a blocking query, which a retry shortens.
     fn wait(&mut self) -> Option<&mut Duration>;
 
+    /// Whether the output has the very index that a blocking query has seen.
+    fn is_unchanged(&self, _output: &Self::Output) -> bool {
+        false
+    }
+
     fn execute_here(
         &self,
         server: &LocalServer,
@@ -94,6 +99,10 @@ impl<C: Call> Exchange for Reading<'_, C> {
 
     fn wait(&mut self) -> Option<&mut Duration> {
         (self.options.min_index > 0).then_some(&mut self.options.wait)
+    }
+
+    fn is_unchanged(&self, output: &Self::Output) -> bool {
+        output.index == self.options.min_index
     }
 
     fn execute_here(

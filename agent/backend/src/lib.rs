@@ -82,7 +82,7 @@ use uuid::Uuid;
 
 pub use self::access_control::{AccessControl, AccessSettings, READER_TOKENS_MAX};
 use self::cache::Cache;
-pub use self::cache::Cached;
+pub use self::cache::{CacheControl, Cached};
 use self::calls::Read;
 pub use self::consul_requests::EXECUTE_REMOTE;
 pub use self::encoded_rows::{Encoded, SharedRow};
@@ -151,7 +151,7 @@ impl<T> Reply<T> {
         Reply { index, answer: convert(answer), known_leader, last_contact_ms, is_filtered }
     }
 
-    fn try_map<U, E>(self, convert: impl FnOnce(T) -> Result<U, E>) -> Result<Reply<U>, E> {
+    pub fn try_map<U, E>(self, convert: impl FnOnce(T) -> Result<U, E>) -> Result<Reply<U>, E> {
         let Self { index, answer, known_leader, last_contact_ms, is_filtered } = self;
         Ok(Reply { index, answer: convert(answer)?, known_leader, last_contact_ms, is_filtered })
     }

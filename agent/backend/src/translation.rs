@@ -15,7 +15,8 @@ impl Backend {
         Self { is_translating, ..self }
     }
 
-    pub(crate) fn translates(&self, datacenter: &str) -> bool {
+    /// Whether the nodes and services of this datacenter are shown with their WAN addresses.
+    pub fn translates(&self, datacenter: &str) -> bool {
         self.is_translating && datacenter != self.servers.datacenter()
     }
 

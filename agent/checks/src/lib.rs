@@ -16,6 +16,7 @@ use agent_config::check_definition::{Check, Probe};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_store::command::CheckStatus;
+use agent_tls::Certificates;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -34,6 +35,8 @@ pub struct Settings {
     pub script_descriptors: Option<u64>,
     /// Where Docker's API is, as in the environment variable `DOCKER_HOST`.
     pub docker_host: Option<String>,
+    /// For `enable_agent_tls_for_checks`.
+    pub certificates: Certificates,
     /// For aliases of services on other nodes.
     pub backend: Backend,
     /// For aliases of services on this node.
@@ -95,7 +98,8 @@ struct CheckTask {
 impl Checks {
     pub fn new(settings: Settings, tasks: &Tasks) -> Self {
         let running = Mutex::new(RunningChecks::default());
-        Self(Arc::new(Inner { settings, clients: Clients::default(), tasks: tasks.clone(), running }))
+        let clients = Clients::new(settings.certificates.clone());
+        Self(Arc::new(Inner { settings, clients, tasks: tasks.clone(), running }))
     }
 
     /// Starts a check, in place of the one with its ID.

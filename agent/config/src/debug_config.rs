@@ -245,6 +245,7 @@ fn http(c: &Config) -> Shown {
         ("AllowWriteHTTPFrom", cidrs(&h.allow_write_http_from)),
         ("DefaultQueryTime", time(c.default_query_time)),
         ("DisableHTTPUnprintableCharFilter", json!(h.disable_unprintable_char_filter)),
+        ("EnableAgentTLSForChecks", json!(c.tls.is_for_checks)),
         ("DiscoveryMaxStale", time(c.discovery_max_stale)),
         ("EnableUI", json!(c.ui.enabled)),
         ("HTTPBlockEndpoints", json!(h.block_endpoints)),

@@ -8,7 +8,6 @@ use super::key::Kind::{
 };
 use super::key::{Key, deprecated, enterprise, ignored, refused, unneeded, works};
 
-const CHECKS_TLS: &str = "HTTPS checks show no client certificate";
 const OWN_NAMES: &str = "certificates of servers are checked for the name server.DATACENTER.DOMAIN";
 const SUITE_ORDER: &str = "every suite is strong, so the client's order counts";
 const HTTPS_OUTGOING: &str = "the agent opens no connections with the certificates of its HTTPS port";
@@ -159,12 +158,14 @@ pub(super) const KEYS: &[Key] = &[
         "Ignores the command exec; false lets everyone with access to the API run programs on this host."),
     unneeded("disable_update_check", Bool, "the agent never sends usage data"),
     works("discard_check_output", Bool, "false", "Does not store the output of checks.").reloadable(),
-    unneeded("discovery_max_stale", Duration, "responses are never that stale"),
+    works("discovery_max_stale", Duration, "0s",
+        "Lets any server answer reads of catalog and health, if it has heard from a leader within this time."),
     works("dns_config.a_record_limit", Int, "0",
         "Maximum A or AAAA records in an answer; 0 for no limit.").reloadable(),
     works("dns_config.allow_stale", Bool, "true",
         "Lets any server answer DNS queries, not only the leader.").reloadable(),
-    unneeded("dns_config.cache_max_age", Duration, REFRESHED),
+    works("dns_config.cache_max_age", Duration, "0s",
+        "With use_cache, how long the result of a prepared query is reused while servers answer.").reloadable(),
     works("dns_config.disable_compression", Bool, "false", "Does not compress names in DNS answers.").reloadable(),
     works("dns_config.enable_additional_node_meta_txt", Bool, "true",
         "Adds node metadata as TXT records to answers about nodes.").reloadable(),
@@ -186,10 +187,12 @@ pub(super) const KEYS: &[Key] = &[
     works("dns_config.udp_answer_limit", Int, "3",
         "Maximum records in an answer over UDP to a client without EDNS.").reloadable(),
     works("dns_config.use_cache", Bool, "false",
-        "Lets a client answer for services from the agent cache, if allow_stale is set.").reloadable(),
+        "Lets a client answer for services, nodes and prepared queries from the agent cache. Implies allow_stale.")
+        .reloadable(),
     works("domain", Text, "consul", "Domain that DNS answers for."),
     works("enable_acl_replication", Bool, "false", "Old name of acl.enable_token_replication."),
-    ignored("enable_agent_tls_for_checks", Bool, CHECKS_TLS),
+    works("enable_agent_tls_for_checks", Bool, "false",
+        "Lets checks show the agent's certificate, and trust its CAs instead of the system's.").reloadable(),
     unneeded("enable_central_service_config", Bool, NO_MESH),
     unneeded("enable_debug", Bool, "there is no profiler").default("false").dev_default("true"),
     works("enable_local_script_checks", Bool, "(same as enable_script_checks)",

@@ -66,6 +66,7 @@ pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     }
     let Listen { https, dns_tls, dns_https, .. } = &config.listen;
     config.tls.needs_certificate = [https, dns_tls, dns_https].iter().any(|addresses| !addresses.is_empty());
+    config.tls.is_for_checks = v.bool("enable_agent_tls_for_checks");
     config.tls.server_name = format!("server.{}.{}", config.datacenter, config.dns.domain.trim_end_matches('.'));
 }
 

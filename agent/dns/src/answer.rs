@@ -11,6 +11,7 @@ use hickory_proto::rr::RecordType;
 use rand::{Rng, RngCore};
 
 use super::domain::Name;
+use super::dual_stack::Family;
 use super::record::{Data, Record, Soa};
 use super::request::Request;
 use super::wire::{self, Response, ResponseCode, Transport, UDP_SIZE_MIN};
@@ -58,6 +59,8 @@ pub(super) struct AnswerBuilder<'a> {
     pub(super) domain: &'a str,
     /// The datacenter that the query names, or the agent's.
     pub(super) datacenter: &'a str,
+    /// Its nodes and services have their WAN addresses (`translate_wan_addrs`).
+    pub(super) is_translated: bool,
     /// Unix time in seconds: the serial of the SOA record.
     pub(super) now: u32,
     /// The records of resolved aliases, by name in lower case.
@@ -344,6 +347,10 @@ impl AnswerBuilder<'_> {
         answers: &mut Vec<Record>,
         additionals: &mut Vec<Record>,
     ) {
+        let family = Family::of_query(self.request.record_type);
+        if let Some(ip) = family.and_then(|family| family.instance_address(instance, self.is_translated)) {
+            return answers.push(Record { owner: self.request.name.clone(), ttl, data: Data::address(ip) });
+        }
         let InstanceHealth { node, service, .. } = instance;
         let node_address = || node.ip().map_or(InstanceAddress::Name(&node.fields.address), InstanceAddress::Node);
         let address = match (service.fields.address.as_str(), service.ip()) {
@@ -360,7 +367,11 @@ impl AnswerBuilder<'_> {
                 answers.push(Record { owner: self.request.name.clone(), ttl, data: Data::address(ip) });
             }
             InstanceAddress::Node(ip) if !is_translated(node) => {
-                self.push_srv(instance, ip, ttl, self.node_name(&instance.node, self.datacenter), answers, additionals);
+                let target = self.node_name(node, self.datacenter);
+                let second = self.second_address(node, ip);
+                let second = second.and_then(|data| Some(Record { owner: target.clone()?, ttl, data }));
+                self.push_srv(instance, ip, ttl, target, answers, additionals);
+                additionals.extend(second);
             }
             InstanceAddress::Node(ip) | InstanceAddress::Service(ip) => {
                 let target = Name::from_parts(&[&hex(ip), "addr", self.datacenter, self.domain]);
@@ -421,7 +432,12 @@ impl AnswerBuilder<'_> {
     fn push_node_records(&self, node: &Node, record_type: RecordType, owner: &Name, out: &mut Vec<Record>) {
         let address = node.fields.address.as_str();
         let record = |data| Record { owner: owner.clone(), ttl: self.config.node_ttl, data };
-        match node.ip() {
+        let tagged = Family::of_query(record_type).and_then(|family| family.node_address(node, self.is_translated));
+        match tagged.or_else(|| node.ip()) {
+            Some(ip) if record_type == RecordType::ANY => {
+                out.push(record(Data::address(ip)));
+                out.extend(self.second_address(node, ip).map(record));
+            }
             Some(ip) if accepts_address(record_type, ip) => out.push(record(Data::address(ip))),
             Some(_) => {}
             None => {
@@ -430,6 +446,11 @@ impl AnswerBuilder<'_> {
                 out.extend(self.alias_records(address).iter().cloned());
             }
         }
+    }
+
+    /// The address of a dual-stack node in the family that `ip` is not of.
+    fn second_address(&self, node: &Node, ip: IpAddr) -> Option<Data> {
+        Family::other_than(ip).node_address(node, self.is_translated).map(Data::address)
     }
 
     fn alias_records(&self, name: &str) -> &[Record] {

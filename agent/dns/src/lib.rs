@@ -11,6 +11,7 @@ mod cache;
 mod connections;
 mod counters;
 mod domain;
+mod dual_stack;
 #[cfg(feature = "encrypted-dns")]
 mod encrypted;
 #[cfg(not(feature = "encrypted-dns"))]

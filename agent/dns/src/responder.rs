@@ -12,7 +12,7 @@ use std::time::Duration;
 use agent_backend::calls::Call;
 use agent_backend::calls::catalog::{AtAddress, CatalogNode};
 use agent_backend::calls::health::ServiceHealth;
-use agent_backend::{Backend, Cached, Consistency, ReadOptions, Reply};
+use agent_backend::{Backend, CacheControl, Cached, Consistency, ReadOptions, Reply};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
 use agent_store::SERVER_SERVICE;
@@ -76,6 +76,7 @@ struct LiveSettings {
     answers: AnswerConfig,
     allow_stale: bool,
     use_cache: bool,
+    cache_max_age: Duration,
     max_stale: Duration,
     recursors: Recursors,
 }
@@ -84,8 +85,9 @@ impl LiveSettings {
     fn new(settings: &agent_config::Dns, recursors: Vec<SocketAddr>) -> Self {
         Self {
             answers: answer_config(settings),
-            allow_stale: settings.allow_stale,
-            use_cache: settings.use_cache && settings.allow_stale,
+            allow_stale: settings.allow_stale || settings.use_cache,
+            use_cache: settings.use_cache,
+            cache_max_age: settings.cache_max_age,
             max_stale: settings.max_stale,
             recursors: Recursors {
                 addrs: recursors,
@@ -98,6 +100,11 @@ impl LiveSettings {
     /// Whether a stale answer is allowed from a server that has had no leader for this long.
     fn allows_age(&self, last_contact_ms: u64) -> bool {
         Duration::from_millis(last_contact_ms) <= self.max_stale
+    }
+
+    /// Whether the agent cache answers. A server has the state of its own datacenter.
+    fn uses_cache(&self, backend: &Backend) -> bool {
+        self.use_cache && (!backend.is_server() || backend.is_far())
     }
 
     fn has_recursors(&self) -> bool {
@@ -299,6 +306,7 @@ impl Responder {
             config: &live.answers,
             domain: self.zone.domain(),
             datacenter: &datacenter,
+            is_translated: self.backend.translates(&datacenter),
             now: u32::try_from(clock::wall().micros() / 1_000_000).unwrap_or(u32::MAX),
             aliases: &no_aliases,
         };
@@ -342,7 +350,7 @@ impl Responder {
                 authoritative(ResponseCode::NoError)
             }
             Lookup::Node { node, .. } => {
-                let found = read(backend, live, CatalogNode { node }).await?.answer;
+                let found = read_cacheable(backend, live, CatalogNode { node }).await?.answer;
                 // A TXT query returns metadata alone, so the address is not resolved.
                 let nodes = found.iter().filter(|_| request.record_type != RecordType::TXT);
                 let names = nodes.filter_map(|found| node_alias(&found.node));
@@ -393,7 +401,12 @@ impl Responder {
         let aliases = self.resolve_aliases(live, names, depth).await;
         let fields = &executed.query.fields;
         let ttl = shared_go::duration::parse_signed(&fields.dns_ttl).ok().map(seconds);
-        let builder = AnswerBuilder { aliases: &aliases, datacenter: &executed.datacenter, ..builder };
+        let builder = AnswerBuilder {
+            aliases: &aliases,
+            datacenter: &executed.datacenter,
+            is_translated: backend.translates(&executed.datacenter),
+            ..builder
+        };
         Ok(builder.prepared_query(&fields.service.service, ttl, &executed.instances))
     }
 
@@ -458,19 +471,9 @@ impl Responder {
         {
             return Ok(cached);
         }
-        if live.use_cache && (!backend.is_server() || backend.is_far()) {
-            let Cached { reply, age } = backend.call_cached(&query, ReadOptions::STALE).boxed().await?;
-            let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
-            if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
-                if reply.is_filtered && reply.answer.is_empty() {
-                    self.report_denial(service);
-                }
-                return Ok(Arc::new(ServiceInstances::new(reply.answer)));
-            }
-        }
         // Asked before and after the read, in case the permissions change meanwhile.
         let is_whole = backend.reads_whole(&query);
-        let Reply { index, answer: instances, is_filtered, .. } = read(backend, live, query.clone()).await?;
+        let Reply { index, answer: instances, is_filtered, .. } = read_cacheable(backend, live, query.clone()).await?;
         if is_filtered && instances.is_empty() {
             self.report_denial(service);
         }
@@ -501,13 +504,19 @@ impl Responder {
         client: IpAddr,
     ) -> Result<Option<Executed>, Error> {
         let queries = PreparedQueries { backend: backend.clone(), ..self.prepared_queries.clone() };
-        let run = |consistency| {
+        let execution = |consistency| {
             let options = ReadOptions { consistency, ..ReadOptions::default() };
-            queries.execute(Execution { id_or_name: name, near: "", client, options })
+            Execution { id_or_name: name, near: "", client, options }
         };
-        let mut executed = run(if live.allow_stale { Consistency::Stale } else { Consistency::Default }).await;
+        let first = execution(if live.allow_stale { Consistency::Stale } else { Consistency::Default });
+        let mut executed = if live.uses_cache(backend) {
+            let control = CacheControl { max_age: live.cache_max_age, stale_if_error: live.max_stale };
+            queries.execute_cached(first, control).boxed().await.map(|cached| cached.reply.answer)
+        } else {
+            queries.execute(first).await
+        };
         if executed.as_ref().is_ok_and(|executed| live.allow_stale && !live.allows_age(executed.last_contact_ms)) {
-            executed = run(Consistency::Default).await;
+            executed = queries.execute(execution(Consistency::Default)).await;
         }
         match executed {
             Ok(executed) => Ok(Some(executed)),
@@ -515,6 +524,22 @@ impl Responder {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// Like [`read`], from the agent cache with `use_cache`.
+async fn read_cacheable<C: Call<Reply: Clone + Sync>>(
+    backend: &Backend,
+    live: &LiveSettings,
+    call: C,
+) -> Result<Reply<C::Reply>, Error> {
+    if live.uses_cache(backend) {
+        let Cached { reply, age } = backend.call_cached(&call, ReadOptions::STALE).boxed().await?;
+        let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+        if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
+            return Ok(reply);
+        }
+    }
+    read(backend, live, call).await
 }
 
 async fn read<C: Call>(backend: &Backend, live: &LiveSettings, call: C) -> Result<Reply<C::Reply>, Error> {

@@ -199,6 +199,7 @@ fn exchange(
         config,
         domain: "consul.",
         datacenter: "dc1",
+        is_translated: false,
         now: 1_700_000_000,
         aliases: &aliases,
     });

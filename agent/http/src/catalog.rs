@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agent_backend::Encoded;
 use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, MatchingServices, ServiceNodes, has_tags};
 use agent_backend::calls::health::ConnectHealth;
+use agent_backend::{Cached, Encoded};
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_store::query as stored;
 use axum::response::Response;
@@ -28,12 +28,21 @@ impl ApiRequest {
 
 pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.check_consistency()?;
+    if request.is_cached() {
+        // The list is the same for all tokens.
+        let anybody = request.context.backend.clone();
+        let fetch = async move { anybody.datacenters().await }.boxed();
+        let control = request.cache_control()?;
+        let Cached { reply, age } =
+            request.context.backend.fetch_cached(&"Catalog.ListDatacenters", control, fetch).await?;
+        return Ok(response::from_cache(response::json(&request, &reply.answer)?, age));
+    }
     request.check_servers()?;
     response::json(&request, &request.context.backend.datacenters().await?)
 }
 
 pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
+    let params = request.discovery_params()?;
     let render = |mut nodes: Vec<Arc<stored::Node>>, renderer: &RowRenderer| {
         renderer.sort(&mut nodes, |node| &node.fields.name);
         renderer.rows(nodes.iter().map(|node| Node::from(&**node)))
@@ -43,7 +52,7 @@ pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse
 }
 
 pub(super) async fn services(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
+    let params = request.discovery_params()?;
     let render = |services, renderer: &RowRenderer| renderer.json(&services);
     let (view, node_meta) = ("names", request.node_meta());
     match request.params.non_empty("filter") {
@@ -60,7 +69,7 @@ pub(super) async fn services(request: ApiRequest) -> Result<Response, ErrorRespo
 }
 
 pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
+    let params = request.discovery_params()?;
     let (service, tags) = (request.require_tail("service name")?, request.tags());
     let call = ServiceNodes { service, tag: tags.first().cloned(), node_meta: request.node_meta() };
     let render = |instances, renderer: &RowRenderer| render_joined(instances, &tags, renderer);
@@ -69,7 +78,7 @@ pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
 }
 
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let (params, tags) = (request.read_params()?, request.tags());
+    let (params, tags) = (request.discovery_params()?, request.tags());
     let call = ConnectHealth { service: request.require_tail("service name")?, node_meta: request.node_meta() };
     let render = |instances: Vec<stored::InstanceHealth>, renderer: &RowRenderer| {
         render_joined(instances.into_iter().map(|it| (it.node, it.service)).collect(), &tags, renderer)
@@ -92,7 +101,7 @@ fn render_joined(
 async fn read_node(
     request: &ApiRequest,
 ) -> Result<(QueryMeta, Option<stored::NodeServices>, RowRenderer), ErrorResponse> {
-    let params = request.read_params()?;
+    let params = request.discovery_params()?;
     let call = CatalogNode { node: request.require_tail("node name")? };
     let renderer = request.renderer(&call, params, Some(&SERVICE)).await?;
     // A node that the token may not read keeps its index, so that a blocking query waits.

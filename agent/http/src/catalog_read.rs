@@ -124,7 +124,7 @@ impl ApiRequest {
 
     pub(super) async fn read_rows<C: Call>(
         &self,
-        params: ReadParams,
+        mut params: ReadParams,
         read: CatalogRead<'_, C>,
     ) -> Result<Response, ErrorResponse> {
         let CatalogRead { view, call, schema, render } = read;
@@ -145,7 +145,7 @@ impl ApiRequest {
                 false => Ok(body),
             }
         };
-        let reply = self.read_lazy(&call, params).await.map_err(ErrorResponse::with_query_meta)?;
+        let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
         let body = self.backend.render(&key, reply, render).await?;
         Ok(response::json_bytes(meta, body.bytes.clone(), is_gzip))
@@ -157,9 +157,10 @@ impl ApiRequest {
         params: ReadParams,
         read: CatalogRead<'_, C>,
     ) -> Result<Response, ErrorResponse> {
-        match self.params.has("cached") && self.context.use_cache {
-            true => self.read_cached_rows(params, read).boxed().await,
-            false => self.read_rows(params, read).await,
+        if self.is_cached() {
+            self.read_cached_rows(params, read).boxed().await
+        } else {
+            self.read_rows(params, read).await
         }
     }
 
@@ -189,10 +190,10 @@ impl ApiRequest {
     pub(super) async fn read_catalog<C: Call>(
         &self,
         call: C,
-        params: ReadParams,
+        mut params: ReadParams,
     ) -> Result<(QueryMeta, C::Reply), ErrorResponse> {
-        let reply = self.read(call, params).await.map_err(ErrorResponse::with_query_meta)?;
-        Ok((QueryMeta::with_consistency(&reply, params.consistency), reply.answer))
+        let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
+        Ok((QueryMeta::with_consistency(&reply, params.consistency), reply.answer.evaluate()))
     }
 
     /// An error that a Consul server reports, with the query headers.

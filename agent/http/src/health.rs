@@ -30,18 +30,18 @@ async fn checks_of(
 }
 
 pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
+    let params = request.discovery_params()?;
     checks_of(&request, NodeChecks { node: request.require_tail("node name")? }, params).await
 }
 
 pub(super) async fn checks(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
+    let params = request.discovery_params()?;
     let call = ServiceChecks { service: request.require_tail("service name")?, node_meta: request.node_meta() };
     checks_of(&request, call, params).await
 }
 
 pub(super) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
+    let params = request.discovery_params()?;
     let name = request.require_tail("check state")?;
     let state = match name.as_str() {
         "any" => None,
@@ -60,7 +60,7 @@ pub(super) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse
 }
 
 pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let params = request.read_params()?;
+    let params = request.discovery_params()?;
     let tags = request.tags();
     let passing_only = passing_only(&request);
     let call = ServiceHealth {
@@ -93,7 +93,7 @@ pub fn render_instances(instances: Vec<InstanceHealth>) -> Option<Bytes> {
 }
 
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let (params, tags) = (request.read_params()?, request.tags());
+    let (params, tags) = (request.discovery_params()?, request.tags());
     let call = ConnectHealth { service: request.require_tail("service name")?, node_meta: request.node_meta() };
     let passing_only = passing_only(&request)?;
     let render = |mut instances: Vec<InstanceHealth>, renderer: &RowRenderer| {

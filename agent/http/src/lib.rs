@@ -137,6 +137,8 @@ pub struct Context {
     pub allow_write_from: Vec<Network>,
     /// `http_config.use_cache`: whether `?cached` counts.
     pub use_cache: bool,
+    /// Makes reads of catalog and health stale, up to this age. 0: the leader answers them.
+    pub discovery_max_stale: std::time::Duration,
     pub no_mesh: NoMesh,
     pub routes: Routes,
 }

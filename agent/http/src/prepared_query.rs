@@ -232,8 +232,12 @@ fn prepared_queries(request: &ApiRequest) -> PreparedQueries {
     PreparedQueries { backend: request.backend.clone(), ..request.context.prepared_queries.clone() }
 }
 
-async fn explain(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> Result<Response, ErrorResponse> {
-    let resolved = prepared_queries(request).resolve(id_or_name, params.to_options()).await;
+async fn explain(request: &ApiRequest, id_or_name: &str, mut params: ReadParams) -> Result<Response, ErrorResponse> {
+    let queries = prepared_queries(request);
+    let mut resolved = queries.resolve(id_or_name, params.to_options()).await;
+    if resolved.as_ref().is_ok_and(|it| params.fall_back_to_leader(it.last_contact_ms)) {
+        resolved = queries.resolve(id_or_name, params.to_options()).await;
+    }
     let resolved = resolved.map_err(|error| failure(request, error))?;
     let is_allowed = request.require(Resource::Query, &resolved.query.fields.name, Access::Read).await;
     is_allowed.map_err(|error| request.as_leader_error(error))?;
@@ -243,7 +247,7 @@ async fn explain(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
     response::json_with_meta(request, meta, &body)
 }
 
-async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> Result<Response, ErrorResponse> {
+async fn execute(request: &ApiRequest, id_or_name: &str, mut params: ReadParams) -> Result<Response, ErrorResponse> {
     // There is no service mesh, so no instance is part of it.
     let limit = limit(request).map(|limit| if wants_mesh(request) { 0 } else { limit })?;
     let execution = Execution {
@@ -252,7 +256,18 @@ async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
         client: request.client_address(),
         options: params.to_options(),
     };
-    let executed = prepared_queries(request).execute(execution).await;
+    let queries = prepared_queries(request);
+    let mut age = None;
+    let mut executed = if request.is_cached() {
+        let cached = queries.execute_cached(execution, request.cache_control()?).await;
+        cached.inspect(|cached| age = cached.age).map(|cached| cached.reply.answer)
+    } else {
+        queries.execute(execution).await
+    };
+    if executed.as_ref().is_ok_and(|it| params.fall_back_to_leader(it.last_contact_ms)) {
+        age = None;
+        executed = queries.execute(Execution { options: params.to_options(), ..execution }).await;
+    }
     let executed = executed.map_err(|error| failure(request, error))?;
     let meta = meta(&executed, params);
     let fields = &executed.query.fields;
@@ -264,12 +279,8 @@ async fn execute(request: &ApiRequest, id_or_name: &str, params: ReadParams) -> 
         failovers: executed.failovers,
         meta: meta.in_body(params.consistency.as_str()),
     };
-    let mut response = response::json_with_meta(request, meta, &body)?;
-    // An execution is never cached: its order is random, and it cannot be watched.
-    if request.params.has("cached") {
-        response.headers_mut().insert("x-cache", axum::http::HeaderValue::from_static("MISS"));
-    }
-    Ok(response)
+    let response = response::json_with_meta(request, meta, &body)?;
+    Ok(if request.is_cached() { response::from_cache(response, age) } else { response })
 }
 
 fn wants_mesh(request: &ApiRequest) -> bool {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::calls::Call;
-use agent_backend::{Backend, Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
+use agent_backend::{Backend, CacheControl, Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
 use axum::body::{Body, Bytes};
 use axum::http::Method;
 use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, HeaderMap};
@@ -153,6 +153,8 @@ impl ConsistencyMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ReadParams {
     pub(super) consistency: ConsistencyMode,
+    /// A stale reply of a server that has had no leader for longer is read again from the leader. 0: no limit.
+    pub(super) max_stale: Duration,
     /// A blocking query waits for a higher index. 0: respond immediately.
     pub(super) index: u64,
     /// How long a blocking query waits. 0: the default.
@@ -160,6 +162,15 @@ pub(super) struct ReadParams {
 }
 
 impl ReadParams {
+    /// Turns to the leader if a reply is too stale. True: it has to be read again.
+    pub(super) fn fall_back_to_leader(&mut self, last_contact_ms: u64) -> bool {
+        let is_too_stale = !self.max_stale.is_zero() && Duration::from_millis(last_contact_ms) > self.max_stale;
+        if is_too_stale {
+            *self = Self { consistency: ConsistencyMode::Leader, max_stale: Duration::ZERO, index: 0, ..*self };
+        }
+        is_too_stale
+    }
+
     pub(super) fn to_options(self) -> ReadOptions {
         let consistency = match self.consistency {
             ConsistencyMode::Leader => Consistency::Default,
@@ -185,24 +196,41 @@ impl ApiRequest {
     /// Parses the read parameters in Consul's order, so that of several errors the same one is reported.
     pub(super) fn read_params(&self) -> Result<ReadParams, ErrorResponse> {
         let consistency = self.consistency()?;
-        self.check_cache_control()?;
+        self.cache_control()?;
         let (wait, index) = self.blocking_params()?;
-        Ok(ReadParams { consistency, index, wait })
+        Ok(ReadParams { consistency, max_stale: self.max_stale()?, index, wait })
+    }
+
+    /// The same for catalog and health, which `discovery_max_stale` makes stale unless the request names a mode.
+    pub(super) fn discovery_params(&self) -> Result<ReadParams, ErrorResponse> {
+        let params = self.read_params()?;
+        let max_stale = self.context.discovery_max_stale;
+        if max_stale.is_zero() {
+            return Ok(params);
+        }
+        let names_mode = params.consistency != ConsistencyMode::Leader || self.params.has("leader") || self.is_cached();
+        Ok(if names_mode { params } else { ReadParams { consistency: ConsistencyMode::Stale, max_stale, ..params } })
+    }
+
+    /// Whether the agent cache may answer.
+    pub(super) fn is_cached(&self) -> bool {
+        self.params.has("cached") && self.context.use_cache
     }
 
     /// Validates the consistency parameters, for endpoints without blocking queries.
     pub(super) fn check_consistency(&self) -> Result<(), Error> {
         self.consistency()?;
-        self.check_cache_control()
+        self.cache_control().map(drop)
+    }
+
+    fn max_stale(&self) -> Result<Duration, Error> {
+        let Some(text) = self.params.non_empty("max_stale") else { return Ok(Duration::ZERO) };
+        shared_go::duration::parse_signed(text).map_err(|_| Error::InvalidMaxStale(text.to_owned()))
     }
 
     fn consistency(&self) -> Result<ConsistencyMode, Error> {
-        let mut stale = self.params.has("stale");
+        let stale = !self.max_stale()?.is_zero() || self.params.has("stale");
         let consistent = self.params.has("consistent");
-        if let Some(text) = self.params.non_empty("max_stale") {
-            let age = shared_go::duration::parse_signed(text).map_err(|_| Error::InvalidMaxStale(text.to_owned()))?;
-            stale |= !age.is_zero();
-        }
         if stale && consistent {
             return Err(Error::StaleAndConsistent);
         }
@@ -216,14 +244,27 @@ impl ApiRequest {
         })
     }
 
-    /// Validates `Cache-Control` like Consul. It has no other effect on entries that are refreshed in the background.
-    fn check_cache_control(&self) -> Result<(), Error> {
-        let Some(value) = self.headers.get(CACHE_CONTROL).and_then(|value| value.to_str().ok()) else { return Ok(()) };
-        let is_invalid = value.to_ascii_lowercase().split(',').any(|part| match part.trim().split_once('=') {
-            Some(("max-age" | "stale-if-error", seconds)) => seconds.parse::<i64>().is_err(),
-            _ => false,
-        });
-        if is_invalid { Err(Error::InvalidCacheControl) } else { Ok(()) }
+    /// Parses `Cache-Control`. Consul: it has no effect on entries that are refreshed in the background.
+    pub(super) fn cache_control(&self) -> Result<CacheControl, Error> {
+        let header = self.headers.get(CACHE_CONTROL).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let seconds = |text: &str| {
+            let seconds: i64 = text.parse().map_err(|_| Error::InvalidCacheControl)?;
+            Ok::<_, Error>(Duration::from_secs(seconds.try_into().unwrap_or(0)))
+        };
+        let mut max_age = None;
+        let mut stale_if_error = None;
+        let mut must_revalidate = false;
+        for directive in header.to_ascii_lowercase().split(',').map(str::trim) {
+            match directive.split_once('=') {
+                Some(("max-age", text)) => max_age = Some(seconds(text)?),
+                Some(("stale-if-error", text)) => stale_if_error = Some(seconds(text)?),
+                _ => must_revalidate |= directive == "must-revalidate",
+            }
+        }
+        let max_age = if must_revalidate { Some(Duration::ZERO) } else { max_age };
+        // A request without any limit takes a result of any age rather than an error.
+        let stale_if_error = stale_if_error.or(max_age).unwrap_or(Duration::MAX);
+        Ok(CacheControl { max_age: max_age.unwrap_or_default(), stale_if_error })
     }
 
     /// The parameters `wait` and `index` of a blocking query.
@@ -246,12 +287,25 @@ impl ApiRequest {
     }
 
     /// Reads the state. At shutdown, a blocking query returns the current answer.
-    pub(super) async fn read<C: Call>(&self, call: C, params: ReadParams) -> Result<Reply<C::Reply>, Error> {
-        Ok(self.read_lazy(&call, params).await?.map(LazyAnswer::evaluate))
+    pub(super) async fn read<C: Call>(&self, call: C, mut params: ReadParams) -> Result<Reply<C::Reply>, Error> {
+        Ok(self.read_lazy(&call, &mut params).await?.map(LazyAnswer::evaluate))
     }
 
-    /// Like [`Self::read`], without running the call yet.
-    pub(super) async fn read_lazy<C: Call>(&self, call: &C, params: ReadParams) -> Result<Reply<LazyAnswer<C>>, Error> {
+    /// Like [`Self::read`], without running the call yet. `params` become those of the reply.
+    pub(super) async fn read_lazy<C: Call>(
+        &self,
+        call: &C,
+        params: &mut ReadParams,
+    ) -> Result<Reply<LazyAnswer<C>>, Error> {
+        loop {
+            let reply = self.read_once(call, *params).await?;
+            if !params.fall_back_to_leader(reply.last_contact_ms) {
+                return Ok(reply);
+            }
+        }
+    }
+
+    async fn read_once<C: Call>(&self, call: &C, params: ReadParams) -> Result<Reply<LazyAnswer<C>>, Error> {
         let options = params.to_options();
         // Boxed, so that a blocking query takes no more memory than it needs while it waits.
         let mut reply = self.backend.call_lazy(call, options, self.shared_watch.as_ref()).boxed();

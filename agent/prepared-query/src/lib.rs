@@ -8,7 +8,7 @@ use agent_backend::calls::catalog::AtAddress;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::prepared_query::QueryResolve;
 use agent_backend::query_rules::{TemplateError, move_to_front, render, select};
-use agent_backend::{Backend, ExecutedQuery, QueryExecution, ReadOptions, Reply};
+use agent_backend::{Backend, CacheControl, Cached, ExecutedQuery, QueryExecution, ReadOptions, Reply};
 use agent_gossip::Gossip;
 use agent_store::command::PreparedQueryFields;
 use agent_store::query::{InstanceHealth, PreparedQuery};
@@ -24,7 +24,7 @@ pub use self::validation::{InvalidQuery, define};
 const NEAR_AGENT: &str = "_agent";
 const NEAR_CLIENT: &str = "_ip";
 
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     #[error("Query not found")]
     NotFound,
@@ -100,6 +100,29 @@ impl PreparedQueries {
         let mut executed = self.find_instances(execution).await?;
         self.backend.translate(&executed.datacenter, &mut executed.instances);
         Ok(executed)
+    }
+
+    /// Like [`Self::execute`], with the last result in the agent cache. Consul: all clients with one token share it.
+    pub async fn execute_cached(
+        &self,
+        execution: Execution<'_>,
+        control: CacheControl,
+    ) -> Result<Cached<Executed>, Error> {
+        let Execution { id_or_name, near, client, .. } = execution;
+        let request = ("PreparedQuery.Execute", id_or_name, near);
+        let queries = self.clone();
+        let id_or_name = id_or_name.to_owned();
+        let near = near.to_owned();
+        let fetch = async move {
+            let execution = Execution { id_or_name: &id_or_name, near: &near, client, options: ReadOptions::STALE };
+            match queries.execute(execution).await {
+                Err(Error::Backend(error)) => Err(error),
+                // That a query was deleted is a result too.
+                result => Ok(result),
+            }
+        };
+        let Cached { reply, age } = self.backend.fetch_cached(&request, control, Box::pin(fetch)).await?;
+        Ok(Cached { reply: reply.try_map(|result| result)?, age })
     }
 
     /// Executes a query that is not stored here, without its failover.

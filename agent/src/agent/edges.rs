@@ -130,6 +130,7 @@ pub(super) fn start(
         block_endpoints: config.http.block_endpoints.clone(),
         allow_write_from: config.http.allow_write_http_from.clone(),
         use_cache: config.http.use_cache,
+        discovery_max_stale: config.discovery_max_stale,
         no_mesh: super::build::no_mesh(config),
         routes: agent_http::Routes::new(web_view::open(config, backend, lan, local, bus, edges)),
     });

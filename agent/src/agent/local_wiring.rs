@@ -47,6 +47,7 @@ fn connect_checks(start: &StartContext, local: &Local, backend: &Backend, worker
         output_max: start.config.checks.output_max_size,
         script_descriptors: start.descriptors,
         docker_host: std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty()),
+        certificates: start.certificates.clone(),
         backend: backend.clone(),
         local: LocalChecks {
             changes: local.changes(),

@@ -16,6 +16,7 @@ mod coexist;
 mod commands;
 mod consul_clients;
 mod consul_servers;
+mod discovery;
 mod dns;
 mod dns_encrypted;
 mod dns_hostile;

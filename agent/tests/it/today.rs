@@ -8,33 +8,33 @@ use rustix::process::Signal;
 
 use crate::support::{Agent, eventually, scratch};
 
-const ROOT: &str = "token=root";
-const ACL: &str = r#"-hcl=acl { enabled = true default_policy = "deny" token_ttl = "1s" }"#;
+pub(crate) const ROOT: &str = "token=root";
+pub(crate) const ACL: &str = r#"-hcl=acl { enabled = true default_policy = "deny" token_ttl = "1s" }"#;
 const ACCESSOR: &str = "0b9a3c1e-44d2-4f6b-8a57-2f0e6d1c9b33";
 const SECRET: &str = "5e1f0a52-7a8c-4e0e-9d3c-0c8a1f1b7c11";
 
-fn server(dir: &Path, more: &[&str]) -> Agent {
+pub(crate) fn server(dir: &Path, more: &[&str]) -> Agent {
     let data = format!("-data-dir={}", dir.join("data").display());
     let server = Agent::start(dir, &[&["-node=one", "-server", "-bootstrap-expect=1", &data], more].concat());
     server.wait_for_leader();
     server
 }
 
-fn client(dir: &Path, server: &Agent, more: &[&str]) -> Agent {
+pub(crate) fn client(dir: &Path, server: &Agent, more: &[&str]) -> Agent {
     let (data, join) = (format!("-data-dir={}", dir.join("data").display()), format!("-retry-join={}", server.address));
     let client = Agent::start(dir, &[&["-node=two", &data, &join], more].concat());
     eventually("the server", || client.get("/v1/status/leader").body, |body| body.contains(&server.address));
     client
 }
 
-fn server_with_acls(dir: &Path) -> Agent {
+pub(crate) fn server_with_acls(dir: &Path) -> Agent {
     let server = server(dir, &[ACL, r#"-hcl=acl { tokens { initial_management = "root" } }"#]);
     eventually("the first token", || server.get(&format!("/v1/acl/tokens?{ROOT}")).status, |status| *status == 200);
     server
 }
 
 /// Runs a command with the first token, and returns its output.
-fn run(agent: &Agent, line: &str) -> String {
+pub(crate) fn run(agent: &Agent, line: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));
     command.args(line.split(' ')).env("CONSUL_HTTP_ADDR", agent.http()).env("CONSUL_HTTP_TOKEN", "root");
     let output = command.output().expect("the command runs");

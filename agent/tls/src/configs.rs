@@ -86,6 +86,21 @@ impl Interface {
         if self.rules.only_tls13 { vec![&TLS13] } else { vec![&TLS13, &TLS12] }
     }
 
+    pub(super) fn client(&self, verifier: Verifier) -> Result<Arc<ClientConfig>, LoadError> {
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
+            .with_protocol_versions(&self.versions())
+            .map_err(LoadError::Versions)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let config = match &self.identity {
+            Some(identity) => {
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))))
+            }
+            None => builder.with_no_client_auth(),
+        };
+        Ok(Arc::new(config))
+    }
+
     /// None without a certificate.
     fn server(&self, protocols: &[&str], verifies: bool) -> Result<Option<Arc<ServerConfig>>, LoadError> {
         let Some(identity) = &self.identity else { return Ok(None) };
@@ -196,19 +211,8 @@ impl Outgoing {
             (true, true) => Verifier::with_roots(rpc.cas.iter().cloned()),
             (true, false) => Verifier::with_roots(rpc.cas.iter().cloned()).for_any_name(),
         };
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&rpc.provider))
-            .with_protocol_versions(&rpc.versions())
-            .map_err(LoadError::Versions)?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier));
-        let config = match &rpc.identity {
-            Some(identity) => {
-                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))))
-            }
-            None => builder.with_no_client_auth(),
-        };
         let name = ServerName::try_from(server_name.to_owned()).map_err(LoadError::ServerName)?;
-        let client = RpcClient { config: Arc::new(config), name, is_waiting };
+        let client = RpcClient { config: rpc.client(verifier)?, name, is_waiting };
         Ok(if rpc.rules.verify_outgoing { Self::Always(client) } else { Self::IfAnnounced(client) })
     }
 }

@@ -6,6 +6,7 @@
 
 pub mod authority;
 mod ca_certificates;
+mod checks;
 mod configs;
 mod error;
 pub mod handshake;
@@ -23,15 +24,16 @@ use std::sync::Arc;
 
 use agent_runtime::clock;
 use arc_swap::ArcSwap;
-use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, ServerConfig};
 use shared_api::ca::{Roots, SignedResponse};
 use shared_client::verifier::verify_name;
 use shared_go::os::OpenError;
 use shared_time::WallTime;
 
 use self::authority::Lifetime;
+use self::checks::CheckClients;
 use self::configs::Interface;
 pub use self::configs::{Outgoing, RpcClient};
 pub use self::error::{Content, FileError, LoadError};
@@ -106,6 +108,7 @@ struct Set {
     /// Why other agents would refuse this one as a client, and as a server.
     own_errors: [Option<OwnCertificateError>; 2],
     outgoing: Outgoing,
+    checks: Option<CheckClients>,
     /// `verify_incoming` of the RPC port.
     demands_tls: bool,
     /// The name that another server's certificate must have, if `verify_server_hostname` is set too.
@@ -233,6 +236,13 @@ impl Certificates {
         self.current.load().outgoing.clone()
     }
 
+    /// The configuration for the next connection of a health check. None without `enable_agent_tls_for_checks`.
+    pub fn for_check(&self, skip_verify: bool) -> Option<Arc<ClientConfig>> {
+        let set = self.current.load();
+        let clients = set.checks.as_ref()?;
+        Some(Arc::clone(if skip_verify { &clients.insecure } else { &clients.verifying }))
+    }
+
     /// Whether every connection to another agent must use TLS.
     pub fn always_encrypts(&self) -> bool {
         matches!(self.current.load().outgoing, Outgoing::Always(_))
@@ -288,6 +298,7 @@ impl Set {
             own_errors,
             server_name: server_name.filter(|_| demands_name),
             servers: configs::Servers::new(&rpc, &https, &automatic.roots)?,
+            checks: settings.is_for_checks.then(|| CheckClients::new(&rpc)).transpose()?,
             outgoing: Outgoing::new(&rpc, &settings.server_name, is_waiting)?,
             anonymous: match settings.auto_encrypt.tls {
                 true => Outgoing::new(&rpc.without_identity(), &settings.server_name, false)?,

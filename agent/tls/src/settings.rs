@@ -33,6 +33,8 @@ pub struct Tls {
     pub shown_cipher_suites: Vec<&'static str>,
     /// HTTPS, or DNS over TLS or HTTPS, is served.
     pub needs_certificate: bool,
+    /// `enable_agent_tls_for_checks`
+    pub is_for_checks: bool,
     /// The name that every server's certificate has: `server.dc1.consul`.
     pub server_name: String,
     pub auto_encrypt: AutoEncrypt,

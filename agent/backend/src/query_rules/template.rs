@@ -16,7 +16,7 @@ const NAME_BYTES_MAX: usize = 1_024;
 const EXPANSION_BYTES_MAX: usize = 64 << 10;
 
 /// Why a template cannot be applied, in Consul's words. `place` is the path of a text within `Service`.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
     #[error("Bad Template.Type '{0}'")]
     Type(String),

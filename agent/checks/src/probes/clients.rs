@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use agent_config::check_definition::Tls;
+use agent_tls::Certificates;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig, InvalidMessage};
 use shared_client::Failure;
@@ -19,6 +20,7 @@ use super::tls_error::TlsError;
 /// host's certificates takes time and memory.
 #[derive(Default)]
 pub(crate) struct Clients {
+    agent: Certificates,
     tls: [OnceLock<Arc<ClientConfig>>; 2],
     #[cfg(feature = "legacy-tls")]
     legacy_tls: [OnceLock<Result<LegacyTls, Arc<s2n_tls::error::Error>>>; 2],
@@ -29,7 +31,15 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl Clients {
-    fn tls(&self, skip_verify: bool) -> &Arc<ClientConfig> {
+    pub(crate) fn new(agent: Certificates) -> Self {
+        Self { agent, ..Self::default() }
+    }
+
+    fn tls(&self, skip_verify: bool) -> Arc<ClientConfig> {
+        self.agent.for_check(skip_verify).unwrap_or_else(|| Arc::clone(self.system_tls(skip_verify)))
+    }
+
+    fn system_tls(&self, skip_verify: bool) -> &Arc<ClientConfig> {
         self.tls[usize::from(skip_verify)].get_or_init(|| {
             let verifier = if skip_verify { Verifier::insecure() } else { Verifier::system() };
             Arc::new(Arc::new(verifier).into_config().with_no_client_auth())
@@ -38,7 +48,7 @@ impl Clients {
 
     /// Connects with HTTP/2 as the only protocol, which no old version of TLS has.
     pub(super) async fn connect_h2(&self, address: &str, tls: &Tls) -> Result<Box<dyn Stream>, TlsError> {
-        let mut config = ClientConfig::clone(self.tls(tls.skip_verify));
+        let mut config = ClientConfig::clone(&self.tls(tls.skip_verify));
         config.alpn_protocols = vec![b"h2".to_vec()];
         let (name, stream) = (server_name(address, tls)?, connect::open(address).await?);
         let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
@@ -47,13 +57,14 @@ impl Clients {
 
     pub(super) async fn connect_tls(&self, address: &str, tls: &Tls) -> Result<Box<dyn Stream>, TlsError> {
         let (name, skip_verify) = (server_name(address, tls)?, tls.skip_verify);
-        let connector = TlsConnector::from(Arc::clone(self.tls(skip_verify)));
+        let connector = TlsConnector::from(self.tls(skip_verify));
         let error = match connector.connect(name.clone(), connect::open(address).await?).await {
             Ok(stream) => return Ok(Box::new(stream)),
             Err(error) => error,
         };
         let reason = Failure::from_handshake(&error);
-        if !may_be_legacy(&error) {
+        let has_agent_versions = self.agent.for_check(skip_verify).is_some();
+        if has_agent_versions || !may_be_legacy(&error) {
             return Err(TlsError::Handshake(reason));
         }
         self.connect_legacy_tls(address, &name, skip_verify, reason).await

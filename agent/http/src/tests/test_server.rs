@@ -88,6 +88,7 @@ fn register_service(backend: &Backend, tasks: &Tasks) -> (Local, Checks) {
         output_max: 4096,
         script_descriptors: None,
         docker_host: None,
+        certificates: agent_tls::Certificates::default(),
         backend: backend.clone(),
         local: local_checks,
         report: Box::new(move |id, status, output| report.update_check(id, status, output)),
@@ -255,6 +256,7 @@ impl TestServer {
             block_endpoints: vec!["/v1/agent/reload".to_owned()],
             allow_write_from: Vec::new(),
             use_cache: true,
+            discovery_max_stale: Duration::ZERO,
             no_mesh: agent_backend::incoming::NoMesh::Enabled,
             routes: crate::Routes::new(None),
         };
