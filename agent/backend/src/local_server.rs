@@ -157,7 +157,8 @@ impl LocalServer {
             Decision::Refused(reason) => return Err(refused(reason)),
             Decision::Outcome(outcome) => return Ok(Response::Written { index: 0, outcome }),
         }
-        self.execute_allowed(request, hold_until, authorizer.as_deref()).await
+        let adapted = permissions.is_secondary().then(|| request.keeping_replicated_acls(&view)).flatten();
+        self.execute_allowed(adapted.as_deref().unwrap_or(request), hold_until, authorizer.as_deref()).await
     }
 
     async fn execute_allowed(
@@ -375,6 +376,10 @@ impl LocalServer {
         }
         let session = self.store().session(id).filter(|session| self.watches.session_timers().renew(session));
         Ok(Response::Session(session))
+    }
+
+    pub(super) fn acl_changes(&self) -> watch::Receiver<()> {
+        self.watches.acl_changes()
     }
 
     pub(super) fn session_timers(&self) -> &SessionTimers {

@@ -203,6 +203,10 @@ impl Replicator<'_> {
             (Progress::default(), 0, self.backend.agent_tokens().subscribe());
         loop {
             let secret = tokens.borrow_and_update().replication.clone();
+            let restore = self.server.store().restore_id();
+            if restore != progress.restore {
+                progress = Progress::default();
+            }
             let round = async {
                 let result = self.round(table, &secret, &mut progress).await;
                 self.report(table, result.as_ref().map(|()| progress.index));
@@ -216,8 +220,15 @@ impl Replicator<'_> {
             tokio::select! {
                 () = round => {}
                 Ok(()) = tokens.changed() => progress = Progress::default(),
+                () = self.until_restored(restore) => progress = Progress::default(),
             }
         }
+    }
+
+    /// Returns after another restore than `last`. It may have brought back what the primary has revoked.
+    async fn until_restored(&self, last: Uuid) {
+        let mut changes = self.server.acl_changes();
+        while self.server.store().restore_id() == last && changes.changed().await.is_ok() {}
     }
 
     fn report(&self, table: Table, result: Result<u64, &Failure>) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use agent_store::Store;
-use agent_store::command::{ANONYMOUS_TOKEN, AclCommand, Command, LoginCommand};
+use agent_store::command::{ANONYMOUS_TOKEN, AclCommand, Command, LoginCommand, RestoreCommand};
 use agent_store::query::AclTokenRow;
 use futures_util::FutureExt;
 use shared_acl::Authorizer;
@@ -52,6 +52,23 @@ pub enum Home<'a> {
 }
 
 impl Request {
+    /// The write as the leader of a secondary proposes it, if it would otherwise change the copy of the primary's ACLs.
+    pub(crate) fn keeping_replicated_acls(&self, view: &Store) -> Option<Box<Self>> {
+        let command = match self {
+            &Self::Write(Command::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index })) => {
+                Command::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index })
+            }
+            Self::Write(Command::Acl(command)) => {
+                let AclCommand::Login(LoginCommand::DeleteMethod { name }) = &**command else { return None };
+                // Without such tokens, servers of format 4 can apply it too.
+                let has_global_tokens = view.login_tokens(name).iter().any(|row| !row.token.fields.is_local);
+                has_global_tokens.then(|| LoginCommand::DeleteMethodInSecondary { name: name.clone() })?.into()
+            }
+            _ => return None,
+        };
+        Some(Box::new(Self::Write(command)))
+    }
+
     pub(crate) fn home(&self) -> Home<'_> {
         let command = match self {
             Self::Write(Command::Acl(command)) => &**command,

@@ -27,6 +27,8 @@ use super::{Backend, Consistency, Error, Reply};
 
 /// Protects the memory of the servers: a small archive can unpack to a huge state.
 const STATE_BYTES_MAX: u64 = 4 << 30;
+/// The format of the state that servers must read for the records of a restore.
+const PIECE_FORMAT: u32 = 4;
 /// How often a chunk is requested before saving fails.
 const ATTEMPTS_MAX: u32 = 5;
 /// How long a step of a restore is repeated while there is no leader or its outcome is unknown.
@@ -141,9 +143,9 @@ impl Backend {
         })
         .await?;
         let id = Uuid::new_v4();
-        let is_tagged = self.servers.all_read(agent_store::FORMAT);
+        let is_tagged = self.servers.all_read(PIECE_FORMAT);
         let begin = match contents.access_control {
-            _ if is_tagged => RestoreCommand::BeginFormat { id, format: agent_store::FORMAT },
+            _ if is_tagged => RestoreCommand::BeginFormat { id, format: PIECE_FORMAT },
             // Servers of format 2 restore an archive without access control.
             0 => RestoreCommand::Begin { id },
             _ => RestoreCommand::BeginFormat { id, format: 3 },

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use agent_raft::OnApplied;
 use agent_store::{Changes, Topic};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, watch};
 
 use super::session_timers::SessionTimers;
 
@@ -47,6 +47,7 @@ struct Registry {
     woken: AtomicU64,
     refused: AtomicU64,
     sessions: SessionTimers,
+    acl_changes: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -83,12 +84,20 @@ impl Watches {
                 metrics::counter!("quorate.snapshot.restores_dropped").increment(changes.restores_dropped.into());
                 tracing::warn!(target: "agent.server.snapshot", "dropped an unfinished restore of a snapshot");
             }
+            if changes.everything || changes.topics.contains(&Topic::Acl) {
+                registry.acl_changes.send_replace(());
+            }
             registry.wake(changes);
         })
     }
 
     pub(super) fn session_timers(&self) -> &SessionTimers {
         &self.0.sessions
+    }
+
+    /// Signals changes of ACLs, and restores. A receiver does not count as a blocking query.
+    pub(super) fn acl_changes(&self) -> watch::Receiver<()> {
+        self.0.acl_changes.subscribe()
     }
 
     pub fn counts(&self) -> WatchCounts {
@@ -163,6 +172,7 @@ impl Default for Registry {
             woken: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             sessions: SessionTimers::default(),
+            acl_changes: watch::Sender::default(),
         }
     }
 }

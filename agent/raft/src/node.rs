@@ -219,7 +219,9 @@ impl Raft {
             return Err(self.no_space(&reason));
         }
         let restored_index = match &command {
-            Command::Restore(RestoreCommand::Commit { last_index, .. }) => Some(*last_index),
+            Command::Restore(
+                RestoreCommand::Commit { last_index, .. } | RestoreCommand::CommitInSecondary { last_index, .. },
+            ) => Some(*last_index),
             _ => None,
         };
         let proposal = Proposal { at: self.entry_time(), command };

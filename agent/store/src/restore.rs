@@ -77,9 +77,17 @@ impl Store {
                 Ok(())
             }
             RestoreCommand::Piece { id, number, records } => self.add_piece(at, id, number, &records),
-            RestoreCommand::Commit { id, .. } if self.restored.id == id => Ok(()),
+            RestoreCommand::Commit { id, .. } | RestoreCommand::CommitInSecondary { id, .. }
+                if self.restored.id == id =>
+            {
+                Ok(())
+            }
             RestoreCommand::Commit { id, pieces, checksum, last_index } => {
                 self.commit(at, id, (pieces, checksum), last_index, changes)
+            }
+            RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index } => {
+                let before = self.acl.clone();
+                self.commit(at, id, (pieces, checksum), last_index, changes).map(|()| self.acl.keep_replicated(&before))
             }
             RestoreCommand::Abort { id } => {
                 if self.is_staged(id) {

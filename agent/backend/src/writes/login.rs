@@ -43,7 +43,7 @@ impl Write for AclSet<BindingRule> {
 impl Change for LoginCommand {
     fn authorize(&self, store: &Store, token: &Authorizer) -> Decision {
         match self {
-            Self::CreateToken { .. } => Decision::internal(),
+            Self::CreateToken { .. } | Self::DeleteMethodInSecondary { .. } => Decision::internal(),
             Self::Logout { secret } => match store.acl_token_with_secret(secret) {
                 Some(row) if !row.token.fields.auth_method.is_empty() => Decision::Allowed,
                 _ => Decision::Denied(Denial::with_cause("token wasn't created via login")),
@@ -68,7 +68,9 @@ impl Change for LoginCommand {
             Self::UpdateRule(rule) => (SET_RULE, out.field("BindingRule", rule)),
             Self::DeleteRule { id } => (DELETE_RULE, out.field("BindingRuleID", &id.to_string())),
             Self::Logout { .. } => (LOGOUT, out),
-            Self::CreateToken { .. } => return Err(unsupported("this change of access control")),
+            Self::CreateToken { .. } | Self::DeleteMethodInSecondary { .. } => {
+                return Err(unsupported("this change of access control"));
+            }
         };
         Ok(MethodCall::new(method, out))
     }

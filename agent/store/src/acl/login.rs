@@ -13,6 +13,7 @@ use super::{Acl, Change, validate};
 use crate::command::{AclOutcome, LoginCommand};
 use crate::log_position::LogPosition;
 use crate::name::{fold, is_same};
+use crate::record::AclToken;
 
 /// The limit per auth method. Nomad logs in for each instance of a service, and a large cluster has 170,000.
 pub(super) const LOGIN_TOKENS_MAX: usize = if cfg!(test) { 3 } else { 500_000 };
@@ -21,7 +22,10 @@ impl Acl {
     pub(super) fn apply_login(&mut self, at: LogPosition, command: LoginCommand) -> Result<Change, AclError> {
         match command {
             LoginCommand::SetMethod(method) => self.set_method(at, method),
-            LoginCommand::DeleteMethod { name } => Ok(self.delete_method(&name)),
+            LoginCommand::DeleteMethod { name } => Ok(self.delete_method(&name, |_| true)),
+            LoginCommand::DeleteMethodInSecondary { name } => {
+                Ok(self.delete_method(&name, |token| token.fields.is_local))
+            }
             LoginCommand::CreateRule(rule) => self.store_rule(at, rule, at.index),
             LoginCommand::UpdateRule(rule) => {
                 let id = id_of(&rule);
@@ -69,14 +73,16 @@ impl Acl {
         Ok(Change::Stored(AclOutcome::AuthMethod(method)))
     }
 
-    fn delete_method(&mut self, name: &str) -> Change {
+    fn delete_method(&mut self, name: &str, is_its_token: fn(&AclToken) -> bool) -> Change {
         if self.methods.remove(&*fold(name)).is_none() {
             return Change::None;
         }
         self.rules =
             std::mem::take(&mut self.rules).into_iter().filter(|(_, it)| !is_same(&it.auth_method, name)).collect();
-        for accessor in self.method_tokens.remove(&*fold(name)).unwrap_or_default() {
-            self.remove_token(&accessor);
+        for accessor in self.method_tokens.get(&*fold(name)).cloned().unwrap_or_default() {
+            if self.tokens.get(&accessor).is_some_and(|token| is_its_token(token)) {
+                self.remove_token(&accessor);
+            }
         }
         Change::Removed
     }

@@ -3,11 +3,34 @@
 use std::sync::Arc;
 
 use super::{Acl, Change, hash};
-use crate::command::Replicated;
+use crate::command::{ANONYMOUS_TOKEN, Replicated};
 use crate::name::fold;
 use crate::record::{AclPolicy, AclRole, AclToken};
 
 impl Acl {
+    /// Replaces the policies, roles and global tokens of these restored tables by those of before the restore. Does
+    /// nothing if there was no copy yet, or one of another primary: the anonymous token is created once with a cluster.
+    pub(crate) fn keep_replicated(&mut self, before: &Self) {
+        let origin = |acl: &Self| acl.tokens.get(&ANONYMOUS_TOKEN).map(|token| token.fields.create_time);
+        let Some(copied) = origin(before) else { return };
+        if origin(self).is_some_and(|restored| restored != copied) {
+            return;
+        }
+        let restored = std::mem::replace(self, before.clone());
+        self.methods = restored.methods;
+        self.rules = restored.rules;
+        for token in before.tokens.values().filter(|token| token.fields.is_local) {
+            self.remove_token(&token.fields.accessor);
+        }
+        for token in restored.tokens.values().filter(|token| token.fields.is_local) {
+            let is_taken =
+                self.tokens.contains_key(&token.fields.accessor) || self.with_secret(&token.fields.secret).is_some();
+            if !is_taken {
+                self.insert_token(Arc::clone(token));
+            }
+        }
+    }
+
     /// A row that has the name or the secret of a new one is removed: the primary has changed or deleted it too.
     pub(super) fn replicate(&mut self, index: u64, rows: Replicated) -> Change {
         let mut is_changed = false;

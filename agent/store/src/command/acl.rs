@@ -95,6 +95,10 @@ pub enum LoginCommand {
     Logout {
         secret: Secret,
     },
+    /// Like `DeleteMethod`, but keeps global tokens: they belong to the primary's method of the same name.
+    DeleteMethodInSecondary {
+        name: String,
+    },
 }
 
 impl From<LoginCommand> for super::Command {

@@ -52,7 +52,8 @@ pub enum Command {
 /// 4. Tagged pieces of a restore, accessors in upper case, tokens dated by the wall clock, `get-or-empty`, the
 ///    timing of a check; the named ports, socket, locality and unknown fields of a service; logins, templated
 ///    policies, the read-only policy, the CA, and the replication of ACLs.
-pub const FORMAT: u32 = 4;
+/// 5. Restores and deletions of auth methods that keep a secondary's copy of the primary's ACLs.
+pub const FORMAT: u32 = 5;
 
 impl Command {
     /// The format that a server must read to apply this command. The state keeps the highest one, so the number of a
@@ -71,6 +72,7 @@ impl Command {
             }),
             Self::Restore(RestoreCommand::BeginFormat { format, .. }) => *format,
             Self::Restore(RestoreCommand::Piece { records, .. }) if !agent_legacy::state::is_positional(records) => 4,
+            Self::Restore(RestoreCommand::CommitInSecondary { .. }) => 5,
             Self::Session(_) | Self::PreparedQuery(_) | Self::Restore(_) => 2,
             Self::Acl(command) => of_acl(command),
             Self::Ca(_) => 4,
@@ -81,6 +83,9 @@ impl Command {
     pub fn drop_optional_fields(&mut self) {
         if let Self::Register(registration) = self {
             registration.checks.iter_mut().for_each(|check| check.timing = None);
+        }
+        if let Self::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index }) = *self {
+            *self = Self::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index });
         }
     }
 }
@@ -93,6 +98,7 @@ fn of_service(service: &ServiceFields) -> u32 {
 
 fn of_acl(command: &AclCommand) -> u32 {
     let is_later = match command {
+        AclCommand::Login(LoginCommand::DeleteMethodInSecondary { .. }) => return 5,
         AclCommand::CreateToken(draft) | AclCommand::UpdateToken(draft) => {
             !draft.spelling.is_empty() || draft.now.is_some() || !draft.grants.templated_policies.is_empty()
         }
@@ -234,6 +240,8 @@ pub enum RestoreCommand {
     Abort { id: Uuid },
     /// Like `Begin`, for records that only servers with this format of the state read.
     BeginFormat { id: Uuid, format: u32 },
+    /// Like `Commit`, but keeps the policies, roles and global tokens that were copied from the primary datacenter.
+    CommitInSecondary { id: Uuid, pieces: u32, checksum: u32, last_index: u64 },
 }
 
 /// Changes the autopilot configuration.
