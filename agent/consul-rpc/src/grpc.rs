@@ -1,6 +1,7 @@
 //! A gRPC connection of one of HashiCorp's clients. It has one method, whose responses are a stream.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -126,9 +127,11 @@ async fn stream(request: Request<RecvStream>, out: &mut SendStream<Bytes>, conte
     let request = timeout(REQUEST_TIMEOUT, read(request.into_body())).await.ok().flatten();
     let request = request.ok_or(Status::InvalidArgument("the request is incomplete, compressed or too large"))?;
     let mut subscription = Subscription::new(&context.backend, request)?;
+    let mut permissions_changed = pin!(subscription.watch_permissions().await.changed());
     loop {
         let frames = tokio::select! {
             frames = subscription.next() => frames?,
+            () = &mut permissions_changed => return Err(Status::Aborted),
             _ = poll_fn(|context| out.poll_reset(context)) => return Ok(()),
         };
         if send(out, frames).await.is_none() {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use agent_backend::calls::Call;
 use agent_backend::calls::health::{ConnectHealth, ServiceHealth};
-use agent_backend::{Backend, ReadOptions, Rendering, SharedRow};
+use agent_backend::{Backend, Error, PermissionWatch, ReadOptions, Rendering, SharedRow};
 use agent_store::query::InstanceHealth;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -22,7 +22,7 @@ use super::protobuf::{Batch, Event, Instance, Payload, SubscribeRequest, Update}
 
 const SERVICE_HEALTH: i32 = 1;
 const CONNECT_HEALTH: i32 = 2;
-/// A change of the token's permissions ends the subscription after this time, or with the next change of the service.
+/// A change of the token that only another datacenter knows of ends the subscription after this time at most.
 const WAIT: Duration = Duration::from_secs(30);
 /// Below the 4 MiB that gRPC's clients take by default.
 const BATCH_BYTES_MAX: usize = 3 << 20;
@@ -87,6 +87,10 @@ impl Subscription {
         })
     }
 
+    pub(super) async fn watch_permissions(&self) -> PermissionWatch {
+        PermissionWatch::new(&self.backend).await
+    }
+
     /// Waits for the frames of the next events, which may be none.
     pub(super) async fn next(&mut self) -> Result<Bytes, Status> {
         let service = self.service.clone();
@@ -106,7 +110,8 @@ impl Subscription {
     async fn read<C: Call<Reply = Vec<InstanceHealth>>>(&self, call: C) -> Result<Arc<State>, Status> {
         let min_index = self.sent.as_ref().map_or(0, |sent| sent.index);
         let reply =
-            self.backend.call_lazy(&call, ReadOptions { min_index, wait: WAIT, ..ReadOptions::STALE }, None).await?;
+            self.backend.call_lazy(&call, ReadOptions { min_index, wait: WAIT, ..ReadOptions::STALE }, None).await;
+        let reply = reply.map_err(|error| self.status_of(error))?;
         let index = reply.index.max(1);
         let render = |instances: Vec<InstanceHealth>, _: Option<&State>| {
             let keyed = |it: InstanceHealth| ((it.node.fields.name.clone(), it.service.fields.id.clone()), it);
@@ -114,6 +119,13 @@ impl Subscription {
             Ok(State { index, instances, snapshot: Mutex::default(), change: Mutex::default() })
         };
         self.backend.render(&format!("stream {call:?}"), reply, render).await
+    }
+
+    /// A client goes on serving its instances after any status but ABORTED. It learns the cause when it subscribes again.
+    fn status_of(&self, error: Error) -> Status {
+        let has_instances = self.resumes || self.sent.is_some();
+        let is_denied = matches!(error.origin(), Error::AclNotFound | Error::PermissionDenied(_));
+        if has_instances && is_denied { Status::Aborted } else { error.into() }
     }
 }
 

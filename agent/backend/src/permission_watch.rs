@@ -1,0 +1,42 @@
+//! Tells a stream on a server that its token was deleted, has expired or has other rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use shared_acl::Authorizer;
+use tokio::time::sleep;
+
+use crate::Backend;
+
+/// Between two resolutions of the token, so that a burst of logins costs each stream little.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// The permissions that a token had in this server's datacenter.
+pub struct PermissionWatch {
+    backend: Backend,
+    /// None: the token was refused.
+    initial: Option<Arc<Authorizer>>,
+}
+
+impl PermissionWatch {
+    /// Call it before the first read, so that no change is missed.
+    pub async fn new(backend: &Backend) -> Self {
+        let backend = Backend { other_datacenter: None, ..backend.clone() };
+        let initial = backend.authorizer().boxed().await.ok();
+        Self { backend, initial }
+    }
+
+    /// Returns once the permissions differ. The leader deletes an expired token within a second.
+    pub async fn changed(self) {
+        let Some(server) = &self.backend.local else { return std::future::pending().await };
+        let mut changes = server.acl_changes();
+        while self.backend.authorizer().boxed().await.ok() == self.initial {
+            sleep(PAUSE).await;
+            // A token of the primary changes here when its cache entry expires, which nothing signals.
+            if !self.backend.lacks_tokens() {
+                let _ = changes.changed().await;
+            }
+        }
+    }
+}
