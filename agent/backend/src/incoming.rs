@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use shared_acl::{Access, Resource};
 
 use crate::calls::Call;
+use crate::calls::replication::MeshRecords;
 use crate::id::InvalidId;
 use crate::{Backend, Consistency, Error, ReadOptions, Reply};
 
@@ -41,6 +42,10 @@ pub enum MethodError {
     Mesh(#[from] NoMesh),
     #[error("cluster peering is not supported")]
     Peering,
+    #[error("namespaces, partitions and sameness groups are features of Consul Enterprise")]
+    Enterprise,
+    #[error("{0} is not supported")]
+    Unsupported(&'static str),
     #[error("ACL support disabled")]
     AclDisabled,
     #[error("Must provide service name")]
@@ -101,8 +106,11 @@ pub struct CommonArgs {
     /// Nanoseconds.
     pub(crate) max_stale_duration: i64,
     require_consistent: bool,
-    pub(crate) filter: String,
+    pub filter: String,
     peer_name: String,
+    namespace: String,
+    partition: String,
+    sameness_group: String,
     pub source: Source,
     node_meta_filters: Option<NodeMeta>,
 }
@@ -111,6 +119,7 @@ pub struct CommonArgs {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Source {
+    datacenter: String,
     pub node: String,
     pub ip: String,
 }
@@ -131,6 +140,11 @@ impl CommonArgs {
         ReadOptions { min_index: 0, ..self.options() }
     }
 
+    fn needs_enterprise(&self) -> bool {
+        let is_other = |name: &str| !["", "*", "default"].iter().any(|own| own.eq_ignore_ascii_case(name));
+        is_other(&self.namespace) || is_other(&self.partition) || !self.sameness_group.is_empty()
+    }
+
     pub(crate) fn node_meta(&self) -> NodeMeta {
         self.node_meta_filters.clone().unwrap_or_default()
     }
@@ -139,9 +153,16 @@ impl CommonArgs {
 impl Incoming {
     /// `lan` has the coordinates by which rows are sorted.
     pub fn new(backend: &Backend, lan: &Gossip, arguments: Bytes) -> Result<Self, MethodError> {
-        let args: CommonArgs = decode(&arguments)?;
+        let mut args: CommonArgs = decode(&arguments)?;
         if !args.peer_name.is_empty() {
             return Err(MethodError::Peering);
+        }
+        if args.needs_enterprise() {
+            return Err(MethodError::Enterprise);
+        }
+        // Consul: nodes of two datacenters have no distance.
+        if !["", backend.datacenter()].contains(&&*args.source.datacenter) {
+            args.source.node.clear();
         }
         let backend = backend.with_sent_token(args.token.as_str());
         // Servers of other datacenters name none in some calls.
@@ -163,7 +184,26 @@ impl Incoming {
     /// Like [`Self::read`], but at the leader if there is one. Secondaries ask for stale lists and delete what those lack,
     /// so a follower that is catching up must not answer.
     pub async fn read_current<C: Call>(&self, call: C) -> Result<(Meta, C::Reply), MethodError> {
-        let mut options = self.args.options();
+        self.read_at_leader(call, self.args.options()).await
+    }
+
+    /// The index of a restore after the one that a blocking query has seen, or else 0. HashiCorp's secondaries copy
+    /// only rows with a later index than their last list, so the restored rows are listed with this one.
+    pub(crate) async fn unseen_restore_index(&self) -> Result<u64, MethodError> {
+        if self.args.min_query_index == 0 {
+            return Ok(0);
+        }
+        // Only a restore changes these records. This server may not have applied it yet.
+        let (meta, _) = self.read_at_leader(MeshRecords::FederationStates, self.args.without_blocking()).await?;
+        Ok(if meta.index > self.args.min_query_index { meta.index } else { 0 })
+    }
+
+    /// Like [`Self::read_current`], with other options than those of the call.
+    pub async fn read_at_leader<C: Call>(
+        &self,
+        call: C,
+        mut options: ReadOptions,
+    ) -> Result<(Meta, C::Reply), MethodError> {
         if options.consistency == Consistency::Stale && !self.backend.status().leader.is_empty() {
             options.consistency = Consistency::Default;
         }

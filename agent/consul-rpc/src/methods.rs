@@ -52,11 +52,20 @@ pub(super) async fn deregister(_: &Context, mut incoming: Incoming) -> Answered 
     Ok(EMPTY.to_vec())
 }
 
-/// The instances of all services.
-pub(super) async fn service_dump(_: &Context, incoming: Incoming) -> Answered {
+/// The instances of all services, or of one kind.
+pub(super) async fn service_dump(_: &Context, mut incoming: Incoming) -> Answered {
+    #[derive(Default, Deserialize)]
+    #[serde(rename_all = "PascalCase", default)]
+    struct Arguments {
+        service_kind: String,
+        use_service_kind: bool,
+    }
+    let Arguments { service_kind, use_service_kind } = incoming.take_arguments()?;
     let filter = incoming.filter(&INSTANCE)?;
     let (meta, nodes) = incoming.read(NodeDump).await?;
-    Ok(meta.with("Nodes", &filter.select(nodes.iter().flat_map(instances).map(|found| ServiceEntry::from(&found)))))
+    let is_wanted = |found: &InstanceHealth| !use_service_kind || found.service.fields.kind == service_kind;
+    let found = nodes.iter().flat_map(instances).filter(is_wanted);
+    Ok(meta.with("Nodes", &filter.select(found.map(|found| ServiceEntry::from(&found)))))
 }
 
 /// The instances on a node, each with its own checks and those of the node.

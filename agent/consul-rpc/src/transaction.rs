@@ -8,6 +8,7 @@ use agent_rpc::msgpack::{Json, StructWriter};
 use agent_store::command::{TxnOp, TxnOutcome, TxnRead};
 use bytes::Bytes;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use shared_api::encoding::ByteString;
 use shared_api::kv::KvPair;
@@ -32,6 +33,8 @@ struct Operation {
     node: Json,
     service: Json,
     check: Json,
+    session: Option<IgnoredAny>,
+    intention: Option<IgnoredAny>,
 }
 
 #[derive(Default, Deserialize)]
@@ -52,7 +55,10 @@ pub(super) fn key_fields(verb: &str, entry: KvPair<ByteString>) -> Result<(Value
 fn parse(context: &Context, incoming: &mut Incoming) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, MethodError> {
     let Transaction { ops } = incoming.take_arguments()?;
     let fields = |operation: Operation| -> Result<(Value, Bytes), MethodError> {
-        let Operation { kv, node, service, check } = operation;
+        let Operation { kv, node, service, check, session, intention } = operation;
+        if session.is_some() || intention.is_some() {
+            return Err(MethodError::Unsupported("a session or an intention in a transaction"));
+        }
         Ok(match kv {
             Some(KeyOperation { verb, dir_ent }) => {
                 let (fields, value) = key_fields(&verb, dir_ent)?;

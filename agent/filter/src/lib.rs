@@ -15,7 +15,7 @@ use regex_lite::Regex;
 use serde_json::Value;
 use shared_go::strconv;
 
-pub use self::schema::{CHECK, INSTANCE, MEMBER, NODE, SERVICE, SERVICE_NODE, Schema};
+pub use self::schema::{CHECK, INSTANCE, MEMBER, NODE, NODE_INFO, SERVICE, SERVICE_NODE, Schema};
 
 /// Maximum length of an expression in bytes, far above what people and programs write.
 pub const BYTES_MAX: usize = 16 << 10;

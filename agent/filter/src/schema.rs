@@ -141,6 +141,17 @@ const CHECK_FIELDS: &[(&str, Schema)] = &[
 pub static INSTANCE: Schema =
     Fields(&[("Node", Fields(NODE_FIELDS)), ("Service", Fields(SERVICE_FIELDS)), ("Checks", List(&CHECK))]);
 
+/// A node with its services and checks.
+pub static NODE_INFO: Schema = Fields(&[
+    ("ID", Text),
+    ("Node", Text),
+    ("Address", Text),
+    ("TaggedAddresses", Map(&Text)),
+    ("Meta", Map(&Text)),
+    ("Services", List(&SERVICE)),
+    ("Checks", List(&CHECK)),
+]);
+
 impl Schema {
     /// The schema of the value that a selector addresses.
     pub(super) fn resolve(&self, selector: &[String]) -> Option<&Self> {

@@ -18,12 +18,13 @@ pub(super) async fn raft_configuration(request: ApiRequest) -> Result<Response, 
     response::json(&request, &request.backend.raft_configuration(params.to_options().consistency).await?)
 }
 
-/// `?global` changes nothing: there is a path to one datacenter only.
+/// `?global` adds the other datacenters.
 pub(super) async fn usage(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let reply = request.read(Usage, request.read_params()?).await?;
     let meta = QueryMeta::new(&reply);
     let mut body = serde_json::json!(BodyMeta { index: reply.index, ..meta.in_body("") });
-    body["Usage"] = serde_json::json!({ request.backend.datacenter(): reply.answer });
+    let usage = Usage::by_datacenter(&request.backend, reply.answer, request.params.has("global")).await?;
+    body["Usage"] = serde_json::json!(usage);
     response::json_with_meta(&request, meta, &body)
 }
 

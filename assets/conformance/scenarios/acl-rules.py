@@ -130,6 +130,7 @@ for request in (
     "/v1/catalog/service/web",
     "/v1/catalog/node/two",
     "/v1/catalog/node/one",
+    "/v1/catalog/node-services/two",
     "/v1/health/service/web",
     "/v1/health/state/any",
 ):

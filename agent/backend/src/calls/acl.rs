@@ -8,7 +8,7 @@ use agent_store::query::{AclIdentity, AclPolicy, AclRoleRow, AclTokenRow};
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
 use shared_acl::ReadFilter;
-use shared_api::acl::{Policy, PolicyStub, Role, Token};
+use shared_api::acl::{Policy, PolicyStub, Role, TemplatedPolicy, Token};
 use shared_time::WallTime;
 use uuid::Uuid;
 
@@ -178,14 +178,28 @@ impl ConsulMethod for TokenList {
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { policy, role, auth_method, include_local, include_global, .. } = incoming.take_arguments()?;
+        let AclArgs { policy, role, auth_method, include_local, include_global, service_name, .. } =
+            incoming.take_arguments()?;
         let is_local = (include_local != include_global).then_some(include_local);
         let (meta, tokens) =
             incoming.read_current(Self { is_local, ..Self::with_filters(&policy, &role, &auth_method)? }).await?;
+        let restored = incoming.unseen_restore_index().await?;
         // A list has no secrets.
-        let stub = |row: &AclTokenRow| Token { secret_id: None, ..row.into() };
-        Ok(meta.with("Tokens", &tokens.iter().map(stub).collect::<Vec<_>>()))
+        let stub = |row: &AclTokenRow| Token {
+            secret_id: None,
+            modify_index: row.token.modify_index.max(restored),
+            ..row.into()
+        };
+        let is_wanted = |token: &Token| service_name.is_empty() || has_service_identity(token, &service_name);
+        Ok(meta.with("Tokens", &tokens.iter().map(stub).filter(is_wanted).collect::<Vec<_>>()))
     }
+}
+
+/// Whether the token has the identity of a service, directly or by a templated policy. Consul: case is ignored.
+pub fn has_service_identity(token: &Token, service: &str) -> bool {
+    let direct = token.service_identities.iter().map(|identity| &*identity.service);
+    let templated = token.templated_policies.iter().filter(|policy| policy.template_name == "builtin/service");
+    direct.chain(templated.map(TemplatedPolicy::name)).any(|name| name.eq_ignore_ascii_case(service))
 }
 
 /// The tokens that expire until this time, first the earliest. The leader reads them to delete them.
@@ -355,7 +369,10 @@ impl ConsulMethod for PolicyList {
 
     async fn serve(incoming: Incoming) -> Answered {
         let (meta, policies) = incoming.read_current(Self).await?;
-        let stub = |policy: &Arc<AclPolicy>| PolicyStub::from(Policy::from(&**policy));
+        let restored = incoming.unseen_restore_index().await?;
+        let stub = |policy: &Arc<AclPolicy>| {
+            PolicyStub::from(Policy { modify_index: policy.modify_index.max(restored), ..Policy::from(&**policy) })
+        };
         Ok(meta.with("Policies", &policies.iter().map(stub).collect::<Vec<_>>()))
     }
 }
@@ -453,7 +470,9 @@ impl ConsulMethod for RoleList {
     async fn serve(mut incoming: Incoming) -> Answered {
         let AclArgs { policy, .. } = incoming.take_arguments()?;
         let (meta, roles) = incoming.read_current(Self { policy: id::filter(&policy) }).await?;
-        Ok(meta.with("Roles", &roles.iter().map(Role::from).collect::<Vec<_>>()))
+        let restored = incoming.unseen_restore_index().await?;
+        let role = |row: &AclRoleRow| Role { modify_index: row.role.modify_index.max(restored), ..row.into() };
+        Ok(meta.with("Roles", &roles.iter().map(role).collect::<Vec<_>>()))
     }
 }
 
@@ -488,6 +507,7 @@ pub struct AclArgs {
     /// The filters of lists.
     policy: String,
     role: String,
+    service_name: String,
     pub(super) auth_method: String,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use agent_filter::{Filter, NODE, SERVICE, SERVICE_NODE};
+use agent_filter::{Filter, NODE, NODE_INFO, SERVICE, SERVICE_NODE};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::query::{Node, NodeHealth, NodeMeta, NodeServices, Service};
 use agent_store::{Store, Topic, fold_name};
@@ -19,7 +19,7 @@ use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
 use crate::permission::{Permission, reads_node, reads_service};
 use crate::{Error, ReadOptions, Reply, translation};
 
-calls!(methods: [ListNodes, ListServices, CatalogNode, ServiceNodes, NodeInfo, NodeDump], composed: [AtAddress, MatchingServices]);
+calls!(methods: [ListNodes, ListServices, ServiceNodes, NodeInfo, NodeDump], composed: [AtAddress, CatalogNode, MatchingServices]);
 
 /// Consul: the `MaxStaleDuration` with which anti-entropy reads its node, in nanoseconds.
 const SYNC_STALE_NS: i64 = 2_000_000_000;
@@ -219,24 +219,31 @@ impl Read for CatalogNode {
     }
 }
 
-impl ConsulMethod for CatalogNode {
-    fn arguments(&self, out: StructWriter) -> StructWriter {
-        out.field("Node", &self.node)
+impl Composed for CatalogNode {
+    /// Consul: `Catalog.NodeServices` applies the rules for services to their IDs, and only the list to their names.
+    async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
+        let arguments = server.caller.read_arguments(options).field("Node", &self.node);
+        server.ask(Self::LIST_METHOD, arguments, Self::decode_list).await
     }
+}
 
-    fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        type Found = api::NodeServices<BTreeMap<String, api::NodeService>>;
+impl CatalogNode {
+    pub const LIST_METHOD: &'static str = "Catalog.NodeServiceList";
+
+    fn decode_list(body: &[u8]) -> Result<Reply<Option<NodeServices>>, ReplyError> {
+        type Found = api::NodeServices<Vec<api::NodeService>>;
         reply::field::<Option<Found>>(body, "NodeServices")?.try_map(|found| {
             let Some(Found { node: Some(node), services }) = found else { return Ok(None) };
             let node = Arc::new(Node::from(node));
             let services =
-                services.into_iter().flatten().map(|(_, service)| Service::from_consul(service, &node.fields.name));
+                services.into_iter().flatten().map(|service| Service::from_consul(service, &node.fields.name));
             let services = services.map(|service| service.map(Arc::new).map_err(ReplyError::Record));
             Ok(Some(NodeServices { services: services.collect::<Result<_, _>>()?, node }))
         })
     }
 
-    async fn serve(mut incoming: Incoming) -> Answered {
+    /// Answers `Catalog.NodeServices`, which has the services by ID.
+    pub async fn serve_map(mut incoming: Incoming) -> Answered {
         let filter = incoming.filter(&SERVICE)?;
         let (meta, found) = Self::read(&mut incoming).await?;
         let found = found.map(|found| {
@@ -246,9 +253,7 @@ impl ConsulMethod for CatalogNode {
         });
         Ok(meta.with("NodeServices", &found))
     }
-}
 
-impl CatalogNode {
     /// Answers `Catalog.NodeServiceList`, which has the services as a list.
     pub async fn serve_list(mut incoming: Incoming) -> Answered {
         let filter = incoming.filter(&SERVICE)?;
@@ -283,8 +288,7 @@ fn selected_services(found: &NodeServices, filter: &RowFilter) -> Option<Vec<api
 
 fn readable_services(found: Option<NodeServices>, token: &ReadFilter<'_>) -> Option<NodeServices> {
     let mut found = found.filter(|found| reads_node(token, &found.node.fields.name))?;
-    // Consul: asks for the service's ID here. The name counts too, so that an ID opens no other service.
-    found.services.retain(|of| reads_service(token, &of.fields.name) && reads_service(token, &of.fields.id));
+    found.services.retain(|service| reads_service(token, &service.fields.name));
     Some(found)
 }
 
@@ -358,6 +362,9 @@ impl ConsulMethod for ServiceNodes {
             }
         };
         found.retain(|(_, service)| !args.ingress && has_tags(&tags, &service.fields.tags));
+        if address.is_none() && !args.service_address.is_empty() {
+            found.retain(|(_, service)| service.fields.address == args.service_address);
+        }
         incoming.sort(&mut found, |(node, _)| &node.fields.name).await;
         let found = found.iter().map(|(node, service)| api::ServiceNode::join((&**node).into(), (&**service).into()));
         Ok(meta.with("ServiceNodes", &filter.select(found)))
@@ -496,8 +503,9 @@ impl ConsulMethod for NodeDump {
     }
 
     async fn serve(incoming: Incoming) -> Answered {
+        let filter = incoming.filter(&NODE_INFO)?;
         let (meta, nodes) = incoming.read(Self).await?;
-        Ok(meta.with("Dump", &nodes.iter().map(api::NodeInfo::from).collect::<Vec<_>>()))
+        Ok(meta.with("Dump", &filter.select(nodes.iter().map(api::NodeInfo::from))))
     }
 }
 
@@ -515,7 +523,7 @@ pub(super) struct ServiceArgs {
     service_tag: String,
     service_tags: Option<Vec<String>>,
     /// The tags count only if this is set.
-    tag_filter: bool,
+    pub(super) tag_filter: bool,
     service_address: String,
     pub(super) connect: bool,
     /// Only ingress gateways are wanted, and there are none.

@@ -111,7 +111,10 @@ impl ConsulMethod for ServiceChecks {
     }
 
     async fn serve(mut incoming: Incoming) -> Answered {
-        let service = incoming.take_arguments::<ServiceArgs>()?.service_name;
+        let ServiceArgs { service_name: service, tag_filter, .. } = incoming.take_arguments()?;
+        if tag_filter {
+            return Err(MethodError::Unsupported("Tag filtering"));
+        }
         let filter = incoming.filter(&CHECK)?;
         let (meta, checks) = incoming.read(Self { service, node_meta: incoming.args.node_meta() }).await?;
         Ok(encode_checks(&incoming, &filter, meta, checks, &[]).await)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use agent_rpc::msgpack::{StructWriter, decode, encode};
 use agent_store::query::AutopilotEntry;
 use agent_store::{Store, Topic};
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use shared_acl::{Denial, ReadFilter};
 use shared_api::operator::{AutopilotConfiguration, ServiceUsage};
@@ -14,7 +15,7 @@ use super::{ConsulMethod, Read, calls};
 use crate::consul::{ReplyError, reply};
 use crate::incoming::{Answered, Incoming, MethodError};
 use crate::permission::Permission;
-use crate::{Error, Reply};
+use crate::{Backend, Error, ReadOptions, Reply};
 
 calls!(methods: [AutopilotGet, Usage], composed: []);
 
@@ -68,6 +69,30 @@ impl ConsulMethod for AutopilotGet {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Usage;
 
+impl Usage {
+    /// Returns `own` for the datacenter of the backend, and with `is_global` the numbers of the others. Consul: one
+    /// that does not answer is logged and left out.
+    pub async fn by_datacenter(
+        backend: &Backend,
+        own: ServiceUsage,
+        is_global: bool,
+    ) -> Result<BTreeMap<String, ServiceUsage>, Error> {
+        let mut others = if is_global { backend.datacenters().await? } else { Vec::new() };
+        others.retain(|name| name != backend.datacenter());
+        let read = |datacenter: String| async move {
+            match backend.clone().in_datacenter(&datacenter).call(Self, ReadOptions::default()).await {
+                Ok(reply) => Some((datacenter, reply.answer)),
+                Err(error) => {
+                    tracing::warn!(target: "agent.server", datacenter, %error, "failed to read the usage of a datacenter");
+                    None
+                }
+            }
+        };
+        let others = join_all(others.into_iter().map(read)).await;
+        Ok(others.into_iter().flatten().chain([(backend.datacenter().to_owned(), own)]).collect())
+    }
+}
+
 impl Read for Usage {
     type Reply = ServiceUsage;
     const METHOD: &'static str = "Operator.Usage";
@@ -100,8 +125,14 @@ impl ConsulMethod for Usage {
         Ok(all.map(|mut all| all.remove(datacenter).unwrap_or_default()))
     }
 
-    async fn serve(incoming: Incoming) -> Answered {
+    async fn serve(mut incoming: Incoming) -> Answered {
+        #[derive(Default, Deserialize)]
+        #[serde(rename_all = "PascalCase", default)]
+        struct Args {
+            global: bool,
+        }
+        let Args { global } = incoming.take_arguments()?;
         let (meta, usage) = incoming.read(Self).await?;
-        Ok(meta.with("Usage", &BTreeMap::from([(&incoming.args.datacenter, usage)])))
+        Ok(meta.with("Usage", &Self::by_datacenter(&incoming.backend, usage, global).await?))
     }
 }

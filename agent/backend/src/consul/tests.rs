@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, TokenList};
-use crate::calls::catalog::{CatalogNode, ListNodes, ListServices, NodeDump, NodeInfo, ServiceNodes};
+use crate::calls::catalog::{ListNodes, ListServices, NodeDump, NodeInfo, ServiceNodes};
 use crate::calls::health::{ChecksInState, NodeChecks, ServiceChecks, ServiceHealth};
 use crate::calls::kv::{KvGet, KvKeys, KvList};
 use crate::calls::list::Sources;
@@ -97,7 +97,6 @@ fn queries_have_the_arguments_of_a_genuine_client() {
     check! {
         ListNodes::default() => "Catalog.ListNodes",
         ListNodes { node_meta: [(text("a"), text("b"))].into() } => "Catalog.ListNodes",
-        CatalogNode { node: text("n") } => "Catalog.NodeServices",
         ListServices::default() => "Catalog.ListServices",
         ServiceNodes { service: service(), tag: Some(text("a")), ..Default::default() } => "Catalog.ServiceNodes",
         NodeChecks { node: text("n") } => "Health.NodeChecks",
@@ -198,7 +197,6 @@ fn recorded_answers_are_understood() {
     let web = || text("web");
     let id = Uuid::nil();
     check_text(&answer(&ListNodes::default()), &[r#"name: "cli1""#, r#"name: "srv1""#, "known_leader: true"]);
-    check_text(&answer(&CatalogNode { node: text("cli1") }), &[r#"id: "web1""#, "port: 21000", "index: 26"]);
     check_text(&answer(&ListServices::default()), &[r#""consul": []"#]);
     check_text(&answer(&ServiceNodes::default()), &["ServiceFields", "port: 21000"]);
     check_text(&answer(&NodeChecks { node: web() }), &["serfHealth", "Agent alive and reachable"]);

@@ -1,7 +1,7 @@
 //! Tokens.
 
 use agent_backend::ReadOptions;
-use agent_backend::calls::acl::{TokenList, TokenRead};
+use agent_backend::calls::acl::{TokenList, TokenRead, has_service_identity};
 use agent_backend::writes::acl::AclSet;
 use agent_definitions::acl;
 use agent_store::command::AclCommand;
@@ -134,13 +134,7 @@ pub(crate) async fn tokens(request: ApiRequest) -> Result<Response, ErrorRespons
     let reply = read(&request, call, params).await?;
     let mut body: Vec<_> = reply.answer.iter().map(|row| Token { secret_id: None, ..row.into() }).collect();
     if let Some(service) = request.params.non_empty("servicename") {
-        body.retain(|token| {
-            token.service_identities.iter().any(|identity| identity.service == service)
-                || token
-                    .templated_policies
-                    .iter()
-                    .any(|it| it.template_name == "builtin/service" && it.name() == service)
-        });
+        body.retain(|token| has_service_identity(token, service));
     }
     response::json_with_meta(&request, QueryMeta::new(&reply), &body)
 }
