@@ -10,6 +10,7 @@ mod access_control;
 mod authority;
 mod connection;
 mod grpc;
+mod intentions;
 mod legacy_policy;
 mod mesh_replication;
 mod methods;

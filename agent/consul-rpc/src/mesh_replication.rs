@@ -1,35 +1,102 @@
 //! The service mesh lists that HashiCorp's secondaries replicate. They delete what these lack, so the records of a
-//! restored snapshot are served as they were.
+//! restored snapshot are served, intentions in the form that the caller reads.
+
+use std::collections::BTreeMap;
 
 use agent_backend::calls::replication::MeshRecords;
-use agent_backend::incoming::{Answered, Incoming, MethodError};
-use agent_rpc::msgpack::{decode, encode, field, list, split};
+use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
+use agent_rpc::msgpack::{decode, encode, field, list, split, with_field};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::Context;
+use super::{Context, intentions};
+
+/// Consul 1.8 names no kinds, and fails to decode a list with any other.
+const KINDS_OF_1_8: [&str; 7] = [
+    "service-defaults",
+    "proxy-defaults",
+    "service-router",
+    "service-splitter",
+    "service-resolver",
+    "ingress-gateway",
+    "terminating-gateway",
+];
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct ListArguments {
+    kinds: Option<Vec<String>>,
+    /// Asks for the intentions that are no config entries yet. Absent until Consul 1.8.
+    legacy: Option<bool>,
+}
+
+/// The encoded records of the last restore.
+struct Restored {
+    meta: Meta,
+    /// By kind.
+    entries: BTreeMap<String, Vec<Vec<u8>>>,
+    /// In the form of Consul 1.8. Consul: they count instead of the config entries until its migration deletes them.
+    intentions: Vec<Bytes>,
+}
+
+impl Restored {
+    async fn read(incoming: &Incoming) -> Result<Self, MethodError> {
+        let (meta, records) = incoming.read_current(MeshRecords::ConfigEntries).await?;
+        let (later, intentions) =
+            incoming.read_at_leader(MeshRecords::Intentions, incoming.args.without_blocking()).await?;
+        if later.index != meta.index {
+            return Err(MethodError::rejected("a snapshot was restored during the request: repeat it"));
+        }
+        let mut entries: BTreeMap<String, Vec<Vec<u8>>> = BTreeMap::new();
+        for record in records {
+            let record: Bytes = decode(&record)?;
+            let (kind, request) = split(&record).ok_or_else(unreadable)?;
+            entries.entry(decode(kind)?).or_default().push(field(request, "Entry").ok_or_else(unreadable)?.to_vec());
+        }
+        Ok(Self { meta, entries, intentions })
+    }
+}
 
 fn unreadable() -> MethodError {
     MethodError::rejected("a record of the restored snapshot is not understood")
 }
 
-pub(super) async fn config_entries(_: &Context, incoming: Incoming) -> Answered {
-    let (meta, records) = incoming.read_current(MeshRecords::ConfigEntries).await?;
+pub(super) async fn config_entries(_: &Context, mut incoming: Incoming) -> Answered {
+    let ListArguments { kinds, .. } = incoming.take_arguments()?;
+    let kinds = kinds.filter(|kinds| !kinds.is_empty()).unwrap_or_else(|| KINDS_OF_1_8.map(String::from).into());
+    let Restored { meta, mut entries, intentions } = Restored::read(&incoming).await?;
+    if !intentions.is_empty() {
+        entries.insert(intentions::KIND.to_owned(), intentions::to_entries(&intentions));
+    }
+    entries.retain(|kind, _| kinds.contains(kind));
     // Consul: a string with the number of entries, the kind and the fields of each, and the rest of the reply.
-    let mut out = encode(&records.len());
-    for record in records {
-        let record: Bytes = decode(&record)?;
-        let (kind, request) = split(&record).ok_or_else(unreadable)?;
-        out.extend_from_slice(kind);
-        out.extend_from_slice(field(request, "Entry").ok_or_else(unreadable)?);
+    let mut out = encode(&entries.values().map(Vec::len).sum::<usize>());
+    for (kind, of_kind) in &entries {
+        for entry in of_kind {
+            out.extend(encode(kind));
+            // A secondary copies only entries with a later index than its last list.
+            out.extend(with_field(entry, "ModifyIndex", &meta.index).ok_or_else(unreadable)?);
+        }
     }
     out.extend(meta.write().finish());
     Ok(encode(&Bytes::from(out)))
 }
 
-pub(super) async fn intentions(_: &Context, incoming: Incoming) -> Answered {
-    let (meta, records) = incoming.read_current(MeshRecords::Intentions).await?;
+pub(super) async fn intentions(_: &Context, mut incoming: Incoming) -> Answered {
+    let ListArguments { legacy, .. } = incoming.take_arguments()?;
+    if !incoming.args.filter.is_empty() {
+        return Err(MethodError::Unsupported("a filter of intentions"));
+    }
+    let Restored { meta, entries, intentions } = Restored::read(&incoming).await?;
+    let records = match entries.get(intentions::KIND) {
+        // A secondary ignores its config entries until this list is empty.
+        _ if legacy == Some(true) => Vec::new(),
+        Some(entries) if intentions.is_empty() => {
+            intentions::to_records(entries, meta.index, legacy.is_none()).ok_or_else(unreadable)?
+        }
+        _ => intentions,
+    };
     let records: Vec<&[u8]> = records.iter().map(|record| &**record).collect();
     Ok(meta.write().encoded_field("Intentions", &list(&records)).finish())
 }

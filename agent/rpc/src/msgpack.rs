@@ -166,6 +166,21 @@ pub fn with_field(map: &[u8], name: &str, value: &(impl Serialize + ?Sized)) -> 
     Some(out)
 }
 
+/// The encoded values of a list.
+pub fn items(list: &[u8]) -> Option<Vec<&[u8]>> {
+    let ([0x90..=0x9f, values @ ..] | [0xdc, _, _, values @ ..] | [0xdd, _, _, _, _, values @ ..]) = list else {
+        return None;
+    };
+    let mut items = Vec::new();
+    let mut rest = values;
+    while !rest.is_empty() {
+        let (item, after) = split(rest)?;
+        items.push(item);
+        rest = after;
+    }
+    Some(items)
+}
+
 /// A list of values that are encoded already.
 pub fn list(values: &[&[u8]]) -> Vec<u8> {
     [&list_header(values.len())[..], &values.concat()].concat()

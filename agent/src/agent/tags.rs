@@ -22,7 +22,9 @@ pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<
         tags.insert("role", "consul".to_owned());
         tags.insert("port", config.listen.rpc_advertise.port().to_string());
         tags.insert("raft_vsn", config.raft.protocol.to_string());
+        // HashiCorp's secondaries use federation states, and intentions in config entries, only if their primary has these.
         tags.insert("ft_fs", "1".to_owned());
+        tags.insert("ft_si", "1".to_owned());
         tags.insert("state", agent_store::FORMAT.to_string());
         if config.tls.rpc.cert_file.is_some() {
             tags.insert("use_tls", "1".to_owned());
@@ -69,6 +71,7 @@ mod tests {
             "build",
             "dc",
             "ft_fs",
+            "ft_si",
             "id",
             "port",
             "raft_vsn",

@@ -1,5 +1,6 @@
 //! The bytes of genuine clients, and of peers that violate the protocol.
 
+mod replication;
 mod today;
 
 use std::net::SocketAddr;
@@ -88,6 +89,22 @@ impl Fixture {
             Options::default(),
             AccessControl::new(Some(settings), tokens, "one", "dc1", &server.tasks),
         );
+    }
+
+    /// Denies by default. The token `root` may do everything.
+    async fn with_root_token() -> Self {
+        let mut fixture = Self::new().await;
+        let root = AclBuiltin::MasterToken { accessor: uuid::Uuid::new_v4(), secret: "root".into() };
+        for builtin in [AclBuiltin::ManagementPolicy, root] {
+            fixture.server.backend.write(AclCommand::AddBuiltin(builtin).into()).await.expect("written");
+        }
+        fixture.enable_access_control(DefaultPolicy::Deny);
+        fixture
+    }
+
+    async fn as_root(&self, method: &str, mut arguments: Value) -> Value {
+        arguments["Token"] = "root".into();
+        self.call(method, arguments).await.expect(method)
     }
 
     async fn call(&self, method: &str, arguments: Value) -> Result<Value, String> {

@@ -179,3 +179,60 @@ fn an_archive_keeps_the_unknown_fields_of_a_service() {
     let encoded: Value = decode(&encode(&decoded)).expect("a map");
     assert_eq!((decoded.options.unknown.len(), &encoded["Later"]), (1, &given["Later"]));
 }
+
+#[tokio::test]
+async fn a_subscription_is_reset_when_its_token_loses_rules_or_is_deleted() {
+    let fixture = Fixture::with_root_token().await;
+    let draft = json!({"ServiceIdentities": [{"ServiceName": "web"}]});
+    let token = fixture.as_root("ACL.TokenSet", json!({"ACLToken": draft, "Create": true})).await;
+    let request = || SubscribeRequest { token: token["SecretID"].as_str().expect("a secret").into(), ..web() };
+    for (method, arguments) in [
+        ("ACL.TokenSet", json!({"ACLToken": {"AccessorID": token["AccessorID"]}})),
+        ("ACL.TokenDelete", json!({"TokenID": token["AccessorID"]})),
+    ] {
+        let mut client = Client::subscribe(&fixture, request()).await;
+        assert_eq!(client.next().await, "end");
+        fixture.as_root(method, arguments).await;
+        assert_eq!(client.next().await, "10 subscription reset by server", "{method}");
+    }
+    for (index, expected) in [(3, "10 subscription reset by server"), (0, "2 ACL not found")] {
+        assert_eq!(Client::subscribe(&fixture, SubscribeRequest { index, ..request() }).await.next().await, expected);
+    }
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn arguments_are_obeyed_or_refused() {
+    let fixture = Fixture::with_root_token().await;
+    for (name, address) in [("web", "10.0.0.1"), ("db", "10.0.0.2")] {
+        let service = json!({"Service": name, "Address": address});
+        fixture.as_root("Catalog.Register", json!({"Node": name, "Address": address, "Service": service})).await;
+        let token = json!({"ServiceIdentities": [{"ServiceName": name}]});
+        fixture.as_root("ACL.TokenSet", json!({"ACLToken": token, "Create": true})).await;
+    }
+    for (method, arguments, list, count) in [
+        ("ACL.TokenList", json!({}), "Tokens", 3),
+        ("ACL.TokenList", json!({"ServiceName": "WEB"}), "Tokens", 1),
+        ("Internal.NodeDump", json!({"Filter": "Node == db"}), "Dump", 1),
+        ("Internal.NodeDump", json!({"Filter": "Services.Service == web"}), "Dump", 1),
+        ("Internal.ServiceDump", json!({"ServiceKind": "mesh-gateway"}), "Nodes", 2),
+        ("Internal.ServiceDump", json!({"ServiceKind": "mesh-gateway", "UseServiceKind": true}), "Nodes", 0),
+        ("Catalog.ServiceNodes", json!({"ServiceName": "web", "ServiceAddress": "10.0.0.9"}), "ServiceNodes", 0),
+        ("Catalog.ListNodes", json!({"Namespace": "*", "Partition": "default"}), "Nodes", 2),
+    ] {
+        let answer = fixture.as_root(method, arguments.clone()).await;
+        assert_eq!(answer[list].as_array().map(Vec::len), Some(count), "{method} {arguments}");
+    }
+    for (method, arguments, cause) in [
+        ("Internal.NodeDump", json!({"Filter": "Nope == 1"}), "Nope"),
+        ("Health.ServiceChecks", json!({"ServiceName": "web", "TagFilter": true}), "Tag filtering"),
+        ("Health.ServiceNodes", json!({"ServiceName": "web", "SamenessGroup": "g"}), "Enterprise"),
+        ("KVS.Get", json!({"Key": "a", "Namespace": "team"}), "Enterprise"),
+        ("Txn.Apply", json!({"Ops": [{"Session": {"Verb": "delete"}}]}), "a session"),
+        ("Intention.List", json!({"Filter": "Action == deny"}), "a filter"),
+    ] {
+        let error = fixture.call(method, arguments).await.expect_err(method);
+        assert!(error.contains(cause), "{method}: {error}");
+    }
+    fixture.server.end().await;
+}
