@@ -92,7 +92,7 @@ async fn save(call: &Call) -> Result<Output, Output> {
     let client = call.client()?;
     let path = &match call.flags.text("append-filename") {
         "" => path.to_owned(),
-        facts => with_facts(path, facts, &client).await?,
+        facts => with_facts(call, path, facts, &client).await?,
     };
     let response = call.scoped(client.get("/v1/snapshot")).streaming().send().await;
     let response = response.map_err(failure("Error saving snapshot"))?;
@@ -103,13 +103,14 @@ async fn save(call: &Call) -> Result<Output, Output> {
 }
 
 /// Adds facts about the agent before the extension. Consul: always in the same order.
-async fn with_facts(path: &Path, wanted: &str, client: &Client) -> Result<PathBuf, Output> {
+async fn with_facts(call: &Call, path: &Path, wanted: &str, client: &Client) -> Result<PathBuf, Output> {
     let agent: Value = client.get("/v1/agent/self").json().await.map_err(failure("Error querying agent"))?;
     let of_config = |name: &str| agent["Config"][name].as_str().unwrap_or_default();
     let status = if agent["Stats"]["consul"]["leader"] == "true" { "leader" } else { "follower" };
+    let datacenter = Some(call.flags.text("datacenter")).filter(|name| !name.is_empty());
     let facts = [
         ("version", of_config("Version")),
-        ("dc", of_config("Datacenter")),
+        ("dc", datacenter.unwrap_or_else(|| of_config("Datacenter"))),
         ("node", of_config("NodeName")),
         ("status", status),
     ];

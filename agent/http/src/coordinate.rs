@@ -127,6 +127,9 @@ fn to_coordinate(fields: &Fields) -> Result<Coordinate, Error> {
 pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     check_coordinates_enabled(&request)?;
     let update = request.take_fields(UPDATE_BYTES_MAX, &UPDATE).await?;
+    if request.params.datacenter().is_none() && !update.str("Datacenter").is_empty() {
+        request.backend = request.backend.clone().in_datacenter(update.str("Datacenter"));
+    }
     let coordinate = update.object("Coord").ok_or(Error::InvalidCoordinate("invalid coordinate"));
     let coordinate = coordinate.and_then(|fields| to_coordinate(&fields));
     let coordinate = coordinate.map_err(|error| request.as_leader_error(error))?;

@@ -33,8 +33,10 @@ pub(super) enum Flag {
     AccessControl,
     /// The handler gets requests with any method, and rejects those that it does not know.
     AnyMethod,
-    /// Consul: `?dc=` has no effect.
-    IgnoresDc,
+    /// The answer is right whichever datacenter `?dc=` names. Consul's commands send it with every request.
+    AnyDc,
+    /// Refuses another datacenter than the agent's, as the paths below `/v1/agent/` do without this flag.
+    OwnDc,
     /// A server also serves its GET to other agents, which relay `/v1/node/NAME/…`. Only for reads without side effects.
     Relayed,
 }
@@ -54,12 +56,10 @@ impl Endpoint {
         path.strip_prefix(self.path).is_some_and(|tail| tail.is_empty() || self.is_prefix())
     }
 
-    /// Whether `?dc=` names the datacenter of a request. Consul: the endpoints of the agent itself, and changes of access
-    /// control but login and logout, ignore it too.
-    pub(super) fn takes_datacenter(&self, method: &Method) -> bool {
-        let is_acl_change =
-            self.path.starts_with("/v1/acl/") && method != Method::GET && !self.path.starts_with("/v1/acl/log");
-        !(self.has(Flag::IgnoresDc) || self.path.starts_with("/v1/agent/") || is_acl_change)
+    /// Whether its requests cannot be forwarded to another datacenter.
+    pub(super) fn is_local(&self) -> bool {
+        let is_of_agent = self.path.starts_with("/v1/agent/") && self.path != "/v1/agent/connect/ca/roots";
+        is_of_agent || self.has(Flag::OwnDc)
     }
 
     pub(super) fn has(&self, flag: Flag) -> bool {
@@ -165,7 +165,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/agent/metrics/stream"                 GET                 : AgentRead     => metrics::stream,
     "/v1/agent/monitor"                        GET                 : AgentRead     => monitor::monitor,
     "/v1/agent/reload"                         PUT                 : AgentWrite    => agent::reload,
-    "/v1/agent/self"                           GET                 : AgentRead     => agent::self_info [Relayed],
+    "/v1/agent/self"                           GET                 : AgentRead     => agent::self_info [Relayed AnyDc],
     "/v1/agent/service/deregister/"            PUT                 : ByRequest     => agent_register::deregister_service [RejectsNs],
     "/v1/agent/service/maintenance/"           PUT                 : ByRequest     => agent_register::service_maintenance [RejectsNs],
     "/v1/agent/service/register"               PUT                 : ByRequest     => agent_register::register_service [RejectsNs],
@@ -174,13 +174,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/agent/token/"                         PUT                 : ByRequest     => agent_token::set,
     "/v1/agent/version"                        GET                 : Nothing       => agent::version,
     "/v1/catalog/connect/"                     GET                 : ByRequest     => catalog::connect [FastPath RejectsNs],
-    "/v1/catalog/datacenters"                  GET                 : Nothing       => catalog::datacenters [FastPath IgnoresDc],
-    "/v1/catalog/deregister"                   PUT                 : ByRequest     => catalog_register::deregister [RejectsNs IgnoresDc],
+    "/v1/catalog/datacenters"                  GET                 : Nothing       => catalog::datacenters [FastPath AnyDc],
+    "/v1/catalog/deregister"                   PUT                 : ByRequest     => catalog_register::deregister [RejectsNs],
     "/v1/catalog/gateway-services/"            GET                 : ByRequest     => unsupported::gateway_services [FastPath],
     "/v1/catalog/node-services/"               GET                 : ByRequest     => catalog::node_services [FastPath RejectsNs],
     "/v1/catalog/node/"                        GET                 : ByRequest     => catalog::node [FastPath RejectsNs Relayed],
     "/v1/catalog/nodes"                        GET                 : ByRequest     => catalog::nodes [FastPath],
-    "/v1/catalog/register"                     PUT                 : ByRequest     => catalog_register::register [RejectsNs IgnoresDc],
+    "/v1/catalog/register"                     PUT                 : ByRequest     => catalog_register::register [RejectsNs],
     "/v1/catalog/service/"                     GET                 : ByRequest     => catalog::service [FastPath RejectsNs],
     "/v1/catalog/services"                     GET                 : ByRequest     => catalog::services [FastPath RejectsNs Relayed],
     "/v1/config"                               PUT                 : Nothing       => unsupported::config_put,
@@ -188,16 +188,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/connect/ca/configuration"             GET PUT             : ByRequest     => authority::configuration,
     "/v1/connect/ca/roots"                     GET                 : Nothing       => authority::roots,
     "/v1/connect/intentions"                   GET POST            : ByRequest     => unsupported::intentions,
-    "/v1/connect/intentions/check"             GET                 : ByRequest     => unsupported::intentions_check [IgnoresDc],
-    "/v1/connect/intentions/match"             GET                 : ByRequest     => unsupported::intentions_match [IgnoresDc],
+    "/v1/connect/intentions/check"             GET                 : ByRequest     => unsupported::intentions_check,
+    "/v1/connect/intentions/match"             GET                 : ByRequest     => unsupported::intentions_match,
     "/v1/connect/intentions/"                  GET PUT DELETE      : ByRequest     => unsupported::intention,
-    "/v1/coordinate/datacenters"               GET                 : Nothing       => coordinate::datacenters [IgnoresDc],
+    "/v1/coordinate/datacenters"               GET                 : Nothing       => coordinate::datacenters [AnyDc],
     "/v1/coordinate/node/"                     GET                 : ByRequest     => coordinate::node,
     "/v1/coordinate/nodes"                     GET                 : ByRequest     => coordinate::nodes,
     "/v1/coordinate/update"                    PUT                 : ByRequest     => coordinate::update,
-    "/v1/discovery-chain/"                     GET POST            : Nothing       => unsupported::discovery_chain [IgnoresDc],
+    "/v1/discovery-chain/"                     GET POST            : Nothing       => unsupported::discovery_chain [OwnDc],
     "/v1/event/fire/"                          PUT                 : ByRequest     => user_event::fire,
-    "/v1/event/list"                           GET                 : ByRequest     => user_event::list [IgnoresDc],
+    "/v1/event/list"                           GET                 : ByRequest     => user_event::list [OwnDc],
     "/v1/exported-services"                    GET                 : ByRequest     => unsupported::peerings,
     "/v1/health/checks/"                       GET                 : ByRequest     => health::checks [FastPath RejectsNs],
     "/v1/health/connect/"                      GET                 : ByRequest     => health::connect [FastPath RejectsNs],
@@ -210,12 +210,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/operator/autopilot/configuration"     GET PUT             : ByRequest     => autopilot::configuration [Relayed],
     "/v1/operator/autopilot/health"            GET                 : ByRequest     => autopilot::health [Relayed],
     "/v1/operator/autopilot/state"             GET                 : ByRequest     => autopilot::state [Relayed],
-    "/v1/operator/keyring"                     GET POST PUT DELETE : ByRequest     => keyring::keyring [IgnoresDc],
+    "/v1/operator/keyring"                     GET POST PUT DELETE : ByRequest     => keyring::keyring [OwnDc],
     "/v1/operator/raft/configuration"          GET                 : ByRequest     => operator::raft_configuration [Relayed],
     "/v1/operator/raft/peer"                   DELETE              : ByRequest     => operator::raft_peer,
     "/v1/operator/raft/transfer-leader"        POST                : OperatorWrite => operator::transfer_leader,
     "/v1/operator/usage"                       GET                 : ByRequest     => operator::usage,
-    "/v1/peering/"                             GET POST DELETE     : Nothing       => unsupported::peering,
+    "/v1/peering/"                             GET POST DELETE     : Nothing       => unsupported::peering [OwnDc],
     "/v1/peerings"                             GET                 : ByRequest     => unsupported::peerings,
     "/v1/query"                                GET POST            : ByRequest     => prepared_query::queries,
     "/v1/query/"                               GET PUT DELETE      : ByRequest     => prepared_query::query_by_id [AnyMethod],

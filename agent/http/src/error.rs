@@ -129,6 +129,8 @@ pub(super) enum Error {
     /// An invalid request, in Consul's words.
     #[error("Bad request: {0}")]
     BadRequest(String),
+    #[error("{path} is not forwarded to datacenter {datacenter:?}: ask an agent there, or name no datacenter")]
+    NotForwarded { path: &'static str, datacenter: String },
     #[error("Failed to create boolean expression evaluator: {0}")]
     InvalidFilter(agent_filter::Error),
     /// A parameter, and the feature that it asks for.
@@ -234,6 +236,7 @@ impl Error {
             | Self::TxnBody(BodyError::Json(_) | BodyError::Value(_))
             | Self::InvalidDefinition(_)
             | Self::BadRequest(_)
+            | Self::NotForwarded { .. }
             | Self::KeyNotText
             | Self::Enterprise(..)
             | Self::SegmentInWan

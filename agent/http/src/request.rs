@@ -84,6 +84,11 @@ impl Params {
         self.get(name).filter(|value| !value.is_empty())
     }
 
+    /// Consul: `?datacenter=` takes precedence over `?dc=`.
+    pub(super) fn datacenter(&self) -> Option<&str> {
+        self.non_empty("datacenter").or_else(|| self.non_empty("dc"))
+    }
+
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }

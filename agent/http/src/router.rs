@@ -245,8 +245,8 @@ async fn serve_endpoint(
         Some(RelayedToken(secret)) => context.backend.with_sent_token(secret.as_str()),
         None => context.backend.with_token(access::token(&params, &parts.headers)),
     };
-    let backend = match params.non_empty("dc") {
-        Some(datacenter) if ENDPOINTS[at].takes_datacenter(&parts.method) => backend.in_datacenter(datacenter),
+    let backend = match params.datacenter() {
+        Some(datacenter) if !ENDPOINTS[at].has(Flag::AnyDc) => backend.in_datacenter(datacenter),
         _ => backend,
     };
     let request = ApiRequest {
@@ -339,6 +339,8 @@ async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &Request
         && let Some(error) = unsupported_scope(endpoint, &request.params)
     {
         Err(error.into())
+    } else if method_index.is_some() && request.backend.is_far() && endpoint.is_local() {
+        Err(Error::NotForwarded { path: endpoint.path, datacenter: request.backend.datacenter().to_owned() }.into())
     } else if method_index.is_some() && !may_write(&request.context.allow_write_from, method, log.peer) {
         Err(Error::WriteRestricted.into())
     } else if method_index.is_some() && endpoint.has(Flag::AccessControl) && !request.backend.has_access_control() {

@@ -30,12 +30,17 @@ async fn empty_table(request: &ApiRequest, body: &(impl Serialize + Sync)) -> Re
     response::json_with_meta(request, meta(request, params, false).await?, body)
 }
 
-async fn meta(request: &ApiRequest, params: ReadParams, of_catalog: bool) -> Result<QueryMeta, ErrorResponse> {
+fn require_own_datacenter(request: &ApiRequest) -> Result<(), ErrorResponse> {
     if request.backend.is_far() {
         // The table may not be empty there.
         request.backend.check_path().map_err(|error| ErrorResponse::with_query_meta(error.into()))?;
         return Err(Error::NotImplemented("reads of the service mesh in other datacenters").into());
     }
+    Ok(())
+}
+
+async fn meta(request: &ApiRequest, params: ReadParams, of_catalog: bool) -> Result<QueryMeta, ErrorResponse> {
+    require_own_datacenter(request)?;
     let read = request.read(CatalogNode::default(), ReadParams { index: 0, ..params });
     let mut reply = read.await.map_err(ErrorResponse::with_query_meta)?;
     if params.index > 0 {
@@ -129,6 +134,7 @@ async fn require_service(request: &ApiRequest, name: &str) -> Result<(), Error> 
 /// There are no intentions for any of the names.
 pub(super) async fn intentions_match(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.read_params()?;
+    require_own_datacenter(&request)?;
     match request.params.get("by") {
         None => return Err(Error::RejectedByServer("required query parameter 'by' not set".to_owned()).into()),
         Some("source" | "destination") => {}
@@ -150,6 +156,7 @@ pub(super) async fn intentions_match(request: ApiRequest) -> Result<Response, Er
 /// Without intentions, the default policy of access control decides.
 pub(super) async fn intentions_check(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.read_params()?;
+    require_own_datacenter(&request)?;
     for name in ["source", "destination"] {
         if request.params.get(name).is_none() {
             return Err(Error::RejectedByServer(format!("required query parameter '{name}' not set")).into());

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use agent_commands::{COMMANDS, Entry, Target};
 use console_ui::client::datacenters;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ use shared_client::{Client, Settings};
 use crate::login::{ROOT, as_root, ask, bearer, log_in, set_up, wait_for_access_control, whole_life};
 use crate::support::real_consul::{RealConsul, program};
 use crate::support::{Agent, eventually, scratch};
-use crate::tls::{STRICT, settings, start_client, succeeds};
+use crate::tls::{STRICT, run, settings, start_client, succeeds};
 
 const NONE: &Value = &Value::Null;
 
@@ -87,12 +88,142 @@ fn share_tokens(primary: &str, secondary: &str) {
     eventually("a certificate", leaf, |leaf| leaf["CertPEM"].is_string());
 }
 
+fn command(dir: &Path, address: &str, line: &str) -> String {
+    succeeds(dir, line, &[("CONSUL_HTTP_ADDR", address), ("CONSUL_HTTP_TOKEN", ROOT)])
+}
+
+/// A restore in the primary takes back what a policy, a role and a token were granted after the snapshot.
+fn follow_a_restore(dir: &Path, primary: &str, secondary: &str) {
+    let policy = as_root(primary, "PUT /v1/acl/policy", &json!({"Name": "later"}));
+    let role = as_root(primary, "PUT /v1/acl/role", &json!({"Name": "later"}));
+    let tokens = [json!({"Policies": [{"Name": "later"}]}), json!({"Roles": [{"Name": "later"}]}), json!({})];
+    let tokens = tokens.map(|token| as_root(primary, "PUT /v1/acl/token", &token));
+    command(dir, primary, "snapshot save primary.snap");
+    for (kind, id, body) in [
+        ("policy", &policy["ID"], json!({"Name": "later", "Rules": r#"key "k" { policy = "write" }"#})),
+        ("role", &role["ID"], json!({"Name": "later", "Policies": [{"Name": "keys"}]})),
+        ("token", &tokens[2]["AccessorID"], json!({"Policies": [{"Name": "keys"}]})),
+    ] {
+        as_root(primary, &format!("PUT /v1/acl/{kind}/{}", id.as_str().unwrap()), &body);
+    }
+    let writes = || tokens.each_ref().map(|token| write(secondary, token, ""));
+    eventually("the grants", writes, |statuses| *statuses == [200; 3]);
+    command(dir, primary, "snapshot restore primary.snap");
+    eventually("the restored ACLs", writes, |statuses| *statuses == [403; 3]);
+}
+
+#[test]
+fn a_restore_in_a_secondary_revives_nothing_that_the_primary_has_revoked() {
+    let dir = scratch();
+    let mut primary = ours(dir.path(), "dc1", None);
+    let secondary = ours(dir.path(), "dc2", Some(&primary.address));
+    let address = secondary.http();
+    let create = |is_local: bool| {
+        as_root(&address, "PUT /v1/acl/token", &json!({"Local": is_local, "Policies": [{"Name": "global-management"}]}))
+    };
+    let without_rules = writer(&address);
+    let revoked = create(false);
+    let local = create(true);
+    wait_for_copy(&address, &revoked);
+    command(dir.path(), &address, "snapshot save secondary.snap");
+    command(dir.path(), &address, "acl policy delete -name keys");
+    for token in [&revoked, &local] {
+        as_root(&address, &format!("DELETE /v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), NONE);
+    }
+    let tokens = [without_rules, revoked, create(false), local, create(true)];
+    let writes = || tokens.each_ref().map(|token| write(&address, token, ""));
+    eventually("the changes", writes, |statuses| *statuses == [403, 403, 200, 403, 200]);
+    primary.stop(Signal::KILL);
+    command(dir.path(), &address, "snapshot restore secondary.snap");
+    assert_eq!(writes(), [403, 403, 200, 200, 403], "only local tokens are restored");
+}
+
+#[test]
+fn an_auth_method_is_changed_in_the_named_datacenter_and_takes_only_its_own_tokens_along() {
+    let dir = scratch();
+    let primary = ours(dir.path(), "dc1", None);
+    let secondary = ours(dir.path(), "dc2", Some(&primary.address));
+    let address = primary.http();
+    writer(&secondary.http());
+    let issuer = set_up(&address);
+    let mut method = as_root(&address, "GET /v1/acl/auth-method/ci", NONE);
+    as_root(&address, "PUT /v1/acl/auth-method?dc=dc2", &method);
+    command(dir.path(), &address, "acl binding-rule create -datacenter dc2 -method ci -bind-name web");
+    method["TokenLocality"] = "global".into();
+    as_root(&address, "PUT /v1/acl/auth-method/ci", &method);
+    let global = log_in(&address, &bearer(&issuer, "a")).1;
+    let local = log_in(&secondary.http(), &bearer(&issuer, "a")).1;
+    let status =
+        |token: &Value| ask(&secondary.http(), token["SecretID"].as_str().unwrap(), "GET /v1/acl/token/self", NONE).0;
+    eventually("both tokens", || [&global, &local].map(status), |statuses| *statuses == [200, 200]);
+    command(dir.path(), &address, "acl auth-method delete -name ci -datacenter dc2");
+    assert_eq!([&global, &local].map(status), [200, 403]);
+    assert_eq!(as_root(&address, "GET /v1/acl/binding-rules", NONE).as_array().unwrap().len(), 1);
+    assert_eq!(as_root(&address, "GET /v1/operator/usage?global", NONE)["Usage"]["dc2"]["Nodes"], 1);
+    let roots = |address: &str, query| as_root(address, &format!("GET /v1/agent/connect/ca/roots{query}"), NONE);
+    assert_ne!(roots(&address, ""), roots(&address, "?dc=dc2"));
+}
+
+/// The commands that take `-datacenter`.
+fn commands_for_servers(entries: &[Entry]) -> Vec<&'static str> {
+    let paths = |entry: &Entry| match entry {
+        Entry::Group(group) => commands_for_servers(group.commands),
+        Entry::Command(command) if command.target == Target::Servers => vec![command.path],
+        Entry::Command(_) => Vec::new(),
+    };
+    entries.iter().flat_map(paths).collect()
+}
+
+fn least_arguments(command: &str) -> &'static str {
+    match command.split(' ').collect::<Vec<_>>()[..] {
+        [.., "list"] => "",
+        ["acl", "auth-method", "create"] => "-name x -type jwt",
+        ["acl", "binding-rule", "create"] => "-method x -bind-name x",
+        ["acl", "role", "create"] => "-name x -service-identity x",
+        ["acl", "token", "create"] => "-service-identity x",
+        ["acl", "templated-policy", _] => "-name builtin/dns",
+        ["acl", "auth-method", _] | ["acl", "policy", "create"] | ["services", "register"] => "-name x",
+        ["acl", _, _] | [.., "deregister" | "remove-peer"] => "-id 0000000a-0000-0000-0000-000000000000",
+        ["connect", "ca", "set-config"] => "-config-file object.json",
+        ["kv", "import"] => r#"[{"key":"k","value":""}]"#,
+        ["kv", _] | ["exec"] | ["snapshot", "save"] => "true",
+        ["lock"] => "k true",
+        ["login"] => "-method x -bearer-token-file object.json -token-sink-file sink",
+        ["snapshot", "restore"] => "own.snap",
+        _ => "",
+    }
+}
+
+#[test]
+fn each_command_obeys_or_refuses_another_datacenter() {
+    let dir = scratch();
+    let server = ours(dir.path(), "dc1", None);
+    std::fs::write(dir.path().join("object.json"), "{}").unwrap();
+    command(dir.path(), &server.http(), "snapshot save own.snap");
+    let mut wrong = Vec::new();
+    // A watch reports the error and tries again for ever.
+    for path in commands_for_servers(COMMANDS).into_iter().filter(|path| *path != "watch") {
+        let line =
+            format!("{path} -http-addr {} -token {ROOT} -datacenter far {}", server.http(), least_arguments(path));
+        let output = run(dir.path(), &line, &[]);
+        let error = String::from_utf8_lossy(&output.stderr);
+        // Reads of keys print only the status.
+        let causes = ["No path to datacenter", "not forwarded to datacenter", "response code: 500\n"];
+        let has_cause = causes.iter().any(|cause| error.contains(cause));
+        if output.status.success() || !has_cause {
+            wrong.push(format!("{path}: {error}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
 #[test]
 fn a_secondary_shares_the_tokens_of_its_primary_and_has_logins() {
     let dir = scratch();
     let primary = ours(dir.path(), "dc1", None);
     let secondary = ours(dir.path(), "dc2", Some(&primary.address));
     share_tokens(&primary.http(), &secondary.http());
+    follow_a_restore(dir.path(), &primary.http(), &secondary.http());
     whole_life(&secondary.http());
     let settings = Settings { address: secondary.http(), token: Some(ROOT.into()), ..Settings::default() };
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -111,6 +242,7 @@ fn a_genuine_secondary_follows_our_primary() {
     let primary = ours(dir.path(), "dc1", None);
     let secondary = theirs(dir.path(), "dc2", Some(&primary.address));
     share_tokens(&primary.http(), &secondary.address());
+    follow_a_restore(dir.path(), &primary.http(), &secondary.address());
 }
 
 #[test]
@@ -120,6 +252,14 @@ fn our_secondary_follows_a_genuine_primary() {
     let primary = theirs(dir.path(), "dc1", None);
     let secondary = ours(dir.path(), "dc2", Some(&primary.ip));
     share_tokens(&primary.address(), &secondary.http());
+    let instance = json!({"Node": "ext", "Address": "127.0.0.1", "Service": {"ID": "web1", "Service": "web"}});
+    as_root(&secondary.http(), "PUT /v1/catalog/register?dc=dc1", &instance);
+    let rules = r#"service "web" { policy = "read" } node "ext" { policy = "read" }"#;
+    as_root(&primary.address(), "PUT /v1/acl/policy", &json!({"Name": "web", "Rules": rules}));
+    let token = as_root(&primary.address(), "PUT /v1/acl/token", &json!({"Policies": [{"Name": "web"}]}));
+    let read = |line| ask(&secondary.http(), token["SecretID"].as_str().unwrap(), line, NONE);
+    assert_eq!(read("GET /v1/catalog/node-services/ext?dc=dc1").1["Services"][0]["ID"], "web1");
+    assert_eq!(read("GET /v1/catalog/node/none?dc=dc1"), (200, Value::Null));
 }
 
 #[test]

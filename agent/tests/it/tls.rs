@@ -12,7 +12,7 @@ use crate::support::{Agent, Stream, eventually, http_request, own_address, reser
 
 /// Runs a command of the agent's program in this directory.
 #[track_caller]
-fn run(directory: &Path, line: &str, environment: &[(&str, &str)]) -> Output {
+pub(crate) fn run(directory: &Path, line: &str, environment: &[(&str, &str)]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));
     command.current_dir(directory).args(line.split_whitespace()).envs(environment.iter().copied());
     command.output().expect("the command runs")

@@ -98,7 +98,7 @@ async fn bootstrap(call: &Call) -> Result<Output, Output> {
         return Err(Output::failure("Error reading provided token: it is empty"));
     }
     let client = call.client()?;
-    let request = client.put("/v1/acl/bootstrap");
+    let request = call.scoped_to_datacenter(client.put("/v1/acl/bootstrap"));
     let request =
         secret.iter().fold(request, |request, secret| request.json_body(&json!({ "BootstrapSecret": secret })));
     let token = request.json::<Value>().await.map_err(failure("Failed ACL bootstrapping"))?;

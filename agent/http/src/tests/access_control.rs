@@ -317,6 +317,47 @@ fn every_endpoint_has_a_case() {
 }
 
 #[tokio::test]
+async fn each_endpoint_obeys_or_refuses_another_datacenter() {
+    let same_everywhere = ["GET /v1/agent/self", "GET /v1/catalog/datacenters", "GET /v1/coordinate/datacenters"];
+    let others = ["PUT /v1/acl/bootstrap", "POST /v1/acl/logout", "GET /v1/acl/token/self"];
+    let server = server().await;
+    let cases = CASES.iter().map(|(line, body, ..)| (*line, *body)).chain(others.map(|line| (line, "")));
+    let mut wrong = Vec::new();
+    for (line, body) in cases {
+        let body = if body.is_empty() { "{}" } else { body };
+        for parameter in ["dc=far", "datacenter=far&dc=dc1"] {
+            let separator = if line.contains('?') { '&' } else { '?' };
+            let headers = [("x-consul-token", "unknown here")];
+            let response = server.send(&format!("{line}{separator}{parameter}"), body, &headers).await;
+            let is_obeyed = response.body.contains("No path to datacenter");
+            let is_refused = response.status == 501 || response.body.contains("not forwarded to datacenter \"far\"");
+            if (is_obeyed || is_refused) == same_everywhere.contains(&line) {
+                wrong.push(format!("{line} with {parameter}: {} {}", response.status, response.body));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert_eq!(server.request("GET /v1/agent/services?dc=dc1").await.status, 200);
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn the_services_of_a_node_are_authorized_by_name() {
+    let server = server().await;
+    for (id, name) in [("api1", "api"), ("api", "secret")] {
+        let service = Some(ServiceFields { id: id.to_owned(), name: name.to_owned(), ..Default::default() });
+        let node = NodeFields { name: "ext".to_owned(), ..NodeFields::default() };
+        server.write(Registration { node, service, ..Registration::default() }).await;
+    }
+    let token = server.create_token(1000, r#"service "api" { policy = "read" } node "ext" { policy = "read" }"#).await;
+    for line in ["GET /v1/catalog/node-services/ext", "GET /v1/catalog/node/ext"] {
+        let answer = server.answer(line, "", &token).await;
+        assert!(answer.contains("api1") && !answer.contains("secret"), "{line}: {answer}");
+    }
+    server.shut_down().await;
+}
+
+#[tokio::test]
 async fn each_endpoint_asks_for_its_permissions() {
     let server = server().await;
     let powerless = server.create_token(1000, "").await;
