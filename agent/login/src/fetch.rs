@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
 use shared_client::Failure;
-use shared_client::verifier::Verifier;
+use shared_x509::verifier::Verifier;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 const ANSWER_TIME_MAX: Duration = if cfg!(test) { Duration::from_secs(1) } else { Duration::from_secs(5) };

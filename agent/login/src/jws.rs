@@ -5,8 +5,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, SubjectPublicKeyInfoDer, alg_id};
 use serde_json::{Map, Value};
-use shared_client::verifier::is_signed_by;
-use shared_client::x509::{BIT_STRING, Certificate, SEQUENCE, encode, encode_unsigned};
+use shared_x509::verifier::is_signed_by;
+use shared_x509::{BIT_STRING, Certificate, SEQUENCE, encode, encode_unsigned};
 
 /// The name, the identifier, and for ECDSA the length of each of a signature's two numbers. None has a shared secret:
 /// a public key must never serve as one.

@@ -6,7 +6,7 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
 use rustls::pki_types::alg_id;
 use serde_json::{Value, json};
-use shared_client::x509::{BIT_STRING, SEQUENCE, encode};
+use shared_x509::{BIT_STRING, SEQUENCE, encode};
 
 pub struct Issuer {
     id: String,

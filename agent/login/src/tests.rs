@@ -11,7 +11,7 @@ use shared_api::login::BindingRule;
 use super::testing::Issuer;
 use super::*;
 
-const CA: &str = include_str!("../../../shared/client/tests/certificates/authority.pem");
+const CA: &str = include_str!("../../../shared/x509/tests/certificates/authority.pem");
 
 fn validator(kind: &str, config: &Value) -> Result<Validator, MethodError> {
     Validator::new(&serde_json::from_value(json!({"Type": kind, "Config": config})).expect("a method"))

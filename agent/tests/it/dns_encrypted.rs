@@ -10,7 +10,7 @@ use agent_dns::{Encrypted, Handle};
 use agent_tls::Certificates;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use shared_client::verifier::{Verifier, crypto_provider};
+use shared_x509::verifier::{Verifier, crypto_provider};
 
 use crate::dns::{lines, over, questions, serve};
 use crate::support::eventually;

@@ -212,7 +212,7 @@ async fn https_speaks_http_2_and_http_1() {
     let url = |path: &str| format!("https://{}:8501/v1/{path}", agent.address);
     for (protocol, version) in [("h2", reqwest::Version::HTTP_2), ("http/1.1", reqwest::Version::HTTP_11)] {
         let mut tls =
-            std::sync::Arc::new(shared_client::verifier::Verifier::insecure()).into_config().with_no_client_auth();
+            std::sync::Arc::new(shared_x509::verifier::Verifier::insecure()).into_config().with_no_client_auth();
         tls.alpn_protocols = vec![protocol.into()];
         let client = reqwest::Client::builder().no_proxy().use_preconfigured_tls(tls).build().expect("a client");
         let (key, value) = (url(&format!("kv/{protocol}")), "x".repeat(400 << 10));

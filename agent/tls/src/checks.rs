@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rustls::ClientConfig;
-use shared_client::verifier::Verifier;
+use shared_x509::verifier::Verifier;
 
 use super::LoadError;
 use super::configs::Interface;

@@ -12,9 +12,9 @@ use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{CertificateError, ClientConfig, Error, ServerConfig, SupportedProtocolVersion};
-use shared_client::explain_certificate;
-use shared_client::verifier::{Verifier, crypto_provider};
-use shared_client::x509::valid_until;
+use shared_x509::explain_certificate;
+use shared_x509::valid_until;
+use shared_x509::verifier::{Verifier, crypto_provider};
 
 use super::identity::Identity;
 use super::settings::TlsInterface;

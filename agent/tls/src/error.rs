@@ -5,9 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use rustls::pki_types::InvalidDnsNameError;
-use shared_client::identity::IdentityError;
 use shared_go::os::{self, OpenError};
 use shared_text::encoding;
+use shared_x509::identity::IdentityError;
 
 /// The certificates in use stay as they are.
 #[derive(Debug, thiserror::Error)]

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
 use shared_api::ca::IssuedCert;
-use shared_client::identity::{self, IdentityError};
-use shared_client::x509::valid_until;
+use shared_x509::identity::{self, IdentityError};
+use shared_x509::valid_until;
 
 use super::error::{FileError, LoadError, Wanted};
 use super::settings::TlsInterface;

@@ -28,9 +28,9 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ServerConfig};
 use shared_api::ca::{Roots, SignedResponse};
-use shared_client::verifier::verify_name;
 use shared_go::os::OpenError;
 use shared_time::WallTime;
+use shared_x509::verifier::verify_name;
 
 use self::authority::Lifetime;
 use self::checks::CheckClients;

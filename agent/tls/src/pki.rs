@@ -15,11 +15,11 @@ use rustls::SignatureScheme;
 use rustls::pki_types::{CertificateDer, UnixTime, alg_id};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SigningKey;
-use shared_client::explain_certificate;
-use shared_client::identity::{self, IdentityError};
-use shared_client::verifier::Verifier;
-use shared_client::x509::{BIT_STRING, Certificate, SEQUENCE, encode};
 use shared_time::WallTime;
+use shared_x509::explain_certificate;
+use shared_x509::identity::{self, IdentityError};
+use shared_x509::verifier::Verifier;
+use shared_x509::{BIT_STRING, Certificate, SEQUENCE, encode};
 
 /// A certificate and its private key, in PEM. `Debug` hides the key.
 pub struct Pair {
@@ -229,7 +229,7 @@ mod tests {
     use rustls::client::danger::ServerCertVerifier;
     use rustls::pki_types::ServerName;
     use rustls::pki_types::pem::PemObject;
-    use shared_client::x509::valid_until;
+    use shared_x509::valid_until;
 
     use super::*;
 
@@ -293,8 +293,8 @@ mod tests {
 
     #[test]
     fn a_ca_may_have_an_rsa_key() {
-        let certificate = include_bytes!("../../../shared/client/tests/certificates/rsa.pem");
-        let key = include_bytes!("../../../shared/client/tests/certificates/rsa-pkcs1.key");
+        let certificate = include_bytes!("../../../shared/x509/tests/certificates/rsa.pem");
+        let key = include_bytes!("../../../shared/x509/tests/certificates/rsa-pkcs1.key");
         let signed = sign(certificate, key, &request(Role::Client, "client.dc1.consul"), NOW).expect("signed");
         let ca = Pair { certificate: String::from_utf8_lossy(certificate).into_owned(), key: String::new() };
         assert!(verify(&ca, &signed, "client.dc1.consul"));

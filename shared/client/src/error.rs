@@ -8,8 +8,7 @@ use std::path::PathBuf;
 
 use shared_go::os::{self, OpenError};
 use shared_text::encoding;
-
-use super::tls_failure::{explain_alert, explain_certificate};
+use shared_x509::{explain_alert, explain_certificate};
 
 /// A failed request, or invalid settings.
 ///
@@ -223,5 +222,32 @@ impl Failure {
         } else {
             None
         }
+    }
+}
+
+#[cfg(test)]
+mod tls_tests {
+    use rustls::Error;
+    use rustls::{AlertDescription, CertificateError};
+
+    use super::*;
+
+    #[test]
+    fn a_failed_handshake_is_explained_without_the_types_of_the_library() {
+        let check = |error: Error, expected: &str| assert_eq!(Failure::from_tls(&error).to_string(), expected);
+        let presented = vec![r#"DnsName("client.dc1.consul")"#.to_owned(), "IpAddress(127.0.0.1)".to_owned()];
+        let expected = "server.dc1.consul".try_into().expect("a name");
+        check(
+            CertificateError::NotValidForNameContext { expected, presented }.into(),
+            "x509: certificate is valid for client.dc1.consul, 127.0.0.1, not server.dc1.consul",
+        );
+        check(
+            Error::AlertReceived(AlertDescription::CertificateRequired),
+            "remote error: tls: it demands a client certificate",
+        );
+        check(
+            Error::AlertReceived(AlertDescription::UnknownCA),
+            "remote error: tls: it does not know the CA of the client certificate",
+        );
     }
 }

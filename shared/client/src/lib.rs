@@ -6,7 +6,6 @@
 pub mod address;
 pub mod blocking;
 mod error;
-pub mod identity;
 mod large_json;
 mod scope;
 mod settings;
@@ -14,10 +13,7 @@ pub mod sse;
 mod ssh;
 #[cfg(test)]
 mod tests;
-mod tls_failure;
 mod transport;
-pub mod verifier;
-pub mod x509;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,7 +29,6 @@ use serde::de::DeserializeOwned;
 pub use settings::{ADDRESS_DEFAULT, Settings, ca_files};
 use shared_api::query;
 use shared_go::url;
-pub use tls_failure::{explain_alert, explain_certificate};
 use transport::Transport;
 
 /// Longer than an agent takes for a write that waits for a leader, or for a join with several addresses.

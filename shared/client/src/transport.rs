@@ -14,10 +14,10 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::CertifiedKey;
 use shared_api::query;
 use shared_text::encoding;
+use shared_x509::identity::{self, IdentityError};
+use shared_x509::verifier::Verifier;
 
-use super::identity::{self, IdentityError};
 use super::ssh::{Prompts, Tunnel};
-use super::verifier::Verifier;
 use super::{Error, Failure, FileError, Settings};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,7 +7,7 @@ use agent_tls::Certificates;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig, InvalidMessage};
 use shared_client::Failure;
-use shared_client::verifier::Verifier;
+use shared_x509::verifier::Verifier;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 

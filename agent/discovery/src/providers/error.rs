@@ -12,7 +12,7 @@ use std::time::Duration;
 use hickory_proto::op::ResponseCode;
 use reqwest::{StatusCode, Url};
 use shared_client::Failure;
-use shared_client::identity::IdentityError;
+use shared_x509::identity::IdentityError;
 
 /// In all variants, `advice` is the next step for the operator.
 #[derive(Debug, thiserror::Error)]

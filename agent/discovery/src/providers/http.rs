@@ -12,8 +12,9 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use serde_json::Value;
-use shared_client::verifier::Verifier;
-use shared_client::{Failure, identity};
+use shared_client::Failure;
+use shared_x509::identity;
+use shared_x509::verifier::Verifier;
 use tokio::time::{sleep, timeout};
 
 use super::error::{Error, HttpError};
@@ -338,14 +339,14 @@ mod tests {
 
     #[test]
     fn client_certificate_may_have_version_1() {
-        let key = include_str!("../../../../shared/client/tests/certificates/rsa-pkcs8.key");
+        let key = include_str!("../../../../shared/x509/tests/certificates/rsa-pkcs8.key");
         let is_loaded = |certificate: &str| {
             let identity = Some(format!("{certificate}\n{key}").into_bytes());
             Tls { identity, is_insecure: true, ..Tls::default() }.config().is_ok()
         };
-        assert!(is_loaded(include_str!("../../../../shared/client/tests/certificates/version-1.pem")));
+        assert!(is_loaded(include_str!("../../../../shared/x509/tests/certificates/version-1.pem")));
         // The certificate of another key.
-        assert!(!is_loaded(include_str!("../../../../shared/client/tests/certificates/authority.pem")));
+        assert!(!is_loaded(include_str!("../../../../shared/x509/tests/certificates/authority.pem")));
     }
 
     #[test]

@@ -42,9 +42,9 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use serde_json::{Value, json};
 use shared_acl::{Access, Authorizer, DefaultPolicy, Resource, Rules};
-use shared_client::verifier::Verifier;
 use shared_events::Pool;
 use shared_time::{Moment, WallTime};
+use shared_x509::verifier::Verifier;
 use tokio::sync::mpsc;
 
 pub(crate) fn packet(bytes: &[u8]) {
@@ -149,7 +149,7 @@ pub(crate) fn rules(bytes: &[u8]) {
 
 /// A certificate in DER that a peer shows or a file has, or a whole file. An error about a file names it.
 pub(crate) fn certificate(bytes: &[u8]) {
-    const KEY: &str = include_str!("../../../../shared/client/tests/certificates/authority.key");
+    const KEY: &str = include_str!("../../../../shared/x509/tests/certificates/authority.key");
     const NOW_SECONDS: u32 = 1_800_000_000;
     let (shown, name) = (CertificateDer::from(bytes.to_vec()), "localhost".try_into().expect("a name"));
     let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW_SECONDS.into()));

@@ -9,11 +9,11 @@ use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, DnsName};
 use rustls::sign::CertifiedKey;
 use shared_api::ca::{Authority, IssuedCert, PrivateKey};
 use shared_api::encoding::Time;
-use shared_client::identity::{self, IdentityError};
-use shared_client::verifier::is_signed_by;
-use shared_client::x509::{Certificate, DNS_NAME, IP_ADDRESS, SigningRequest, URI};
 use shared_go::url::path;
 use shared_time::WallTime;
+use shared_x509::identity::{self, IdentityError};
+use shared_x509::verifier::is_signed_by;
+use shared_x509::{Certificate, DNS_NAME, IP_ADDRESS, SigningRequest, URI};
 
 use super::roots::identifier_of;
 use super::{CLOCK_SKEW, Error, Settings, hex};

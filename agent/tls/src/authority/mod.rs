@@ -11,8 +11,8 @@ mod tests;
 use std::time::Duration;
 
 use shared_api::options::OptionError;
-use shared_client::identity::IdentityError;
 use shared_go::duration::format;
+use shared_x509::identity::IdentityError;
 
 pub use self::leaves::{Lifetime, Request, Signer, Subject, renewal_time, request};
 pub use self::roots::{configure, without_old_roots};

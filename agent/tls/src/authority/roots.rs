@@ -9,9 +9,9 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyIdMethod, KeyPair, Key
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use shared_api::ca::{Authority, Configuration, HIDDEN, PRIVATE_KEY, PrivateKey, Root};
 use shared_api::encoding::Time;
-use shared_client::identity::{self, IdentityError};
-use shared_client::x509::Certificate;
 use shared_time::WallTime;
+use shared_x509::Certificate;
+use shared_x509::identity::{self, IdentityError};
 use uuid::Uuid;
 
 use super::leaves::{Signer, backdated};

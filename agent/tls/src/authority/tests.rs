@@ -7,14 +7,14 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use serde_json::{Value, json};
 use shared_api::ca::{Authority, Configuration, IssuedCert};
-use shared_client::verifier::Verifier;
 use shared_time::WallTime;
+use shared_x509::verifier::Verifier;
 
 use super::*;
 
 const SECONDS: i64 = 1_800_000_000;
 const NOW: WallTime = WallTime::from_micros(SECONDS * 1_000_000);
-const RSA_KEY: &str = include_str!("../../../../shared/client/tests/certificates/rsa-pkcs1.key");
+const RSA_KEY: &str = include_str!("../../../../shared/x509/tests/certificates/rsa-pkcs1.key");
 
 fn config(options: Value) -> Configuration {
     initial_configuration("consul", serde_json::from_value(options).expect("a map"))

@@ -10,7 +10,7 @@ use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, Method, Response, StatusCode, Url};
 use shared_api::query;
 use shared_client::Failure;
-use shared_client::verifier::Verifier;
+use shared_x509::verifier::Verifier;
 use tokio::time::timeout;
 
 use crate::definition::HttpHandler;

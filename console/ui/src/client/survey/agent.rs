@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
-use shared_client::{Answer, Error, Failure, address, x509};
+use shared_client::{Answer, Error, Failure, address};
 use shared_cluster::diagnosis::{AgentFacts, Disk, Registrations, Symptoms};
 use shared_events::{CertificateExpiry, Event, Protection};
 use shared_time::WallTime;
@@ -117,7 +117,7 @@ async fn first_contact(mut asked: Asked<'_>) -> Result<Contact<'_>, Error> {
     let response = async {
         let answer = answer?;
         facts.clock_offset_ms = clock_offset_ms(&answer, sent).filter(|_| took_us < CLOCK_ROUND_TRIP_US);
-        let until = answer.peer_certificate().and_then(x509::valid_until);
+        let until = answer.peer_certificate().and_then(shared_x509::valid_until);
         let file = format!("HTTPS certificate of {}", asked.node);
         facts.certificates.extend(until.map(|until| CertificateExpiry { file, until }));
         if answer.status() == 200 { answer.json::<Value>().await } else { Err(answer.into_error().await) }

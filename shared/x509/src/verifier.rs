@@ -21,7 +21,7 @@ use rustls::{
 };
 use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity, VerifiedPath};
 
-use super::x509::{Certificate, Position};
+use super::{Certificate, Position};
 
 /// The cryptography of all TLS connections but those to old servers.
 #[cfg(feature = "post-quantum")]
@@ -335,8 +335,8 @@ fn check_validity(certificate: &[u8], now: UnixTime) -> Result<(), Error> {
 mod tests {
     use rustls::pki_types::pem::PemObject;
 
-    use super::super::Failure;
     use super::*;
+    use crate::explain_certificate;
 
     /// Self-signed, with the CA flag.
     const AUTHORITY: &str = include_str!("../tests/certificates/authority.pem");
@@ -348,6 +348,13 @@ mod tests {
     const OLD: &str = include_str!("../tests/certificates/sha1.pem");
     /// Within the validity of all certificates.
     const NOW: u64 = 1_900_000_000;
+
+    fn explain(error: &Error) -> String {
+        match error {
+            Error::InvalidCertificate(cause) => explain_certificate(cause),
+            other => other.to_string(),
+        }
+    }
 
     fn read(pem: &str) -> CertificateDer<'static> {
         CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate")
@@ -394,14 +401,14 @@ mod tests {
             let verified =
                 Verifier::with_roots([read(AUTHORITY)]).verify_server_cert(&certificate, &[], &name, &[], now);
             let error = verified.map(drop).expect_err(expected);
-            assert_eq!(Failure::from_tls(&error).to_string(), expected);
+            assert_eq!(explain(&error), expected);
         };
-        check(read(OLD), "x509: cannot verify signature: unsupported algorithm, such as SHA-1");
+        check(read(OLD), "is signed with an unsupported algorithm, such as SHA-1: sign it with SHA-256");
         let mut changed = read(ISSUED).to_vec();
         // Within the public key.
         let at = changed.len() / 2;
         changed[at] ^= 1;
-        check(changed.into(), "x509: certificate signed by unknown authority, or with an RSA key below 2,048 bits");
+        check(changed.into(), "is signed by another CA than those in ca_file, or uses an RSA key below 2,048 bits");
     }
 
     /// Made with `openssl`; the subject of each is its name here.
@@ -423,7 +430,7 @@ mod tests {
         let name = ServerName::try_from("any").expect("a name");
         let server = verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], now).err();
         let client = verifier.verify_client_cert(&chain[0], &chain[1..], now).err();
-        [server, client].map(|error| error.map(|error| Failure::from_tls(&error).to_string()).unwrap_or_default())
+        [server, client].map(|error| error.map(|error| explain(&error)).unwrap_or_default())
     }
 
     fn chain(pem: &str) -> Vec<CertificateDer<'static>> {
@@ -437,11 +444,8 @@ mod tests {
         {
             let chain = chain(shown);
             assert_eq!(judge(trusted, &chain, NOW), ["", ""]);
-            assert_eq!(
-                judge(trusted, &chain, 10_000_000_000),
-                ["x509: certificate has expired or is not yet valid"; 2]
-            );
-            assert_eq!(judge(FOREIGN, &chain, NOW), ["x509: certificate signed by unknown authority"; 2]);
+            assert_eq!(judge(trusted, &chain, 10_000_000_000), ["has expired"; 2]);
+            assert_eq!(judge(FOREIGN, &chain, NOW), ["is signed by another CA than those in ca_file"; 2]);
             // No byte can be changed, also none that the copy for webpki lacks.
             for link in 0..chain.len() {
                 for at in 0..chain[link].len() {
@@ -457,7 +461,7 @@ mod tests {
     #[test]
     fn a_leaf_of_version_1_is_no_ca_and_has_no_name() {
         let forged = [read(made::BY_VERSION_1), read(made::VERSION_1)];
-        let expected = "x509: certificate is signed by a certificate that is no CA";
+        let expected = "is signed by a certificate that is no CA";
         assert_eq!(judge(made::CA, &forged, NOW), [expected; 2]);
         let name = ServerName::try_from("version-1").expect("a name");
         assert!(verify_name(&read(made::VERSION_1), &name).is_err());
@@ -465,17 +469,17 @@ mod tests {
 
     #[test]
     fn usage_and_unknown_critical_extensions_are_checked() {
-        assert_eq!(judge(made::CA, &chain(made::SERVER_ONLY), NOW), ["", "x509: certificate is for another use"]);
-        let expected = "x509: certificate has a critical extension that is not supported";
+        assert_eq!(judge(made::CA, &chain(made::SERVER_ONLY), NOW), ["", "is for another use"]);
+        let expected = "has a critical extension that is not supported";
         assert_eq!(judge(made::CA, &chain(made::UNKNOWN_CRITICAL), NOW), [expected; 2]);
     }
 
     /// Each file has a chain and then its trusted certificate.
     #[test]
     fn issuers_and_usages_are_judged_as_by_go() {
-        let no_ca = "x509: certificate is signed by a certificate that is no CA";
-        let too_long = "x509: certificate has more intermediate CAs than its CA permits";
-        let outside = "x509: certificate has a name outside the name constraints of its CA";
+        let no_ca = "is signed by a certificate that is no CA";
+        let too_long = "has more intermediate CAs than its CA permits";
+        let outside = "has a name outside the name constraints of its CA";
         for (pem, expected) in [
             (include_str!("../tests/certificates/chain-root-no-ca.pem"), no_ca),
             (include_str!("../tests/certificates/chain-no-cert-sign.pem"), no_ca),

@@ -63,30 +63,3 @@ pub fn explain_alert(alert: AlertDescription, own: &str) -> String {
         other => format!("{other:?}"),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use rustls::Error;
-
-    use super::*;
-    use crate::Failure;
-
-    #[test]
-    fn a_failed_handshake_is_explained_without_the_types_of_the_library() {
-        let check = |error: Error, expected: &str| assert_eq!(Failure::from_tls(&error).to_string(), expected);
-        let presented = vec![r#"DnsName("client.dc1.consul")"#.to_owned(), "IpAddress(127.0.0.1)".to_owned()];
-        let expected = "server.dc1.consul".try_into().expect("a name");
-        check(
-            CertificateError::NotValidForNameContext { expected, presented }.into(),
-            "x509: certificate is valid for client.dc1.consul, 127.0.0.1, not server.dc1.consul",
-        );
-        check(
-            Error::AlertReceived(AlertDescription::CertificateRequired),
-            "remote error: tls: it demands a client certificate",
-        );
-        check(
-            Error::AlertReceived(AlertDescription::UnknownCA),
-            "remote error: tls: it does not know the CA of the client certificate",
-        );
-    }
-}

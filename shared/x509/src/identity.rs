@@ -6,8 +6,8 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 
+use super::Certificate;
 use super::verifier::crypto_provider;
-use super::x509::Certificate;
 
 const RSA_BITS_MIN: usize = 2_048;
 

@@ -2,7 +2,13 @@
 //!
 //! Nothing here verifies a certificate; `verifier` does.
 
+pub mod identity;
+mod tls_failure;
+pub mod verifier;
+
 use shared_time::WallTime;
+
+pub use self::tls_failure::{explain_alert, explain_certificate};
 
 pub const SEQUENCE: u8 = 0x30;
 pub const BIT_STRING: u8 = 0x03;
