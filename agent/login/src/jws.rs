@@ -6,7 +6,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, SubjectPublicKeyInfoDer, alg_id};
 use serde_json::{Map, Value};
 use shared_x509::verifier::is_signed_by;
-use shared_x509::{BIT_STRING, Certificate, SEQUENCE, encode, encode_unsigned};
+use shared_x509::{Certificate, encode};
 
 /// The name, the identifier, and for ECDSA the length of each of a signature's two numbers. None has a shared secret:
 /// a public key must never serve as one.
@@ -68,7 +68,7 @@ impl<'a> Jws<'a> {
         let signature = match *length {
             None => self.signature.clone(),
             Some(length) if self.signature.len() == 2 * length => {
-                encode(SEQUENCE, &self.signature.chunks(length).flat_map(encode_unsigned).collect::<Vec<_>>())
+                encode::integer_pair(&self.signature[..length], &self.signature[length..])
             }
             Some(_) => return false,
         };
@@ -81,7 +81,7 @@ impl Key {
     pub(super) fn from_pem(text: &str) -> Option<Self> {
         let der = match SubjectPublicKeyInfoDer::from_pem_slice(text.as_bytes()) {
             Ok(key) => key.to_vec(),
-            Err(_) => Certificate::parse(&CertificateDer::from_pem_slice(text.as_bytes()).ok()?)?.public_key.to_vec(),
+            Err(_) => Certificate::parse(&CertificateDer::from_pem_slice(text.as_bytes()).ok()?)?.public_key().to_vec(),
         };
         Some(Self { id: None, der })
     }
@@ -93,17 +93,13 @@ impl Key {
         let point = || Some([vec![4], part("x")?, part("y")?].concat());
         let (algorithm, bits) = match (key["kty"].as_str()?, key["crv"].as_str().unwrap_or_default()) {
             _ if key["use"] == "enc" => return None,
-            ("RSA", _) => {
-                let numbers = [encode_unsigned(&part("n")?), encode_unsigned(&part("e")?)];
-                (alg_id::RSA_ENCRYPTION, encode(SEQUENCE, &numbers.concat()))
-            }
+            ("RSA", _) => (alg_id::RSA_ENCRYPTION, encode::integer_pair(&part("n")?, &part("e")?)),
             ("EC", "P-256") => (alg_id::ECDSA_P256, point()?),
             ("EC", "P-384") => (alg_id::ECDSA_P384, point()?),
             ("EC", "P-521") => (alg_id::ECDSA_P521, point()?),
             ("OKP", "Ed25519") => (alg_id::ED25519, part("x")?),
             _ => return None,
         };
-        let fields = [encode(SEQUENCE, &algorithm), encode(BIT_STRING, &[vec![0], bits].concat())];
-        Some(Self { id: key["kid"].as_str().map(str::to_owned), der: encode(SEQUENCE, &fields.concat()) })
+        Some(Self { id: key["kid"].as_str().map(str::to_owned), der: encode::public_key(&algorithm, &bits) })
     }
 }

@@ -6,7 +6,7 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
 use rustls::pki_types::alg_id;
 use serde_json::{Value, json};
-use shared_x509::{BIT_STRING, SEQUENCE, encode};
+use shared_x509::encode;
 
 pub struct Issuer {
     id: String,
@@ -23,8 +23,7 @@ impl Issuer {
     }
 
     pub fn pem(&self) -> String {
-        let key = encode(BIT_STRING, &[&[0], self.key.public_key().as_ref()].concat());
-        let der = encode(SEQUENCE, &[encode(SEQUENCE, &alg_id::ECDSA_P256), key].concat());
+        let der = encode::public_key(&alg_id::ECDSA_P256, self.key.public_key().as_ref());
         format!("-----BEGIN PUBLIC KEY-----\n{}\n-----END PUBLIC KEY-----\n", STANDARD.encode(der))
     }
 

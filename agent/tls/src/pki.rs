@@ -19,7 +19,7 @@ use shared_time::WallTime;
 use shared_x509::explain_certificate;
 use shared_x509::identity::{self, IdentityError};
 use shared_x509::verifier::Verifier;
-use shared_x509::{BIT_STRING, Certificate, SEQUENCE, encode};
+use shared_x509::{Certificate, encode};
 
 /// A certificate and its private key, in PEM. `Debug` hides the key.
 pub struct Pair {
@@ -96,12 +96,12 @@ pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validit
     let ca = identity::load(certificate, key)?;
     let issuer = ca.cert.first().and_then(|der| Certificate::parse(der));
     let issuer = issuer.filter(Certificate::is_ca).ok_or(Error::NotCa)?;
-    if issuer.validity().is_some_and(|[_, until]| until < validity.now) {
+    if issuer.validity()[1] < validity.now {
         return Err(Error::Expired);
     }
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = params(&request.name, &key, validity);
-    params.custom_extensions.extend(issuer.key_identifier().map(authority_key_identifier));
+    params.custom_extensions.extend(issuer.key_identifier().as_deref().map(authority_key_identifier));
     let names = request.dns_names.iter().map(String::as_str).chain([request.name.as_str(), "localhost"]);
     for name in names {
         params.subject_alt_names.push(SanType::DnsName(name.try_into()?));
@@ -115,7 +115,7 @@ pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validit
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     }
     params.subject_alt_names.extend(addresses.into_iter().map(SanType::IpAddress));
-    let signed = issue(&params, None, &key.subject_public_key_info(), Some(issuer.subject), &*ca.key)?;
+    let signed = issue(&params, None, &key.subject_public_key_info(), Some(issuer.subject()), &*ca.key)?;
     // Finds names outside the name constraints of the CA.
     let now = UnixTime::since_unix_epoch(Duration::from_micros(validity.now.micros().unsigned_abs()));
     match Verifier::with_roots(ca.cert.first().cloned()).verify_client_cert(&signed, &[], now) {
@@ -126,8 +126,7 @@ pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validit
 }
 
 pub(super) fn authority_key_identifier(identifier: &[u8]) -> CustomExtension {
-    // The implicit element 0 of the extension.
-    CustomExtension::from_oid_content(&[2, 5, 29, 35], encode(SEQUENCE, &encode(0x80, identifier)))
+    CustomExtension::from_oid_content(&[2, 5, 29, 35], encode::authority_key_identifier(identifier))
 }
 
 /// Stands for a key while `rcgen` encodes a certificate, which `issue` then completes.
@@ -167,16 +166,14 @@ pub(super) fn issue(
     ];
     let signer = schemes.into_iter().find_map(|(scheme, algorithm)| Some((key.choose_scheme(&[scheme])?, algorithm)));
     let (signer, algorithm) = signer.ok_or(IdentityError::UnsupportedKey)?;
-    let algorithm = encode(SEQUENCE, &algorithm);
+    let algorithm = encode::sequence(&[&algorithm]);
     let draft = params.self_signed(&Unsigned)?;
-    let mut certificate = Certificate::parse(draft.der()).ok_or(IdentityError::InvalidCertificate)?;
-    (certificate.public_key, certificate.algorithm) = (public_key, &algorithm);
-    certificate.issuer = issuer.unwrap_or(certificate.issuer);
-    certificate.subject = subject.unwrap_or(certificate.subject);
-    let signed = certificate.to_signed();
-    // A bit string begins with the number of its unused bits.
-    let signature = [vec![0], signer.sign(&signed).map_err(Error::Signing)?].concat();
-    Ok(encode(SEQUENCE, &[signed, algorithm, encode(BIT_STRING, &signature)].concat()).into())
+    let draft = Certificate::parse(draft.der()).ok_or(IdentityError::InvalidCertificate)?;
+    let name = draft.subject();
+    let signed = draft.to_signed(subject.unwrap_or(name), public_key, issuer.unwrap_or(name), &algorithm);
+    let signed = signed.ok_or(IdentityError::InvalidCertificate)?;
+    let signature = encode::bit_string(&signer.sign(&signed).map_err(Error::Signing)?);
+    Ok(encode::sequence(&[&signed, &algorithm, &signature]).into())
 }
 
 fn params(name: &str, key: &KeyPair, validity: Validity) -> CertificateParams {
@@ -215,7 +212,7 @@ pub(super) fn key_pem(key: &KeyPair) -> String {
     let number = pkcs8.windows(NUMBER.len()).position(|window| window == NUMBER);
     let number = number.and_then(|at| pkcs8.get(at..at + NUMBER.len() + 32));
     let Some(number) = number.filter(|_| key.public_key_raw().len() == 65) else { return key.serialize_pem() };
-    pem("EC PRIVATE KEY", &encode(SEQUENCE, &[number, CURVE, POINT, key.public_key_raw()].concat()))
+    pem("EC PRIVATE KEY", &encode::sequence(&[number, CURVE, POINT, key.public_key_raw()]))
 }
 
 pub(super) fn pem(label: &str, der: &[u8]) -> String {

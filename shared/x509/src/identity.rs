@@ -7,6 +7,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 
 use super::Certificate;
+use super::key::KeyType;
 use super::verifier::crypto_provider;
 
 const RSA_BITS_MIN: usize = 2_048;
@@ -32,11 +33,11 @@ pub fn load(certificates: &[u8], key: &[u8]) -> Result<CertifiedKey, IdentityErr
     let chain: Vec<_> = CertificateDer::pem_slice_iter(certificates).flatten().collect();
     let leaf = chain.first().ok_or(IdentityError::NoCertificate)?;
     let leaf = Certificate::parse(leaf).ok_or(IdentityError::InvalidCertificate)?;
-    if let Some(bits) = leaf.rsa_bits().filter(|bits| *bits < RSA_BITS_MIN) {
+    if let Some(KeyType::Rsa(bits @ ..RSA_BITS_MIN)) = KeyType::of(leaf.public_key()) {
         return Err(IdentityError::ShortKey(bits));
     }
     let key = load_key(key)?;
-    if key.public_key().is_some_and(|public| *public != *leaf.public_key) {
+    if key.public_key().is_some_and(|public| *public != *leaf.public_key()) {
         return Err(IdentityError::OtherKey);
     }
     Ok(CertifiedKey::new(chain, key))

@@ -21,7 +21,7 @@ use rustls::{
 };
 use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity, VerifiedPath};
 
-use super::{Certificate, Position};
+use super::certificate::{Certificate, Position};
 
 /// The cryptography of all TLS connections but those to old servers.
 #[cfg(feature = "post-quantum")]
@@ -131,7 +131,7 @@ impl Verifier {
         let pairs = std::iter::once((&copy, leaf)).chain(copies.iter().zip(intermediates));
         let originals: Vec<_> = pairs
             .filter_map(|(copy, original)| {
-                Some((Certificate::parse(copy)?.signed, Certificate::parse(original)?.signed))
+                Some((Certificate::parse(copy)?.signed(), Certificate::parse(original)?.signed()))
             })
             .collect();
         let algorithms: Vec<_> = self
@@ -151,7 +151,7 @@ impl Verifier {
     fn check_issuers(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
         let anchor = path.anchor();
         let is_anchor = |one: &Certificate<'_>| {
-            one.subject.ends_with(&anchor.subject) && one.public_key.ends_with(&anchor.subject_public_key_info)
+            one.subject().ends_with(&anchor.subject) && one.public_key().ends_with(&anchor.subject_public_key_info)
         };
         let roots = self.trusted.iter().filter_map(|one| Certificate::parse(one)).filter(is_anchor);
         let roots: Vec<_> = roots.filter(Certificate::is_ca).collect();
@@ -271,7 +271,8 @@ pub fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> R
 
 /// Unparsable input stays as it is, for webpki to refuse.
 fn for_webpki(certificate: &[u8], position: Position) -> CertificateDer<'static> {
-    Certificate::parse(certificate).map_or_else(|| certificate.to_vec(), |parsed| parsed.for_webpki(position)).into()
+    let copy = Certificate::parse(certificate).and_then(|parsed| parsed.for_webpki(position));
+    copy.unwrap_or_else(|| certificate.to_vec()).into()
 }
 
 /// The errors that decide the alert to the peer. `tls_failure` has the words for the others.
@@ -322,7 +323,7 @@ impl SignatureVerificationAlgorithm for OriginalSignature<'_> {
 
 /// Whether `now` is within the validity period of the certificate.
 fn check_validity(certificate: &[u8], now: UnixTime) -> Result<(), Error> {
-    let validity = Certificate::parse(certificate).and_then(|parsed| parsed.validity());
+    let validity = Certificate::parse(certificate).map(|parsed| parsed.validity());
     let [from, until] = validity.ok_or(CertificateError::BadEncoding)?.map(|at| at.micros() / 1_000_000);
     match now.as_secs().cast_signed() {
         now if now < from => Err(CertificateError::NotValidYet.into()),

@@ -12,8 +12,7 @@ use shared_api::encoding::Time;
 use shared_go::url::path;
 use shared_time::WallTime;
 use shared_x509::identity::{self, IdentityError};
-use shared_x509::verifier::is_signed_by;
-use shared_x509::{Certificate, DNS_NAME, IP_ADDRESS, SigningRequest, URI};
+use shared_x509::{AlternativeName, Certificate, SigningRequest};
 
 use super::roots::identifier_of;
 use super::{CLOCK_SKEW, Error, Settings, hex};
@@ -98,14 +97,13 @@ impl Request {
         let text = Some(text).filter(|text| text.len() <= REQUEST_BYTES_MAX).ok_or(Error::Request)?;
         let der = CertificateSigningRequestDer::from_pem_slice(text.as_bytes()).map_err(|_| Error::Request)?;
         let (mut uris, mut dns_names, mut addresses) = (Vec::new(), Vec::new(), Vec::new());
-        for (tag, name) in SigningRequest::parse(&der).ok_or(Error::Request)?.names {
-            let text = String::from_utf8_lossy(name).into_owned();
-            match (tag, <[u8; 4]>::try_from(name), <[u8; 16]>::try_from(name)) {
-                (URI, ..) => uris.push(text),
-                (DNS_NAME, ..) if may_have(&text) => dns_names.push(text),
-                (IP_ADDRESS, Ok(address), _) => addresses.push(address.into()),
-                (IP_ADDRESS, _, Ok(address)) => addresses.push(address.into()),
-                _ => return Err(Error::Name(text)),
+        for name in SigningRequest::parse(&der).ok_or(Error::Request)?.names {
+            match name {
+                AlternativeName::Uri(uri) => uris.push(uri),
+                AlternativeName::Dns(name) if !may_have(&name) => return Err(Error::Name(name)),
+                AlternativeName::Dns(name) => dns_names.push(name),
+                AlternativeName::Ip(address) => addresses.push(address),
+                AlternativeName::Other => return Err(Error::NameType),
             }
         }
         let [uri] = &uris[..] else { return Err(Error::SpiffeId) };
@@ -150,9 +148,9 @@ impl Signer {
         if !asked.is_agent && asked.trust_domain != self.trust_domain {
             return Err(foreign("trust domain", &asked.trust_domain, &self.trust_domain));
         }
-        let SigningRequest { signed, public_key, algorithm, signature, .. } =
-            SigningRequest::parse(&request.der).ok_or(Error::Request)?;
-        if !is_signed_by(public_key, algorithm, signed, signature) {
+        let parsed = SigningRequest::parse(&request.der).ok_or(Error::Request)?;
+        let public_key = &parsed.public_key;
+        if !parsed.is_signed_by_its_key() {
             return Err(Error::RequestSignature);
         }
         let subject = Subject { trust_domain: self.trust_domain.clone(), ..asked.clone() };
@@ -180,13 +178,13 @@ impl Signer {
     pub fn sign_intermediate(&self, text: &str, now: WallTime) -> Result<String, Error> {
         const LIFETIME: std::time::Duration = std::time::Duration::from_secs(8_760 * 3_600);
         let der = CertificateSigningRequestDer::from_pem_slice(text.as_bytes()).map_err(|_| Error::Request)?;
-        let SigningRequest { signed, public_key, algorithm, signature, names } =
-            SigningRequest::parse(&der).ok_or(Error::Request)?;
+        let parsed = SigningRequest::parse(&der).ok_or(Error::Request)?;
+        let public_key = &parsed.public_key;
         let uri = format!("spiffe://{}", self.trust_domain);
-        if names != [(URI, uri.as_bytes())] {
+        if parsed.names != [AlternativeName::Uri(uri.clone())] {
             return Err(Error::SpiffeId);
         }
-        if !is_signed_by(public_key, algorithm, signed, signature) {
+        if !parsed.is_signed_by_its_key() {
             return Err(Error::RequestSignature);
         }
         let name = format!("sec-{:08x}.consul.ca.{:.8}.consul", uuid::Uuid::new_v4().as_fields().0, self.trust_domain);
@@ -207,7 +205,7 @@ impl Signer {
         let root =
             self.root.cert.first().and_then(|der| Certificate::parse(der)).ok_or(IdentityError::InvalidCertificate)?;
         params.custom_extensions.push(authority_key_identifier(&identifier_of(&root)));
-        issue(&params, subject, public_key, Some(root.subject), &*self.root.key)
+        issue(&params, subject, public_key, Some(root.subject()), &*self.root.key)
     }
 }
 

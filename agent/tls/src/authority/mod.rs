@@ -60,6 +60,8 @@ pub enum Error {
     SpiffeId,
     #[error("the CSR may not have the name {0:?}")]
     Name(String),
+    #[error("the CSR may have only DNS names, IP addresses and a URI")]
+    NameType,
     #[error("SPIFFE ID in CSR from a different {what}: {found}, we are {ours}")]
     Foreign { what: &'static str, found: String, ours: String },
     #[error(transparent)]

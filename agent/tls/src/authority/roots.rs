@@ -12,6 +12,7 @@ use shared_api::encoding::Time;
 use shared_time::WallTime;
 use shared_x509::Certificate;
 use shared_x509::identity::{self, IdentityError};
+use shared_x509::key::KeyType;
 use uuid::Uuid;
 
 use super::leaves::{Signer, backdated};
@@ -125,32 +126,30 @@ fn self_signed(authority: &Authority, key: &PrivateKey, settings: &Settings, now
 }
 
 fn cross_sign(old: &Signer, root: &Certificate<'_>, authority: &Authority, now: WallTime) -> Result<String, Error> {
-    let mut params = ca_params(authority, root.public_key, now, CROSS_SIGNED_MIN.max(2 * old.settings.leaf_ttl))?;
+    let mut params = ca_params(authority, root.public_key(), now, CROSS_SIGNED_MIN.max(2 * old.settings.leaf_ttl))?;
     params.key_identifier_method = KeyIdMethod::PreSpecified(identifier_of(root));
-    Ok(pem("CERTIFICATE", &old.issue(params, Some(root.subject), root.public_key)?))
+    Ok(pem("CERTIFICATE", &old.issue(params, Some(root.subject()), root.public_key())?))
 }
 
 pub(super) fn identifier_of(root: &Certificate<'_>) -> Vec<u8> {
-    root.key_identifier().map_or_else(|| key_identifier(root.public_key), <[u8]>::to_vec)
+    root.key_identifier().unwrap_or_else(|| key_identifier(root.public_key()))
 }
 
 fn describe(der: &[u8], root: &Certificate<'_>, text: String, cluster_id: &str, now: WallTime) -> Result<Root, Error> {
-    let [from, until] = root.validity().ok_or(IdentityError::InvalidCertificate)?;
+    let [from, until] = root.validity();
     if until < now {
         return Err(pki::Error::Expired.into());
     }
-    // The length of an elliptic key tells its curve. Consul's agents know no other types.
-    let (kind, bits) = match (root.rsa_bits(), root.public_key.len()) {
-        (Some(bits), _) => ("rsa", bits),
-        (None, 91) => ("ec", 256),
-        (None, 120) => ("ec", 384),
-        (None, 158) => ("ec", 521),
+    // Consul's agents know no other types.
+    let (kind, bits) = match KeyType::of(root.public_key()) {
+        Some(KeyType::Rsa(bits)) => ("rsa", bits),
+        Some(KeyType::Ec(bits)) => ("ec", bits),
         _ => return Err(IdentityError::UnsupportedKey.into()),
     };
     Ok(Root {
         id: hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, der).as_ref()),
         name: "Consul CA Root Cert".to_owned(),
-        serial_number: root.serial.iter().skip(2).fold(0, |low, digit| low << 8 | u64::from(*digit)),
+        serial_number: root.serial().iter().fold(0, |low, digit| low << 8 | u64::from(*digit)),
         signing_key_id: hex(&identifier_of(root)),
         external_trust_domain: cluster_id.to_owned(),
         not_before: Time::from_micros(from.micros()),

@@ -1,0 +1,34 @@
+//! Encodes the DER values of keys and signatures.
+
+use der::asn1::{AnyRef, BitStringRef, OctetString, UintRef};
+use der::{Encode, Tag};
+use x509_cert::ext::pkix::AuthorityKeyIdentifier;
+
+/// A sequence of elements that are already encoded.
+pub fn sequence(elements: &[&[u8]]) -> Vec<u8> {
+    encoded(AnyRef::new(Tag::Sequence, &elements.concat()))
+}
+
+pub fn bit_string(bytes: &[u8]) -> Vec<u8> {
+    encoded(BitStringRef::from_bytes(bytes))
+}
+
+/// Two unsigned big-endian integers: an ECDSA signature, or an RSA public key.
+pub fn integer_pair(first: &[u8], second: &[u8]) -> Vec<u8> {
+    sequence(&[&encoded(UintRef::new(first)), &encoded(UintRef::new(second))])
+}
+
+/// A `SubjectPublicKeyInfo`. `algorithm` is the content of an `AlgorithmIdentifier`.
+pub fn public_key(algorithm: &[u8], key: &[u8]) -> Vec<u8> {
+    sequence(&[&sequence(&[algorithm]), &bit_string(key)])
+}
+
+/// The value of the extension.
+pub fn authority_key_identifier(identifier: &[u8]) -> Vec<u8> {
+    let extension = |id| AuthorityKeyIdentifier { key_identifier: Some(id), ..AuthorityKeyIdentifier::default() };
+    encoded(OctetString::new(identifier).map(extension))
+}
+
+fn encoded(value: der::Result<impl Encode>) -> Vec<u8> {
+    value.and_then(|value| value.to_der()).expect("only a length of hundreds of MiB fails, and inputs have limits")
+}

@@ -1,0 +1,39 @@
+//! The types of keys.
+
+use der::asn1::UintRef;
+use der::oid::db::rfc5912::{ID_EC_PUBLIC_KEY, RSA_ENCRYPTION, SECP_256_R_1, SECP_384_R_1, SECP_521_R_1};
+use der::oid::db::rfc8410::ID_ED_25519;
+use der::{Decode, Sequence};
+use x509_cert::spki::SubjectPublicKeyInfoRef;
+
+/// With the size in bits, which for RSA is rounded up to whole bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyType {
+    Ec(usize),
+    Rsa(usize),
+    Ed25519,
+}
+
+#[derive(Sequence)]
+struct RsaPublicKey<'a> {
+    modulus: UintRef<'a>,
+    exponent: UintRef<'a>,
+}
+
+impl KeyType {
+    /// The type of a `SubjectPublicKeyInfo`. None if that is malformed or of another type.
+    pub fn of(public_key: &[u8]) -> Option<Self> {
+        let info = SubjectPublicKeyInfoRef::from_der(public_key).ok()?;
+        let key = info.subject_public_key.as_bytes()?;
+        match (info.algorithm.oids().ok()?, key.len()) {
+            ((RSA_ENCRYPTION, None), _) => {
+                Some(Self::Rsa(RsaPublicKey::from_der(key).ok()?.modulus.as_bytes().len() * 8))
+            }
+            ((ID_EC_PUBLIC_KEY, Some(SECP_256_R_1)), 65) => Some(Self::Ec(256)),
+            ((ID_EC_PUBLIC_KEY, Some(SECP_384_R_1)), 97) => Some(Self::Ec(384)),
+            ((ID_EC_PUBLIC_KEY, Some(SECP_521_R_1)), 133) => Some(Self::Ec(521)),
+            ((ID_ED_25519, None), 32) => Some(Self::Ed25519),
+            _ => None,
+        }
+    }
+}
