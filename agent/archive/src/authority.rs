@@ -26,6 +26,7 @@ pub fn restored_authority(view: &Store) -> Option<Authority> {
 }
 
 pub(super) fn records(authority: &Authority) -> impl Iterator<Item = Record> {
+    let authority = authority.clone().sanitized();
     let option = |key| authority.config.config.text(key).ok().flatten().unwrap_or_default();
     // Consul finds the key by this hash. Later releases hash more, and fall back to it.
     let hash = Sha256::digest(format!("{},{},true", option(PRIVATE_KEY), option("RootCert")));
@@ -37,6 +38,6 @@ pub(super) fn records(authority: &Authority) -> impl Iterator<Item = Record> {
         create_index: root.create_index,
         modify_index: root.modify_index,
     });
-    let roots = authority.roots.iter().map(|root| Record::CaRoot(Box::new(root.clone())));
-    roots.chain(key.map(Record::CaKey)).chain([Record::CaConfig(authority.config.clone())])
+    let roots = authority.roots.into_iter().map(|root| Record::CaRoot(Box::new(root)));
+    roots.chain(key.map(Record::CaKey)).chain([Record::CaConfig(authority.config)])
 }

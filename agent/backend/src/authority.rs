@@ -40,6 +40,8 @@ pub(super) enum CaRequest {
 pub(super) struct Signing {
     /// The configuration of a new CA. Not set: `connect.enabled` is false.
     initial: OnceLock<Configuration>,
+    /// The last part of `server.DATACENTER.DOMAIN`.
+    domain: OnceLock<String>,
     /// Held while the CA is changed.
     changing: tokio::sync::Mutex<()>,
     /// With the index of the CA. Held while it signs, which is all that `CSRMaxConcurrent` can ask for.
@@ -50,22 +52,23 @@ pub(super) struct Signing {
 impl Backend {
     /// Lets this server, while it leads, create the CA with this configuration when it is first needed.
     #[must_use]
-    pub fn with_authority(self, initial: Configuration) -> Self {
+    pub fn with_authority(self, initial: Configuration, domain: &str) -> Self {
         if let Some(server) = &self.local {
             server.signing.initial.get_or_init(|| initial);
+            server.signing.domain.get_or_init(|| domain.to_owned());
         }
         self
     }
 
     pub async fn ca_roots(&self, options: ReadOptions) -> Result<Reply<Roots>, Error> {
-        self.read_authority(RootList, options).await
+        Ok(self.read_authority(RootList, options).await?.map(Roots::public))
     }
 
     /// The same from the agent cache, whose one entry serves all tokens.
     pub async fn cached_ca_roots(&self, options: ReadOptions) -> Result<Cached<Roots>, Error> {
         let anybody = self.with_sent_token("");
         let Cached { reply, age } = anybody.call_cached(&RootList, options).await?;
-        match reply.try_map(|roots| roots.ok_or(())) {
+        match reply.try_map(|roots| roots.map(Roots::public).ok_or(())) {
             Ok(reply) => Ok(Cached { reply, age }),
             Err(()) => Ok(Cached { reply: anybody.ca_roots(ReadOptions::default()).await?, age: None }),
         }
@@ -92,6 +95,8 @@ impl Backend {
 
     /// Changes the configuration, and rotates the root if it names another one.
     pub async fn configure_ca(&self, config: Configuration) -> Result<(), Error> {
+        // Also here: HashiCorp's servers would ignore an unknown option, and publish a key beside a certificate.
+        let config = authority::normalize(config).map_err(|error| Error::Refused(error.to_string()))?;
         self.send::<(u64, _)>(Request::Ca(CaRequest::Configure(Box::new(config)))).await.map(drop)
     }
 
@@ -137,16 +142,16 @@ impl LocalServer {
         let (store, now) = (self.store(), clock::wall());
         let (index, stored) = store.authority();
         let old = stored.map(|stored| Authority::clone(stored)).or_else(|| agent_archive::restored_authority(&store));
-        let authority = match (old.clone(), config) {
+        let authority = match (old.clone().map(Authority::sanitized), config) {
             // The CA of another provider stays with the unused records, for the way back.
             (Some(old), None) => Signer::new(&old).map(|_| old),
-            (None, None) => authority::configure(None, initial.clone(), now),
-            (None, Some(config)) => authority::configure(
-                None,
-                Configuration { cluster_id: initial.cluster_id.clone(), ..config.clone() },
-                now,
-            ),
-            (Some(old), Some(config)) => authority::configure(Some(&old), config.clone(), now),
+            (old, config) => {
+                let config =
+                    Configuration { cluster_id: initial.cluster_id.clone(), ..config.unwrap_or(initial).clone() };
+                // An RSA key takes seconds.
+                let configure = move || authority::configure(old.as_ref(), config, now);
+                tokio::task::spawn_blocking(configure).await.map_err(refused)?
+            }
         };
         let authority = authority.map_err(refused)?;
         let authority = authority::without_old_roots(&authority, now).unwrap_or(authority);
@@ -171,7 +176,8 @@ impl LocalServer {
         text: &str,
         token: Option<&Authorizer>,
     ) -> Result<Response, AttemptError> {
-        let request = authority::Request::parse(text).map_err(refused)?;
+        let domain = self.signing.domain.get().map_or("", String::as_str);
+        let request = authority::Request::parse(text, domain).map_err(refused)?;
         if let Some(token) = token {
             let resource = if request.subject.is_agent { Resource::Node } else { Resource::Service };
             let is_allowed = token.require(resource, &request.subject.name, Access::Write);

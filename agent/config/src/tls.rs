@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use agent_tls::authority::{Settings, initial_configuration};
+use agent_tls::authority::{Error as CaError, check_dns_name, check_initial, initial_configuration, option_name};
 use agent_tls::settings::{AutoEncrypt, Tls, TlsInterface};
 use shared_api::ca::{BUILT_IN, Configuration};
 
@@ -84,6 +84,11 @@ fn auto_encrypt(v: &mut Values<'_>) -> AutoEncrypt {
 
 /// The first two texts are Consul's.
 pub(super) fn check_auto_encrypt(v: &mut Values<'_>, config: &Config) {
+    for name in config.tls.auto_encrypt.dns_san.iter().filter(|_| config.tls.auto_encrypt.tls) {
+        if let Err(error) = check_dns_name(name, &config.dns.domain) {
+            v.refuse("auto_encrypt.dns_san", format!("auto_encrypt.dns_san: {error}"));
+        }
+    }
     let (key, text) = match (config.server, &config.tls.auto_encrypt) {
         (true, AutoEncrypt { tls: true, .. }) => ("auto_encrypt.tls", "can only be used on a client."),
         (false, AutoEncrypt { allow_tls: true, .. }) => ("auto_encrypt.allow_tls", "can only be used on a server."),
@@ -103,14 +108,31 @@ pub(super) fn authority(v: &mut Values<'_>) -> Option<Configuration> {
     let (key, provider) = ("connect.ca_config", v.text("connect.ca_provider"));
     // HCL: a block is a list with one object.
     let given = v.settings.get(key).map(|setting| setting.value.get(0).unwrap_or(&setting.value).clone());
-    let config =
+    let mut config =
         initial_configuration(&provider, given.and_then(|it| serde_json::from_value(it).ok()).unwrap_or_default());
-    match Settings::read(&config) {
-        Err(error) if provider == BUILT_IN => v.warn(key, &format!("the CA will not sign: {error}")),
-        Err(_) => v.warn("connect.ca_provider", "only the built-in provider, consul, signs certificates"),
-        Ok(_) => {}
+    if provider == BUILT_IN {
+        for (name, _) in config.config.0.extract_if(.., |name, _| option_name(name).is_none()) {
+            v.warn_secret(key, &CaError::UnknownOption(name).to_string());
+        }
     }
-    (v.bool_if_set("connect.enabled") != Some(false) || v.bool("auto_encrypt.allow_tls")).then_some(config)
+    let signs_for_clients = v.bool("auto_encrypt.allow_tls");
+    let is_enabled = v.bool_if_set("connect.enabled") != Some(false) || signs_for_clients;
+    match check_initial(&config) {
+        Ok(()) => {}
+        Err(CaError::Provider(_)) if signs_for_clients => {
+            v.refuse("connect.ca_provider", "auto_encrypt.allow_tls needs the built-in CA provider, consul");
+        }
+        Err(CaError::Provider(_)) => {
+            v.warn("connect.ca_provider", "only the built-in provider, consul, signs certificates");
+        }
+        // The date must not keep a server from starting: its CA may have been rotated since.
+        Err(error @ (CaError::RootExpired(_) | CaError::RootNotYetValid(_))) => {
+            v.warn_secret(key, &format!("a new CA would not sign: {error}"));
+        }
+        Err(error) if is_enabled && v.bool("server") => v.refuse_secret(key, format!("{key}: {error}")),
+        Err(error) => v.warn_secret(key, &error.to_string()),
+    }
+    is_enabled.then_some(config)
 }
 
 /// The keys that can hold a setting of an interface, the strongest first.
@@ -268,6 +290,18 @@ mod tests {
         let text = loaded(hcl).expect_err(hcl);
         assert!(text.contains(expected), "{hcl}: {text}");
         assert_eq!(text.matches(expected).count(), 1, "{text}");
+    }
+
+    #[test]
+    fn settings_with_which_no_certificate_is_signed_are_refused() {
+        let ca = |options: &str| format!("connect {{ ca_config {{ {options} }} }}");
+        check_refused(&ca(r#"private_key_type = "rsa" private_key_bits = 1024"#), "are not generated");
+        check_refused(&ca(r#"private_key = "x""#), "no private key in PEM");
+        check_refused(&ca(r#"leaf_cert_ttl = "1m""#), "greater or equal");
+        check_refused(&ca(r#"cluster_id = "a/b""#), "use a UUID");
+        check_refused(r#"auto_encrypt { tls = true dns_san = ["*.dc2.consul"] }"#, "could pose as");
+        let notices = loaded(&ca(r#"privat_key = "s3cret""#)).expect("accepted").1.concat();
+        assert!(notices.contains(r#"no option "privat_key""#) && !notices.contains("s3cret"), "{notices}");
     }
 
     #[test]

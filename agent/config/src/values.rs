@@ -101,6 +101,12 @@ impl<'a> Values<'a> {
         self.notices.push(Notice { is_warning: true, text: format!("{}: {reason}", self.location(key)) });
     }
 
+    /// As [`Self::warn`], without the value.
+    pub(super) fn warn_secret(&mut self, key: &str, reason: &str) {
+        let source = self.settings.get(key).map_or(String::new(), |setting| format!(" ({})", setting.source()));
+        self.notices.push(Notice { is_warning: true, text: format!("{key}{source}: {reason}") });
+    }
+
     pub(super) fn bool(&self, key: &str) -> bool {
         self.bool_if_set(key).unwrap_or_else(|| self.default(key))
     }

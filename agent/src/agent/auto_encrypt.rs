@@ -206,6 +206,7 @@ impl Client {
         }
         let mut signed: SignedResponse = decode(&answer.body)?;
         signed.issued_cert.private_key_pem = key;
+        signed.roots = signed.roots.public();
         self.certificates.install(&signed)?;
         self.backend.reset_backoff();
         if let Some(file) = self.file.clone() {

@@ -464,7 +464,10 @@ fn backend(
     let backend = match raft {
         Some(raft) => {
             let backend = Backend::server(raft.clone(), watches, servers, backend_options(config), access);
-            let backend = config.authority.clone().into_iter().fold(backend, Backend::with_authority);
+            let backend = match config.authority.clone() {
+                Some(initial) => backend.with_authority(initial, &config.dns.domain),
+                None => backend,
+            };
             config.data_dir.iter().fold(backend, |backend, path| backend.with_data_dir(path))
         }
         None => Backend::client(servers, backend_options(config), access),

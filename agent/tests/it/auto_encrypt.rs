@@ -252,3 +252,18 @@ fn a_client_of_a_genuine_server_takes_its_first_token() {
     let client = start_refused_client(dir.path(), &server.ip.to_string(), &of_client);
     set_first_token(&server.address(), &client);
 }
+
+#[test]
+#[cfg(feature = "post-quantum")]
+fn an_rsa_root_signs_for_a_client_with_a_wildcard() {
+    let dir = scratch();
+    let rsa = r#"connect { ca_config { private_key_type = "rsa" private_key_bits = 2048 } }"#;
+    let (config, of_client) = configure(dir.path(), rsa);
+    let file = dir.path().join("client.hcl");
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(file, text.replace("tls = true", r#"tls = true dns_san = ["*.example.com"]"#)).unwrap();
+    let servers = start_servers(dir.path(), &config);
+    let client = start_client(dir.path(), "ours", &servers[0], &of_client);
+    wait_until_served(&client.http());
+    assert_eq!(ask(&client.http(), "GET /v1/connect/ca/roots", "")["Roots"][0]["PrivateKeyType"], "rsa");
+}

@@ -12,9 +12,10 @@ use rcgen::{
     date_time_ymd,
 };
 use rustls::SignatureScheme;
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime, alg_id};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::sign::SigningKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 use shared_time::WallTime;
 use shared_x509::explain_certificate;
 use shared_x509::identity::{self, IdentityError};
@@ -116,10 +117,18 @@ pub fn sign(certificate: &[u8], key: &[u8], request: &Request, validity: Validit
     }
     params.subject_alt_names.extend(addresses.into_iter().map(SanType::IpAddress));
     let signed = issue(&params, None, &key.subject_public_key_info(), Some(issuer.subject()), &*ca.key)?;
-    // Finds names outside the name constraints of the CA.
-    let now = UnixTime::since_unix_epoch(Duration::from_micros(validity.now.micros().unsigned_abs()));
-    match Verifier::with_roots(ca.cert.first().cloned()).verify_client_cert(&signed, &[], now) {
-        Ok(_) => Ok(Pair { certificate: pem("CERTIFICATE", &signed), key: key_pem(&key) }),
+    let certificate = pem("CERTIFICATE", &signed);
+    verify(&certificate, &ca, validity.now)?;
+    Ok(Pair { certificate, key: key_pem(&key) })
+}
+
+/// Verifies a new chain in PEM, which may be outside the name constraints or the path length of the CA.
+pub(super) fn verify(chain: &str, ca: &CertifiedKey, now: WallTime) -> Result<(), Error> {
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(chain.as_bytes()).flatten().collect();
+    let (leaf, intermediates) = chain.split_first().ok_or(IdentityError::NoCertificate)?;
+    let now = UnixTime::since_unix_epoch(Duration::from_micros(now.micros().unsigned_abs()));
+    match Verifier::with_roots(ca.cert.first().cloned()).verify_client_cert(leaf, intermediates, now) {
+        Ok(_) => Ok(()),
         Err(rustls::Error::InvalidCertificate(error)) => Err(Error::Unverifiable(error)),
         Err(error) => Err(Error::Signing(error)),
     }
@@ -225,7 +234,6 @@ pub(super) fn pem(label: &str, der: &[u8]) -> String {
 mod tests {
     use rustls::client::danger::ServerCertVerifier;
     use rustls::pki_types::ServerName;
-    use rustls::pki_types::pem::PemObject;
     use shared_x509::valid_until;
 
     use super::*;

@@ -13,6 +13,30 @@ pub const BUILT_IN: &str = "consul";
 /// The option with the operator's own key, and what answers show in its place.
 pub const PRIVATE_KEY: &str = "PrivateKey";
 pub const HIDDEN: &str = "hidden";
+pub const ROOT_CERT: &str = "RootCert";
+/// The options of the built-in provider, in any release of Consul.
+pub const OPTIONS: [&str; 12] = [
+    "CSRMaxConcurrent",
+    "CSRMaxPerSecond",
+    "DisableCrossSigning",
+    "IntermediateCertTTL",
+    "LeafCertTTL",
+    PRIVATE_KEY,
+    "PrivateKeyBits",
+    "PrivateKeyType",
+    ROOT_CERT,
+    "RootCertTTL",
+    "RotationPeriod",
+    "SkipValidate",
+];
+
+/// The certificates of a PEM file. Consul and earlier releases store the whole file, which may have the key too.
+pub fn certificates_only(pem: &str) -> String {
+    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+    const END: &str = "-----END CERTIFICATE-----";
+    let bodies = pem.split(BEGIN).skip(1).filter_map(|rest| Some(rest.split_once(END)?.0));
+    bodies.filter(|body| !body.contains('-')).flat_map(|body| [BEGIN, body, END, "\n"]).collect()
+}
 
 /// All that servers keep of the CA. Consul has it as three kinds of records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,8 +61,16 @@ impl Authority {
         Roots {
             active_root_id: self.active_root().map(|root| root.id.clone()).unwrap_or_default(),
             trust_domain: self.trust_domain(),
-            roots: self.roots.iter().map(|root| Root { rotated_out_at: None, ..root.clone() }).collect(),
+            roots: self.roots.iter().map(Root::public).collect(),
         }
+    }
+
+    /// The CA with nothing but certificates where certificates belong.
+    #[must_use]
+    pub fn sanitized(mut self) -> Self {
+        self.roots.iter_mut().for_each(Root::sanitize);
+        self.config.sanitize();
+        self
     }
 }
 
@@ -78,12 +110,26 @@ impl Configuration {
     /// The configuration as operators see it: without a private key, nor the credentials of another provider.
     #[must_use]
     pub fn shown(mut self) -> Self {
+        self.sanitize();
+        // Others were stored without effect, and may be a key under a wrong name.
+        if self.provider == BUILT_IN {
+            self.config.0.retain(|key, _| OPTIONS.iter().any(|known| known.eq_ignore_ascii_case(key)));
+        }
+        for value in self.config.0.values_mut().filter(|value| value.to_string().contains("PRIVATE KEY")) {
+            *value = HIDDEN.into();
+        }
         for key in [PRIVATE_KEY, "Token", "AuthMethod"] {
             if self.config.get(key).is_some() {
                 self.config.replace(key, &HIDDEN.into());
             }
         }
         Self { cluster_id: String::new(), ..self }
+    }
+
+    fn sanitize(&mut self) {
+        if let Ok(Some(pem)) = self.config.text(ROOT_CERT) {
+            self.config.replace(ROOT_CERT, &certificates_only(&pem).into());
+        }
     }
 }
 
@@ -95,6 +141,14 @@ pub struct Roots {
     pub trust_domain: String,
     #[serde(deserialize_with = "null_as_default")]
     pub roots: Vec<Root>,
+}
+
+impl Roots {
+    /// The roots of another server as anybody may see them.
+    #[must_use]
+    pub fn public(self) -> Self {
+        Self { roots: self.roots.iter().map(Root::public).collect(), ..self }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,6 +175,20 @@ pub struct Root {
     pub private_key_bits: usize,
     pub create_index: u64,
     pub modify_index: u64,
+}
+
+impl Root {
+    fn public(&self) -> Self {
+        let mut root = Self { rotated_out_at: None, ..self.clone() };
+        root.sanitize();
+        root
+    }
+
+    fn sanitize(&mut self) {
+        for pem in self.intermediate_certs.iter_mut().flatten().chain([&mut self.root_cert]) {
+            *pem = certificates_only(pem);
+        }
+    }
 }
 
 /// The key of a root, in an archive.

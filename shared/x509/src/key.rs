@@ -1,4 +1,4 @@
-//! The types of keys.
+//! The types of keys, and the operations on them that only aws-lc has.
 
 use der::asn1::UintRef;
 use der::oid::db::rfc5912::{ID_EC_PUBLIC_KEY, RSA_ENCRYPTION, SECP_256_R_1, SECP_384_R_1, SECP_521_R_1};
@@ -36,4 +36,35 @@ impl KeyType {
             _ => None,
         }
     }
+}
+
+/// Generates an RSA or P-521 key in PKCS #8, which may take seconds. None for other types, and without aws-lc.
+pub fn generate(kind: KeyType) -> Option<Vec<u8>> {
+    generator(kind)?()
+}
+
+pub fn can_generate(kind: KeyType) -> bool {
+    generator(kind).is_some()
+}
+
+#[cfg(feature = "post-quantum")]
+fn generator(kind: KeyType) -> Option<fn() -> Option<Vec<u8>>> {
+    use aws_lc_rs::encoding::AsDer;
+    use aws_lc_rs::rsa::{KeyPair, KeySize};
+    use aws_lc_rs::signature::{ECDSA_P521_SHA512_ASN1_SIGNING as P521, EcdsaKeyPair};
+
+    fn rsa(size: KeySize) -> Option<Vec<u8>> {
+        Some(KeyPair::generate(size).ok()?.as_der().ok()?.as_ref().to_vec())
+    }
+    match kind {
+        KeyType::Rsa(2_048) => Some(|| rsa(KeySize::Rsa2048)),
+        KeyType::Rsa(4_096) => Some(|| rsa(KeySize::Rsa4096)),
+        KeyType::Ec(521) => Some(|| Some(EcdsaKeyPair::generate(&P521).ok()?.to_pkcs8v1().ok()?.as_ref().to_vec())),
+        _ => None,
+    }
+}
+
+#[cfg(not(feature = "post-quantum"))]
+fn generator(_: KeyType) -> Option<fn() -> Option<Vec<u8>>> {
+    None
 }

@@ -44,8 +44,7 @@ impl ConsulMethod for RootList {
     }
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
-        let mut roots: Roots = decode(body)?;
-        roots.roots.iter_mut().for_each(|root| root.rotated_out_at = None);
+        let roots: Roots = decode(body)?;
         Ok(reply::field::<String>(body, "TrustDomain")?.map(|_| Some(roots)))
     }
 

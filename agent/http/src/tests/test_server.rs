@@ -206,7 +206,7 @@ impl TestServer {
             agent_backend::Options::default(),
             access(&tasks),
         )
-        .with_authority(agent_tls::authority::initial_configuration("consul", Default::default()));
+        .with_authority(agent_tls::authority::initial_configuration("consul", Default::default()), "consul");
         backend.write(own_registration().into()).await.expect("registered");
         let wan = pool("one.dc1", Pool::Wan, mpsc::channel(1).0, &tasks).await;
         let backend = backend.with_federation(wan.clone());

@@ -209,7 +209,7 @@ pub(crate) fn signing_request(bytes: &[u8]) {
         "-----BEGIN CERTIFICATE REQUEST-----\n{}\n-----END CERTIFICATE REQUEST-----\n",
         BASE64_STANDARD.encode(bytes)
     );
-    if let Ok(request) = authority::Request::parse(&pem) {
+    if let Ok(request) = authority::Request::parse(&pem, "consul") {
         let _ = SIGNER.sign(&request, "dc1", WallTime::from_micros(0));
     }
 }

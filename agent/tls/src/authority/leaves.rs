@@ -93,33 +93,45 @@ pub struct Request {
 }
 
 impl Request {
-    pub fn parse(text: &str) -> Result<Self, Error> {
+    pub fn parse(text: &str, domain: &str) -> Result<Self, Error> {
         let text = Some(text).filter(|text| text.len() <= REQUEST_BYTES_MAX).ok_or(Error::Request)?;
         let der = CertificateSigningRequestDer::from_pem_slice(text.as_bytes()).map_err(|_| Error::Request)?;
         let (mut uris, mut dns_names, mut addresses) = (Vec::new(), Vec::new(), Vec::new());
         for name in SigningRequest::parse(&der).ok_or(Error::Request)?.names {
             match name {
                 AlternativeName::Uri(uri) => uris.push(uri),
-                AlternativeName::Dns(name) if !may_have(&name) => return Err(Error::Name(name)),
                 AlternativeName::Dns(name) => dns_names.push(name),
                 AlternativeName::Ip(address) => addresses.push(address),
                 AlternativeName::Other => return Err(Error::NameType),
             }
         }
+        dns_names.iter().try_for_each(|name| check_dns_name(name, domain))?;
         let [uri] = &uris[..] else { return Err(Error::SpiffeId) };
         Ok(Self { subject: Subject::parse(uri).ok_or(Error::SpiffeId)?, dns_names, addresses, der })
     }
 }
 
-/// HashiCorp's agents trust this CA for servers too, so nobody gets `server.DATACENTER.DOMAIN`. Nor a wildcard.
-fn may_have(name: &str) -> bool {
-    DnsName::try_from(name).is_ok() && !name.to_ascii_lowercase().starts_with("server.")
+/// HashiCorp's agents trust this CA for servers too, so no name may match `server.DATACENTER.DOMAIN` of any datacenter.
+pub fn check_dns_name(name: &str, domain: &str) -> Result<(), Error> {
+    if DnsName::try_from(name.strip_prefix("*.").unwrap_or(name)).is_err() {
+        return Err(Error::Name(name.to_owned()));
+    }
+    let lower = name.trim_end_matches('.').to_ascii_lowercase();
+    let labels: Vec<&str> = lower.splitn(3, '.').collect();
+    let is_domain = |rest: &str| rest == "consul" || rest.eq_ignore_ascii_case(domain.trim_matches('.'));
+    match labels[..] {
+        // Consul's servers show the second kind to their cluster peers.
+        ["server" | "*", _, rest] if is_domain(rest) || rest.starts_with("peering.") => {
+            Err(Error::ServerName(name.to_owned()))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The active root with its key.
 pub struct Signer {
     pub settings: Settings,
-    root: CertifiedKey,
+    pub(super) root: CertifiedKey,
     /// In PEM.
     intermediates: String,
     trust_domain: String,
@@ -137,8 +149,31 @@ impl Signer {
         })
     }
 
+    /// Nobody else would accept what a root signs outside its validity.
+    pub(super) fn check_validity(&self, now: WallTime) -> Result<(), Error> {
+        match self.certificate()?.validity() {
+            [from, _] if now < from => Err(Error::RootNotYetValid(from)),
+            [_, until] if until < now => Err(Error::RootExpired(until)),
+            _ => Ok(()),
+        }
+    }
+
+    fn certificate(&self) -> Result<Certificate<'_>, IdentityError> {
+        self.root.cert.first().and_then(|der| Certificate::parse(der)).ok_or(IdentityError::InvalidCertificate)
+    }
+
+    /// Signs a certificate whose key is thrown away, and returns its chain.
+    pub(super) fn sign_sample(&self, now: WallTime) -> Result<String, Error> {
+        const NAME: &str = "sample";
+        let trust_domain = self.trust_domain.clone();
+        let subject = Subject { trust_domain, datacenter: NAME.into(), name: NAME.into(), is_agent: false };
+        let (text, _) = request(&subject, &[], &[])?;
+        Ok(self.sign(&Request::parse(&text, "")?, NAME, now)?.cert_pem)
+    }
+
     /// The certificate has the names of the request, and no other part of it.
     pub fn sign(&self, request: &Request, datacenter: &str, now: WallTime) -> Result<IssuedCert, Error> {
+        self.check_validity(now)?;
         let foreign = |what, found: &str, ours: &str| Error::Foreign { what, found: found.into(), ours: ours.into() };
         let asked = &request.subject;
         if asked.datacenter != datacenter {
@@ -168,6 +203,10 @@ impl Signer {
             cert_pem: pem("CERTIFICATE", &self.issue(params, None, public_key)?) + &self.intermediates,
             ..IssuedCert::default()
         };
+        // Only these can be outside the root's name constraints.
+        if !request.dns_names.is_empty() || !request.addresses.is_empty() {
+            pki::verify(&issued.cert_pem, &self.root, now)?;
+        }
         Ok(match subject.is_agent {
             true => IssuedCert { agent_uri: subject.uri(), agent: subject.name, ..issued },
             false => IssuedCert { service_uri: subject.uri(), service: subject.name, ..issued },
@@ -177,6 +216,7 @@ impl Signer {
     /// Signs the CA of a secondary datacenter, which may sign only leaves.
     pub fn sign_intermediate(&self, text: &str, now: WallTime) -> Result<String, Error> {
         const LIFETIME: std::time::Duration = std::time::Duration::from_secs(8_760 * 3_600);
+        self.check_validity(now)?;
         let der = CertificateSigningRequestDer::from_pem_slice(text.as_bytes()).map_err(|_| Error::Request)?;
         let parsed = SigningRequest::parse(&der).ok_or(Error::Request)?;
         let public_key = &parsed.public_key;
@@ -202,8 +242,7 @@ impl Signer {
         subject: Option<&[u8]>,
         public_key: &[u8],
     ) -> Result<CertificateDer<'static>, pki::Error> {
-        let root =
-            self.root.cert.first().and_then(|der| Certificate::parse(der)).ok_or(IdentityError::InvalidCertificate)?;
+        let root = self.certificate()?;
         params.custom_extensions.push(authority_key_identifier(&identifier_of(&root)));
         issue(&params, subject, public_key, Some(root.subject()), &*self.root.key)
     }

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use agent_runtime::clock;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, SanType};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use shared_api::ca::{Authority, Configuration, HIDDEN, PRIVATE_KEY, PrivateKey, Root};
@@ -12,11 +13,11 @@ use shared_api::encoding::Time;
 use shared_time::WallTime;
 use shared_x509::Certificate;
 use shared_x509::identity::{self, IdentityError};
-use shared_x509::key::KeyType;
+use shared_x509::key::{self, KeyType};
 use uuid::Uuid;
 
 use super::leaves::{Signer, backdated};
-use super::settings::{Settings, Source};
+use super::settings::{Settings, Source, normalize};
 use super::{Error, hex};
 use crate::pki::{self, authority_key_identifier, draft, issue, key_identifier, key_pem, pem};
 
@@ -25,7 +26,8 @@ const ROOTS_MAX: usize = 64;
 const CROSS_SIGNED_MIN: Duration = Duration::from_secs(7 * 86_400);
 
 /// The CA with this configuration.
-pub fn configure(old: Option<&Authority>, mut config: Configuration, now: WallTime) -> Result<Authority, Error> {
+pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) -> Result<Authority, Error> {
+    let mut config = normalize(config)?;
     if config.state.as_ref().is_some_and(|state| !state.is_empty())
         && old.is_none_or(|old| old.config.state != config.state)
     {
@@ -45,6 +47,9 @@ pub fn configure(old: Option<&Authority>, mut config: Configuration, now: WallTi
     let config = Configuration { cluster_id, state: None, force_without_cross_signing: false, ..config };
     let mut authority = Authority { config, ..old.cloned().unwrap_or_default() };
     let signer = old.and_then(|old| Signer::new(old).ok());
+    // A root that cannot sign is replaced even from the same source, and its signature would convince nobody.
+    let is_out_of_date = signer.as_ref().is_some_and(|signer| signer.check_validity(now).is_err());
+    let signer = signer.filter(|_| !is_out_of_date);
     if signer.as_ref().is_some_and(|signer| signer.settings.source == settings.source) {
         return Ok(authority);
     }
@@ -59,16 +64,20 @@ pub fn configure(old: Option<&Authority>, mut config: Configuration, now: WallTi
     let chain = identity::load(certificate.as_bytes(), key.0.as_bytes())?.cert;
     let der = chain.first().ok_or(IdentityError::NoCertificate)?;
     let parsed = Certificate::parse(der).filter(Certificate::is_ca).ok_or(pki::Error::NotCa)?;
-    let mut root = describe(der, &parsed, certificate, &authority.config.cluster_id, now)?;
+    let root = describe(der, &parsed, certificate, &authority.config.cluster_id)?;
     authority.key = key;
+    let new = Signer::new(&Authority { roots: vec![root.clone()], ..authority.clone() })?;
+    let sample = new.sign_sample(now)?;
+    pki::verify(&sample, &new.root, now)?;
     if authority.active_root().is_some_and(|active| active.id == root.id) {
         return Ok(authority);
     }
-    match signer.filter(|signer| signer.settings.cross_signs) {
-        Some(signer) => root.intermediate_certs = Some(vec![cross_sign(&signer, &parsed, &authority, now)?]),
-        None if old.is_none() || is_forced => {}
-        None => return Err(Error::CrossSigning),
-    }
+    let signer = signer.filter(|signer| signer.settings.cross_signs).ok_or(Error::CrossSigning);
+    let intermediate_certs = match signer.and_then(|old| cross_sign(&old, &parsed, &sample, &authority, now)) {
+        Ok(signed) => Some(vec![signed]),
+        Err(_) if old.is_none() || is_out_of_date || is_forced => None,
+        Err(error) => return Err(error),
+    };
     authority.roots.retain(|other| other.id != root.id);
     if authority.roots.len() >= ROOTS_MAX {
         return Err(Error::TooManyRoots(ROOTS_MAX));
@@ -76,7 +85,7 @@ pub fn configure(old: Option<&Authority>, mut config: Configuration, now: WallTi
     for active in authority.roots.iter_mut().filter(|root| root.active) {
         (active.active, active.rotated_out_at) = (false, Some(Time::from_micros(now.micros())));
     }
-    authority.roots.push(root);
+    authority.roots.push(Root { intermediate_certs, ..root });
     Ok(authority)
 }
 
@@ -91,13 +100,34 @@ pub fn without_old_roots(authority: &Authority, now: WallTime) -> Option<Authori
     authority.roots.iter().any(is_old).then(|| Authority { roots: roots(), ..authority.clone() })
 }
 
-fn generate(kind: &str, bits: u32) -> Result<PrivateKey, Error> {
-    let algorithm = match (kind, bits) {
-        ("ec", 256) => &rcgen::PKCS_ECDSA_P256_SHA256,
-        ("ec", 384) => &rcgen::PKCS_ECDSA_P384_SHA384,
-        _ => return Err(Error::KeyType(kind.to_owned(), bits)),
+/// Checks that a new CA with this configuration would sign now. Generates no key for its root.
+pub fn check_initial(config: &Configuration) -> Result<(), Error> {
+    let config = normalize(config.clone())?;
+    if !config.cluster_id.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it)) {
+        return Err(Error::ClusterId);
+    }
+    match Settings::read(&config)?.source {
+        Source::Generated { kind, bits } => key_type(&kind, bits).map(drop),
+        Source::Given { .. } => configure(None, config, clock::wall()).map(drop),
+    }
+}
+
+fn key_type(kind: &str, bits: usize) -> Result<KeyType, Error> {
+    let found = match kind {
+        "ec" => Some(KeyType::Ec(bits)),
+        "rsa" => Some(KeyType::Rsa(bits)),
+        _ => None,
     };
-    Ok(PrivateKey(key_pem(&KeyPair::generate_for(algorithm)?)))
+    let is_supported = |found: &KeyType| matches!(found, KeyType::Ec(256 | 384)) || key::can_generate(*found);
+    found.filter(is_supported).ok_or_else(|| Error::KeyType(kind.to_owned(), bits))
+}
+
+fn generate(kind: &str, bits: usize) -> Result<PrivateKey, Error> {
+    Ok(PrivateKey(match key_type(kind, bits)? {
+        KeyType::Ec(256) => key_pem(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?),
+        KeyType::Ec(384) => key_pem(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384)?),
+        other => pem("PRIVATE KEY", &key::generate(other).ok_or(rcgen::Error::KeyGenerationUnavailable)?),
+    }))
 }
 
 fn ca_params(
@@ -125,21 +155,27 @@ fn self_signed(authority: &Authority, key: &PrivateKey, settings: &Settings, now
     Ok(pem("CERTIFICATE", &issue(&params, None, &public_key, None, &*key)?))
 }
 
-fn cross_sign(old: &Signer, root: &Certificate<'_>, authority: &Authority, now: WallTime) -> Result<String, Error> {
+/// `sample` is a certificate of the new root, which must then verify under the old one.
+fn cross_sign(
+    old: &Signer,
+    root: &Certificate<'_>,
+    sample: &str,
+    authority: &Authority,
+    now: WallTime,
+) -> Result<String, Error> {
     let mut params = ca_params(authority, root.public_key(), now, CROSS_SIGNED_MIN.max(2 * old.settings.leaf_ttl))?;
     params.key_identifier_method = KeyIdMethod::PreSpecified(identifier_of(root));
-    Ok(pem("CERTIFICATE", &old.issue(params, Some(root.subject()), root.public_key())?))
+    let signed = pem("CERTIFICATE", &old.issue(params, Some(root.subject()), root.public_key())?);
+    pki::verify(&[sample, &signed].concat(), &old.root, now).map_err(Error::CrossSigned)?;
+    Ok(signed)
 }
 
 pub(super) fn identifier_of(root: &Certificate<'_>) -> Vec<u8> {
     root.key_identifier().unwrap_or_else(|| key_identifier(root.public_key()))
 }
 
-fn describe(der: &[u8], root: &Certificate<'_>, text: String, cluster_id: &str, now: WallTime) -> Result<Root, Error> {
+fn describe(der: &[u8], root: &Certificate<'_>, text: String, cluster_id: &str) -> Result<Root, Error> {
     let [from, until] = root.validity();
-    if until < now {
-        return Err(pki::Error::Expired.into());
-    }
     // Consul's agents know no other types.
     let (kind, bits) = match KeyType::of(root.public_key()) {
         Some(KeyType::Rsa(bits)) => ("rsa", bits),

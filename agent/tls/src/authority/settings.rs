@@ -2,28 +2,19 @@
 
 use std::time::Duration;
 
-use shared_api::ca::{BUILT_IN, Configuration, PRIVATE_KEY, PrivateKey};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use shared_api::ca::{BUILT_IN, Configuration, OPTIONS, PRIVATE_KEY, PrivateKey, ROOT_CERT};
 use shared_api::options::Options;
 use shared_go::duration::from_nanos;
+use shared_x509::Certificate;
+use shared_x509::identity::IdentityError;
 
 use super::{CLOCK_SKEW, Error};
+use crate::pki::pem;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const YEAR: Duration = HOUR.saturating_mul(365 * 24);
-
-/// The keys of `connect.ca_config`, and their names in the API.
-const NAMES: [(&str, &str); 10] = [
-    ("csr_max_concurrent", "CSRMaxConcurrent"),
-    ("csr_max_per_second", "CSRMaxPerSecond"),
-    ("intermediate_cert_ttl", "IntermediateCertTTL"),
-    ("leaf_cert_ttl", "LeafCertTTL"),
-    ("private_key", PRIVATE_KEY),
-    ("private_key_bits", "PrivateKeyBits"),
-    ("private_key_type", "PrivateKeyType"),
-    ("root_cert", "RootCert"),
-    ("root_cert_ttl", "RootCertTTL"),
-    ("rotation_period", "RotationPeriod"),
-];
 
 #[derive(Debug)]
 pub struct Settings {
@@ -38,7 +29,7 @@ pub struct Settings {
 /// Where the root comes from. Another source means another root.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    Generated { kind: String, bits: u32 },
+    Generated { kind: String, bits: usize },
     Given { key: PrivateKey, certificate: Option<String> },
 }
 
@@ -57,13 +48,17 @@ impl Settings {
             ttl if !(2 * ttl..=100 * YEAR).contains(&root_ttl) => return Err(Error::RootTtl),
             _ => {}
         }
-        let source = match (options.text(PRIVATE_KEY)?, options.text("RootCert")?) {
-            (Some(key), certificate) => Source::Given { key: PrivateKey(key), certificate },
+        let source = match (options.text(PRIVATE_KEY)?, options.text(ROOT_CERT)?) {
+            (Some(key), certificate) => {
+                Source::Given { key: PrivateKey(key), certificate: certificate.as_deref().map(parsed).transpose()? }
+            }
             (None, Some(_)) => return Err(Error::RootWithoutKey),
-            (None, None) => Source::Generated {
-                kind: options.text("PrivateKeyType")?.unwrap_or_else(|| "ec".to_owned()),
-                bits: options.number("PrivateKeyBits")?.filter(|bits| *bits > 0.0).map_or(256, |bits| bits as u32),
-            },
+            (None, None) => {
+                let kind = options.text("PrivateKeyType")?.unwrap_or_else(|| "ec".to_owned());
+                let default = if kind == "rsa" { 2_048 } else { 256 };
+                let bits = options.number("PrivateKeyBits")?.filter(|bits| *bits > 0.0);
+                Source::Generated { kind, bits: bits.map_or(default, |bits| bits as usize) }
+            }
         };
         let rate = options.number("CSRMaxPerSecond")?.unwrap_or(50.0);
         let pause = if rate > 0.0 { Duration::from_secs_f64(rate.recip().min(3_600.0)) } else { Duration::ZERO };
@@ -76,7 +71,41 @@ pub fn initial_configuration(provider: &str, mut given: Options) -> Configuratio
     let cluster_id = given.0.remove("cluster_id").and_then(|id| Some(id.as_str()?.to_owned())).unwrap_or_default();
     let defaults = [("IntermediateCertTTL", "8760h"), ("LeafCertTTL", "72h"), ("RotationPeriod", "2160h")];
     let defaults = defaults.map(|(key, value)| (key.to_owned(), value.into()));
-    let name = |key: String| NAMES.iter().find(|(it, _)| *it == key).map_or(key, |(_, name)| (*name).to_owned());
+    let name = |key: String| option_name(&key).map_or(key, str::to_owned);
     let config = defaults.into_iter().chain(given.0.into_iter().map(|(key, value)| (name(key), value))).collect();
     Configuration { cluster_id, provider: provider.to_owned(), config: Options(config), ..Configuration::default() }
+}
+
+/// The API's name of an option that is written in any case, or in snake case as in `connect.ca_config`.
+pub fn option_name(key: &str) -> Option<&'static str> {
+    let key = key.replace('_', "");
+    OPTIONS.into_iter().find(|name| name.eq_ignore_ascii_case(&key))
+}
+
+/// Gives the options of the built-in provider their names, refuses others, and keeps only certificates in `RootCert`.
+pub fn normalize(config: Configuration) -> Result<Configuration, Error> {
+    if config.provider != BUILT_IN {
+        return Ok(config);
+    }
+    let mut options = Options::default();
+    for (key, value) in config.config.0 {
+        let name = option_name(&key).ok_or(Error::UnknownOption(key))?;
+        if options.0.insert(name.to_owned(), value).is_some() {
+            return Err(Error::RepeatedOption(name));
+        }
+    }
+    if let Some(given) = options.text(ROOT_CERT)? {
+        options.replace(ROOT_CERT, &parsed(&given)?.into());
+    }
+    options.duration("IntermediateCertTTL")?;
+    options.number("CSRMaxConcurrent")?;
+    Ok(Configuration { config: options, ..config })
+}
+
+/// Encodes the certificates of a PEM file again.
+fn parsed(file: &str) -> Result<String, IdentityError> {
+    let all = CertificateDer::pem_slice_iter(file.as_bytes()).flatten();
+    let text: String =
+        all.filter(|der| Certificate::parse(der).is_some()).map(|der| pem("CERTIFICATE", &der)).collect();
+    if text.is_empty() { Err(IdentityError::NoCertificate) } else { Ok(text) }
 }

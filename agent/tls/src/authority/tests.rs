@@ -26,7 +26,7 @@ fn web(authority: &Authority) -> Subject {
 
 fn sign(authority: &Authority, subject: &Subject, names: &[&str]) -> Result<IssuedCert, Error> {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    Signer::new(authority)?.sign(&Request::parse(&request(subject, &names, &[])?.0)?, "dc1", NOW)
+    Signer::new(authority)?.sign(&Request::parse(&request(subject, &names, &[])?.0, "corp.example.")?, "dc1", NOW)
 }
 
 fn is_trusted(leaf: &IssuedCert, by: &Authority) -> bool {
@@ -61,10 +61,13 @@ fn a_certificate_of_the_new_root_is_trusted_by_those_who_know_the_old_one() {
 fn a_request_gets_no_name_of_a_server_and_no_foreign_identity() {
     let authority = configure(None, config(json!({})), NOW).expect("a CA");
     let agent = Subject { is_agent: true, trust_domain: "unknown".into(), ..web(&authority) };
-    let issued = sign(&authority, &agent, &["localhost"]).expect("signed");
+    let issued = sign(&authority, &agent, &["localhost", "*.example.com", "*.node.dc1.consul", "server.example.com"])
+        .expect("signed");
     assert!(issued.agent_uri.starts_with(&format!("spiffe://{}/agent/", authority.trust_domain())));
     for (subject, name, expected) in [
         (agent.clone(), "Server.dc1.consul", "may not have the name"),
+        (agent.clone(), "*.dc9.Corp.example.", "could pose as"),
+        (agent.clone(), "s*.dc1.consul", "no DNS name"),
         (agent.clone(), "*.dc1.consul", "may not have the name"),
         (Subject { datacenter: "dc2".into(), ..agent.clone() }, "a", "different datacenter: dc2"),
         (Subject { is_agent: false, ..agent.clone() }, "a", "different trust domain: unknown"),
@@ -79,7 +82,7 @@ fn a_request_gets_no_name_of_a_server_and_no_foreign_identity() {
             vec![rcgen::SanType::URI(issued.agent_uri.clone().try_into().expect("ASCII")); count];
         params.serialize_request(&key).expect("a request").der().to_vec()
     };
-    let parse = |der: &[u8]| Request::parse(&pki::pem("CERTIFICATE REQUEST", der));
+    let parse = |der: &[u8]| Request::parse(&pki::pem("CERTIFICATE REQUEST", der), "consul");
     assert!([0, 2].iter().all(|count| matches!(parse(&with_uris(*count)), Err(Error::SpiffeId))));
     let mut forged = with_uris(1);
     *forged.last_mut().expect("a signature") ^= 1;
@@ -98,7 +101,9 @@ fn a_configuration_is_refused_with_its_fault() {
         (config(json!({"root_cert": root})), "must provide a private key"),
         (config(json!({"root_cert": root, "private_key": RSA_KEY})), "not that of the certificate"),
         (config(json!({"private_key": "hidden"})), "no private key in PEM"),
-        (config(json!({"private_key_type": "rsa", "private_key_bits": 2048})), "or set PrivateKey"),
+        (config(json!({"private_key_type": "rsa", "private_key_bits": 1024})), "or set PrivateKey"),
+        (config(json!({"LeafTTL": "2h"})), "no option \"LeafTTL\""),
+        (config(json!({"root_cert": RSA_KEY, "private_key": RSA_KEY})), "no certificate in PEM"),
         (config(json!({"private_key_bits": 384})), "does not support cross-signing"),
     ] {
         let error = configure(Some(&old), config, NOW).expect_err(expected).to_string();
@@ -106,4 +111,63 @@ fn a_configuration_is_refused_with_its_fault() {
     }
     let forced = Configuration { force_without_cross_signing: true, ..config(json!({"private_key_bits": 384})) };
     assert_eq!(configure(Some(&old), forced, NOW).expect("rotated").roots[1].intermediate_certs, None);
+}
+
+/// One file with the key and the certificate of a root, given as both options.
+fn own_root(change: impl FnOnce(&mut rcgen::CertificateParams)) -> Configuration {
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    change(&mut params);
+    let file = key.serialize_pem() + &params.self_signed(&key).expect("a root").pem();
+    config(json!({"root_cert": file, "private_key": file}))
+}
+
+#[test]
+fn a_key_beside_the_root_is_neither_stored_with_it_nor_shown() {
+    let given = own_root(|_| {});
+    let clean = configure(None, given.clone(), NOW).expect("a CA");
+    assert!(!json!([clean.roots, clean.config.config.get("RootCert")]).to_string().contains("PRIVATE"));
+    let mut stored = clean.clone();
+    stored.roots[0].root_cert.clone_from(&clean.key.0);
+    stored.config.config = given.config;
+    assert_eq!(stored.clone().sanitized(), clean);
+    stored.config.config.0.insert("private_key".into(), RSA_KEY.into());
+    assert_eq!(stored.public_roots(), clean.public_roots());
+    assert_eq!(stored.config.clone().shown(), clean.config.clone().shown());
+    assert_eq!(configure(Some(&stored), stored.config.clone().shown(), NOW).expect("unchanged").roots.len(), 1);
+}
+
+#[test]
+fn options_in_snake_case_are_obeyed() {
+    let first = configure(None, config(json!({})), NOW).expect("a CA");
+    let set = |options: Value| {
+        let sent = serde_json::from_value(json!({"Provider": "consul", "Config": options})).expect("a configuration");
+        configure(Some(&first), sent, NOW)
+    };
+    let second = set(json!({"private_key": RSA_KEY, "leaf_cert_ttl": "2h"})).expect("rotated");
+    assert_eq!(second.roots[1].private_key_type, "rsa");
+    assert_eq!(json!(second.config.shown().config), json!({"LeafCertTTL": "2h", "PrivateKey": "hidden"}));
+    assert!(matches!(set(json!({"leaf_cert_ttl": "2h", "LeafCertTTL": "3h"})), Err(Error::RepeatedOption(_))));
+}
+
+#[test]
+fn a_rotation_whose_certificates_would_not_verify_is_refused() {
+    let no_intermediates = own_root(|root| root.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Constrained(0)));
+    let first = configure(None, no_intermediates, NOW).expect("a CA");
+    assert!(matches!(configure(Some(&first), config(json!({})), NOW), Err(Error::CrossSigned(_))));
+    let force = |config| configure(Some(&first), Configuration { force_without_cross_signing: true, ..config }, NOW);
+    assert_eq!(force(config(json!({}))).expect("rotated").roots[1].intermediate_certs, None);
+    let early = force(own_root(|root| root.not_before = rcgen::date_time_ymd(2030, 1, 1)));
+    assert!(matches!(early, Err(Error::RootNotYetValid(_))));
+    let late = force(own_root(|root| root.not_after = rcgen::date_time_ymd(2020, 1, 1)));
+    assert!(matches!(late, Err(Error::RootExpired(_))));
+}
+
+#[test]
+fn an_expired_root_signs_nothing_and_is_replaced_by_the_same_configuration() {
+    let expired = configure(None, config(json!({})), WallTime::from_micros(NOW.micros() / 2)).expect("a CA");
+    assert!(matches!(sign(&expired, &web(&expired), &[]), Err(Error::RootExpired(_))));
+    let new = configure(Some(&expired), expired.config.clone().shown(), NOW).expect("rotated");
+    assert!(is_trusted(&sign(&new, &web(&new), &[]).expect("signed"), &new));
 }
