@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use shared_acl::{Access, Authorizer, Resource};
 use shared_api::ca::{Authority, Configuration, IssuedCert, Roots};
-use shared_time::Moment;
+use shared_time::{Moment, WallTime};
 
 use super::calls::Call;
 use super::calls::ca::{ConfigurationRead, RootList};
@@ -72,6 +72,12 @@ impl Backend {
             Ok(reply) => Ok(Cached { reply, age }),
             Err(()) => Ok(Cached { reply: anybody.ca_roots(ReadOptions::default()).await?, age: None }),
         }
+    }
+
+    /// The end of the active root in this server's state. Creates no CA.
+    pub fn ca_root_expiry(&self) -> Option<WallTime> {
+        let store = self.local.as_ref()?.store();
+        store.authority().1?.active_root()?.not_after.micros().map(WallTime::from_micros)
     }
 
     pub async fn ca_configuration(&self, options: ReadOptions) -> Result<Configuration, Error> {

@@ -1,11 +1,17 @@
 //! The methods of the CA that are no plain reads, and `auto_encrypt`, which our own clients use too.
 
+use std::time::Duration;
+
 use agent_backend::ReadOptions;
 use agent_backend::calls::ca::encode_roots;
 use agent_backend::incoming::{Answered, Incoming, MethodError};
 use agent_rpc::msgpack::{StructWriter, encode};
+use agent_runtime::clock;
+use agent_tls::authority::Request;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use shared_api::ca::Configuration;
+use shared_time::Moment;
 
 use super::Context;
 
@@ -37,9 +43,23 @@ pub(super) async fn auto_encrypt(context: &Context, mut incoming: Incoming) -> A
     let refusal = || MethodError::rejected("AutoEncrypt.AllowTLS must be enabled in order to use this endpoint");
     let settings = context.certificates.for_clients().ok_or_else(refusal)?;
     let Arguments { request, .. } = incoming.take_arguments()?;
-    let issued = incoming.backend.sign(request).await?;
+    let issued = incoming.backend.sign(request.clone()).await.inspect_err(|error| log_refusal(&request, error))?;
     let roots = encode_roots(&incoming.backend.ca_roots(ReadOptions::default()).await?);
     let out = StructWriter::default().field("IssuedCert", &issued).encoded_field("ConnectCARoots", &roots);
     let out = out.field("ManualCARoots", &settings.manual_roots);
     Ok(out.field("VerifyServerHostname", &settings.verify_server_hostname).finish())
+}
+
+/// Tells the doctor, which seldom reaches the client itself. At most once a second: anybody can ask.
+fn log_refusal(request: &str, error: &agent_backend::Error) {
+    static LAST: Mutex<Option<Moment>> = Mutex::new(None);
+    let mut last = LAST.lock();
+    if last.is_some_and(|last| clock::now().since(last) < Duration::from_secs(1)) {
+        return;
+    }
+    *last = Some(clock::now());
+    drop(last);
+    let node = Request::parse(request, "").map(|it| format!("{:.128}", it.subject.name)).unwrap_or_default();
+    let error = format!("{:.512}", error.to_string());
+    tracing::warn!(target: "agent.server.connect", node, error, "refused the certificate request of a client");
 }

@@ -128,8 +128,8 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     let rpc_connections = rpc.map(|listener| rpc_server::serve(start, listener, handlers(), &backend, &lan, &server));
     local.start(backend.clone(), lan.members(), &workers);
     send_first_events(start, &lan, &agent_events);
-    certificates::report(&start.certificates, start.config.server, &agent_events);
-    certificates::watch(start.certificates.clone(), &workers);
+    certificates::report(&start.certificates, &backend, start.config.server, &agent_events);
+    certificates::watch(start.certificates.clone(), backend.clone(), agent_events.clone(), &workers);
     Ok(Running {
         watches: watch_api::watches(api, start.descriptors, &watchers),
         watchers,

@@ -2,31 +2,35 @@
 
 use std::time::Duration;
 
+use agent_backend::Backend;
 use agent_config::Config;
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_tls::{Certificates, OwnCertificateError};
 use shared_events::{AgentEvent, CertificateExpiry};
+use shared_time::WallTime;
 use tokio::sync::mpsc;
 
-/// The metric is updated this often. Consul does the same.
-const INTERVAL: Duration = Duration::from_secs(3_600);
-/// Updates between two warnings.
-const WARNING_EVERY: u32 = 24;
+/// The metrics are updated this often. An automatic certificate or a root may change at any time.
+const INTERVAL: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
 const DAY_MICROS: i64 = 86_400_000_000;
 /// Certificates that end within this time are warned of.
 const WARNING_DAYS: i64 = 30;
 
-/// Updates the metric and repeats the warning until the tasks end.
-pub(super) fn watch(certificates: Certificates, tasks: &Tasks) {
+/// Updates metrics and event, and repeats the warnings, until the tasks end.
+pub(super) fn watch(certificates: Certificates, backend: Backend, events: mpsc::Sender<AgentEvent>, tasks: &Tasks) {
     let end = tasks.token();
+    let mut reported = without_files(&certificates, &backend);
     tasks.spawn("certificates", async move {
-        let mut updates = 0_u32;
+        let mut reported_at = clock::now();
         while end.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
-            updates = updates.wrapping_add(1);
-            measure(&certificates);
-            if updates.is_multiple_of(WARNING_EVERY) {
-                warn(&certificates);
+            measure(&certificates, &backend);
+            let current = without_files(&certificates, &backend);
+            if current != reported || clock::now().since(reported_at) >= WARNING_INTERVAL {
+                announce(&certificates, &backend, &events);
+                reported = current;
+                reported_at = clock::now();
             }
         }
     });
@@ -42,23 +46,64 @@ pub(super) fn server_refusal(config: &Config, certificates: &Certificates) -> Op
 }
 
 /// Reports new certificates, after the start and after each reload.
-pub(super) fn report(certificates: &Certificates, is_server: bool, events: &mpsc::Sender<AgentEvent>) {
+pub(super) fn report(
+    certificates: &Certificates,
+    backend: &Backend,
+    is_server: bool,
+    events: &mpsc::Sender<AgentEvent>,
+) {
     if let Some(OwnCertificateError { file, cause }) = certificates.check_own(is_server) {
         tracing::warn!(target: "agent.tls", file, "other agents will refuse this certificate: it {cause}");
     }
-    measure(certificates);
+    measure(certificates, backend);
+    announce(certificates, backend, events);
+}
+
+fn announce(certificates: &Certificates, backend: &Backend, events: &mpsc::Sender<AgentEvent>) {
     warn(certificates);
-    let all = certificates.expiries().into_iter().map(|one| CertificateExpiry { file: one.file, until: one.until });
+    if let Some(until) = overdue(certificates) {
+        tracing::error!(target: "agent.tls", %until, "the auto_encrypt certificate was not renewed, check the agent token");
+    }
+    let is_near = |until: &WallTime| until.micros() - clock::wall().micros() < WARNING_DAYS * DAY_MICROS;
+    if let Some(until) = backend.ca_root_expiry().filter(is_near) {
+        tracing::warn!(target: "agent.tls", %until, "the built-in CA signs only until its root expires, rotate it");
+    }
+    let files = certificates.expiries().into_iter().map(|one| CertificateExpiry { file: one.file, until: one.until });
+    let all = files.chain(without_files(certificates, backend));
     // A full queue drops the event; the metric and the log still have it.
     let _ = events.try_send(AgentEvent::Certificates { certificates: all.collect() });
 }
 
-/// Sets the seconds until the first certificate ends, negative after its end. Without any there is no metric.
-fn measure(certificates: &Certificates) {
-    let ends = certificates.expiries().into_iter().map(|one| one.until.micros() - clock::wall().micros());
-    if let Some(left) = ends.min() {
+fn without_files(certificates: &Certificates, backend: &Backend) -> Vec<CertificateExpiry> {
+    let ends =
+        [(CertificateExpiry::AUTOMATIC, overdue(certificates)), (CertificateExpiry::CA_ROOT, backend.ca_root_expiry())];
+    ends.into_iter()
+        .filter_map(|(name, until)| Some(CertificateExpiry { until: until?, file: name.to_owned() }))
+        .collect()
+}
+
+/// The end of the automatic certificate, if it should have been renewed by now.
+fn overdue(certificates: &Certificates) -> Option<WallTime> {
+    certificates.automatic_lifetime().filter(|it| it.overdue_at < clock::wall()).map(|it| it.until)
+}
+
+/// Sets the seconds that are left, negative afterwards. Without such a certificate there is no metric.
+fn measure(certificates: &Certificates, backend: &Backend) {
+    let left = |until: WallTime| ((until.micros() - clock::wall().micros()) / 1_000_000) as f64;
+    let files = certificates.expiries().into_iter().map(|one| one.until).min();
+    let automatic = certificates.automatic_lifetime();
+    // A client without its certificate is refused as if that had just expired.
+    let own = automatic.map(|it| it.until).or_else(|| certificates.is_waiting().then(clock::wall));
+    if let Some(until) = files.into_iter().chain(own).min() {
         // Consul: the name, since 1.12.
-        metrics::gauge!("consul.agent.tls.cert.expiry").set((left / 1_000_000) as f64);
+        metrics::gauge!("consul.agent.tls.cert.expiry").set(left(until));
+    }
+    if let Some((lifetime, files)) = automatic.zip(files) {
+        metrics::gauge!("quorate.tls.auto_encrypt_renewal").set(left(lifetime.overdue_at));
+        metrics::gauge!("quorate.tls.files_expiry").set(left(files));
+    }
+    if let Some(until) = backend.ca_root_expiry() {
+        metrics::gauge!("consul.mesh.active-root-ca.expiry").set(left(until));
     }
 }
 

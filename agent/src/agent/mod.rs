@@ -336,7 +336,7 @@ async fn reload(
         tracing::warn!(target: "agent", key, "changed in the configuration, takes effect after a restart");
     }
     let _ = running.agent_events.try_send(AgentEvent::Reloaded);
-    certificates::report(&start.certificates, start.config.server, &running.agent_events);
+    certificates::report(&start.certificates, &running.backend, start.config.server, &running.agent_events);
     let _ = running.agent_events.try_send(protection::event(&start.config, &start.certificates, &running.lan));
     Ok(())
 }

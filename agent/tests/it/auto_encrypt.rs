@@ -222,6 +222,11 @@ fn a_client_without_a_valid_certificate_takes_its_token_only_from_an_operator() 
 
     ask(&server.http(), &format!("DELETE /v1/acl/token/{}?token=root", old["AccessorID"].as_str().unwrap()), "");
     let new = create_token(&server.http(), "new", r#"node "ours" { policy = "write" }"#);
+    within(RENEWAL_MAX, "a warning", || client.log(), |log| log.contains("certificate was not renewed"));
+    let metrics = ask(&client.http(), "GET /v1/agent/metrics?token=root", "");
+    let expiry = metrics["Gauges"].as_array().unwrap().iter().find(|it| it["Name"] == "consul.agent.tls.cert.expiry");
+    assert!(expiry.unwrap()["Value"].as_f64().unwrap() < 5.0, "{expiry:?}");
+    eventually("the server's warning", || server.log(), |log| log.contains(r#"node=ours error="ACL not found""#));
     server.stop(Signal::KILL);
     let refusal = || client.get("/v1/agent/self?token=unknown").body;
     within(RENEWAL_MAX, "the expiry", refusal, |body| body.contains("no valid certificate"));

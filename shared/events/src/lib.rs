@@ -176,7 +176,7 @@ pub enum AgentEvent {
     Stopping { reason: String, leaving: bool },
     /// The configuration was reloaded.
     Reloaded,
-    /// Snapshot: the certificates that the agent shows to others. Sent again after a reload.
+    /// Snapshot: the certificates that the agent shows to others. Sent again when they change.
     Certificates { certificates: Vec<CertificateExpiry> },
 }
 
@@ -184,9 +184,15 @@ pub enum AgentEvent {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CertificateExpiry {
-    /// Its file, as the agent's configuration names it.
+    /// Its file, as the agent's configuration names it, or one of the constants.
     pub file: String,
     pub until: WallTime,
+}
+
+impl CertificateExpiry {
+    /// Listed only while its renewal is overdue: it always expires soon.
+    pub const AUTOMATIC: &str = "auto_encrypt certificate";
+    pub const CA_ROOT: &str = "root of the built-in CA";
 }
 
 /// The protection of an agent from others in its network.

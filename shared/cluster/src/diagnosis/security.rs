@@ -33,20 +33,43 @@ pub(super) fn keyring(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 pub(super) fn certificates(facts: &Facts<'_>) -> Vec<Finding> {
-    let program = facts.program();
-    let finding = |agent: &AgentFacts, CertificateExpiry { file, until }: &CertificateExpiry| {
-        let fix = t!("replace it on {node}, then `{program} reload`", node = agent.node, program);
-        let finding = match until.micros_since(facts.now) {
-            0 => Finding::new(Critical, file, t!("it has expired: others refuse this agent"), fix).since(Some(*until)),
-            left if left < CERTIFICATE_NOTICE_US => {
-                Finding::new(Warning, file, t!("it expires in {left}", left = format::age_whole(left)), fix)
-            }
-            _ => return None,
-        };
-        Some(finding.listed("TLS"))
-    };
     let all = facts.survey.agents.iter().flat_map(|agent| agent.certificates.iter().map(move |it| (agent, it)));
-    all.filter_map(|(agent, certificate)| finding(agent, certificate)).collect()
+    // Each server reports the same root.
+    let (roots, own): (Vec<_>, Vec<_>) = all.partition(|(_, it)| it.file == CertificateExpiry::CA_ROOT);
+    own.iter().chain(roots.first()).filter_map(|(agent, expiry)| certificate(facts, &agent.node, expiry)).collect()
+}
+
+fn certificate(
+    facts: &Facts<'_>,
+    node: &str,
+    CertificateExpiry { file, until }: &CertificateExpiry,
+) -> Option<Finding> {
+    let program = facts.program();
+    let refused = t!("it has expired: others refuse this agent");
+    let (subject, expired, fix) = match file.as_str() {
+        CertificateExpiry::AUTOMATIC => {
+            let fix = t!(
+                "its renewal fails: check the servers, and give {node} a token with node:write by `{program} acl set-agent-token agent TOKEN`",
+                node,
+                program
+            );
+            (format!("{file} of {node}"), refused, fix)
+        }
+        CertificateExpiry::CA_ROOT => (
+            file.clone(),
+            t!("it has expired: no certificate is signed or renewed"),
+            t!("rotate it with `{program} connect ca set-config`", program),
+        ),
+        _ => (file.clone(), refused, t!("replace it on {node}, then `{program} reload`", node, program)),
+    };
+    let finding = match until.micros_since(facts.now) {
+        0 => Finding::new(Critical, &subject, expired, fix).since(Some(*until)),
+        left if left < CERTIFICATE_NOTICE_US => {
+            Finding::new(Warning, &subject, t!("it expires in {left}", left = format::age_whole(left)), fix)
+        }
+        _ => return None,
+    };
+    Some(finding.listed("TLS"))
 }
 
 /// Only advice: a token with a time limit is often meant to end.

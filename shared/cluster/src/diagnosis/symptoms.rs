@@ -18,7 +18,9 @@ const OWN_JOIN: &str = "(LAN) couldn't join";
 const OWN_SYNC: &str = "failed to sync remote state";
 const MERGE: &str = "memberlist: Failed push/pull merge";
 /// After these lines, earlier refusals of the agent's tokens are over.
-const CURES: [(&str, Trouble); 3] = [
+const CURES: [(&str, Trouble); 5] = [
+    ("automatically upgraded to TLS", AgentToken),
+    ("renewed the certificate", AgentToken),
     ("Synced node info", AgentToken),
     ("Updated agent's ACL token", AgentToken),
     ("Updated agent's ACL token", DnsDenied),
@@ -94,6 +96,8 @@ const LINES: &[Line] = &[
         "server=",
     ),
     line(Tls, "failed to heartbeat to", CERTIFICATE, "peer="),
+    line(AgentToken, "AutoEncrypt.Sign RPC failed", REFUSED, ""),
+    line(AgentToken, "refused the certificate request of a client", REFUSED, "node="),
     line(AgentToken, OWN_SYNC, REFUSED, ""),
     line(AgentToken, "Coordinate update error", REFUSED, ""),
     line(AgentToken, "failed to send the network coordinate", REFUSED, ""),

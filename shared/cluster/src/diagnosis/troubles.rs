@@ -17,6 +17,8 @@ const REMEMBERED_US: u64 = 900 * SECOND_US;
 
 /// Anti-entropy tries again within this time.
 const SYNC_RETRY_US: u64 = 35 * SECOND_US;
+/// A client asks for its certificate again within this time.
+const SIGN_RETRY_US: u64 = 15 * SECOND_US;
 
 type Sighting<'a> = (&'a AgentFacts, &'a Symptom);
 
@@ -144,6 +146,10 @@ fn repeats_within_us(trouble: Trouble) -> u64 {
 
 /// Whether the symptom is old, or the agent that was refused has joined since.
 fn is_over(facts: &Facts<'_>, (agent, symptom): Sighting<'_>) -> bool {
+    // A server's line about a client's certificate. Anybody can send a request with any name.
+    if let (Trouble::AgentToken, Some(client)) = (symptom.trouble, &symptom.peer) {
+        return facts.member(client).is_none() || facts.now.micros_since(symptom.at) > SIGN_RETRY_US;
+    }
     let is_refusal = matches!(symptom.trouble, Trouble::GossipKey | Trouble::WrongDatacenter | Trouble::NodeId);
     let joined_at = symptom.peer.as_ref().and_then(|peer| facts.survey.joins.get(peer));
     let has_peer_joined = is_refusal && joined_at.is_some_and(|at| *at > symptom.at);

@@ -280,14 +280,16 @@ async fn read_resources(contact: &Contact<'_>, is_here: bool, facts: &mut AgentF
     let gauge = |name| gauge(prometheus.as_deref()?, name);
     facts.descriptors =
         gauge("process_open_fds").zip(gauge("process_max_fds")).map(|(open, limit)| (open as u64, limit as u64));
-    if let Some(seconds) = gauge("_agent_tls_cert_expiry").filter(|seconds| *seconds != 0.0) {
-        let until = WallTime::from_micros(clock::now().micros().saturating_add((seconds * 1e6) as i64));
-        facts.certificates = vec![CertificateExpiry { file: format!("certificate of {}", asked.node), until }];
-    }
     let config = &itself["DebugConfig"];
-    let has_certificate = [config, &config["TLS"]["InternalRPC"]]
-        .iter()
-        .any(|it| it["CertFile"].as_str().is_some_and(|file| !file.is_empty()));
+    let is_automatic = config["AutoEncryptTLS"] == true;
+    let measured = expiries(prometheus.as_deref().unwrap_or_default(), &asked.node, is_automatic);
+    // HTTPS may show the automatic certificate, which always expires soon.
+    let has_https_file = [config, &config["TLS"]["HTTPS"]].iter().any(|it| names_certificate(it));
+    if measured.iter().any(|it| it.file != CertificateExpiry::CA_ROOT) || (is_automatic && !has_https_file) {
+        facts.certificates.clear();
+    }
+    facts.certificates.extend(measured);
+    let has_certificate = [config, &config["TLS"]["InternalRPC"]].iter().any(|it| names_certificate(it));
     if has_certificate && facts.certificates.is_empty() {
         let fix = "give the address of the HTTPS API, with `https://`";
         asked.run.gaps.borrow_mut().add("certificates", "no expiry is reported by", &asked.node, fix);
@@ -305,6 +307,25 @@ async fn read_resources(contact: &Contact<'_>, is_here: bool, facts: &mut AgentF
         });
     }
     metrics
+}
+
+fn names_certificate(settings: &Value) -> bool {
+    settings["CertFile"].as_str().is_some_and(|file| !file.is_empty())
+}
+
+/// The certificates in an agent's metrics. That of `auto_encrypt` counts once it is overdue or has expired.
+fn expiries(prometheus: &str, node: &str, is_automatic: bool) -> Vec<CertificateExpiry> {
+    // Consul: a gauge that was never set is 0.
+    let seconds = |name| gauge(prometheus, name).filter(|seconds| *seconds != 0.0);
+    let first = seconds("_agent_tls_cert_expiry");
+    let is_overdue = is_automatic && seconds("_tls_auto_encrypt_renewal").or(first).is_some_and(|left| left < 0.0);
+    let all = [
+        (format!("certificate of {node}"), if is_automatic { seconds("_tls_files_expiry") } else { first }),
+        (CertificateExpiry::AUTOMATIC.to_owned(), first.filter(|_| is_overdue)),
+        (CertificateExpiry::CA_ROOT.to_owned(), seconds("_mesh_active_root_ca_expiry")),
+    ];
+    let after = |seconds: f64| WallTime::from_micros(clock::now().micros().saturating_add((seconds * 1e6) as i64));
+    all.into_iter().filter_map(|(file, left)| Some(CertificateExpiry { file, until: after(left?) })).collect()
 }
 
 /// The value of the first series of Prometheus' text format whose name ends so.
@@ -326,6 +347,15 @@ mod tests {
         read_self(&json!({"Config": {"Datacenter": "dc1"}, "DebugConfig": config}), &mut facts);
         let protection = facts.protection.expect("the settings are known");
         assert_eq!((protection.access_control, protection.tls, facts.has_open_script_checks), expected);
+    }
+
+    #[test]
+    fn an_automatic_certificate_counts_only_when_it_is_overdue() {
+        let names = |renewal: i32| {
+            let text = format!("consul_agent_tls_cert_expiry 900\nquorate_tls_auto_encrypt_renewal {renewal}\n");
+            expiries(&text, "a", true).into_iter().map(|it| it.file).collect::<String>()
+        };
+        assert_eq!([names(5), names(-5)], ["", CertificateExpiry::AUTOMATIC]);
     }
 
     #[test]

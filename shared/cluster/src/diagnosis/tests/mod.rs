@@ -545,6 +545,13 @@ fn certificates_and_tokens_are_reported_before_their_end() {
     let end = |file: &str, days: i64| CertificateExpiry { file: file.into(), until: at(days * DAY_US) };
     let plant = |it: &mut Cluster| it.agent(0).certificates = vec![end("a", 40), end("b", 10), end("c", -10)];
     check("certificate-expiring", plant, &[(Critical, "c: it has expired"), (Warning, "b: it expires in 10d0h")]);
+    let plant = |it: &mut Cluster| {
+        it.agent(0).certificates = vec![end(CertificateExpiry::CA_ROOT, -1), end(CertificateExpiry::AUTOMATIC, 1)];
+        it.agent(1).certificates = vec![end(CertificateExpiry::CA_ROOT, -1)];
+    };
+    let expected =
+        [(Critical, "root of the built-in CA: it has expired"), (Warning, "auto_encrypt certificate of srv-1")];
+    check("certificate-expiring", plant, &expected);
     let token = |days: i64| ExpiringToken { accessor: "1a".into(), description: "CI".into(), until: at(days * DAY_US) };
     check(
         "token-expiring",
