@@ -23,6 +23,8 @@ const WAITING_MAX: usize = 512;
 pub enum FetchError {
     #[error("it is no URL that begins with http:// or https://")]
     Url,
+    #[error("the jwks_uri of an https:// issuer must begin with https://")]
+    Downgrade,
     #[error("its CA certificate is not in PEM")]
     Certificate,
     #[error("{0}")]
@@ -46,6 +48,13 @@ pub(super) struct Provider {
 
 pub(super) fn url(text: &str) -> Result<Url, FetchError> {
     Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https")).ok_or(FetchError::Url)
+}
+
+/// The `jwks_uri` of an issuer. Over HTTP, anybody on the path could supply the keys.
+pub(super) fn jwks_url(issuer: &Url, text: &str) -> Result<Url, FetchError> {
+    let url = url(text)?;
+    let is_downgrade = issuer.scheme() == "https" && url.scheme() != "https";
+    if is_downgrade { Err(FetchError::Downgrade) } else { Ok(url) }
 }
 
 impl Provider {

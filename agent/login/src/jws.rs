@@ -86,13 +86,17 @@ impl Key {
         Some(Self { id: None, der })
     }
 
+    pub(super) fn is_usable(&self) -> bool {
+        shared_x509::key::is_usable(&self.der)
+    }
+
     /// None for a key of another type or use.
     pub(super) fn from_jwk(key: &Value) -> Option<Self> {
         let part = |name: &str| decode(key[name].as_str()?);
         // An uncompressed point.
         let point = || Some([vec![4], part("x")?, part("y")?].concat());
         let (algorithm, bits) = match (key["kty"].as_str()?, key["crv"].as_str().unwrap_or_default()) {
-            _ if key["use"] == "enc" => return None,
+            _ if !is_for_signatures(key) => return None,
             ("RSA", _) => (alg_id::RSA_ENCRYPTION, encode::integer_pair(&part("n")?, &part("e")?)),
             ("EC", "P-256") => (alg_id::ECDSA_P256, point()?),
             ("EC", "P-384") => (alg_id::ECDSA_P384, point()?),
@@ -102,4 +106,15 @@ impl Key {
         };
         Some(Self { id: key["kid"].as_str().map(str::to_owned), der: encode::public_key(&algorithm, &bits) })
     }
+}
+
+/// RFC 7517 has three optional ways to say what a key is for.
+fn is_for_signatures(jwk: &Value) -> bool {
+    let permits =
+        |field: &str, is_right: fn(&Value) -> bool| jwk[field].is_null() || jwk[field] == "" || is_right(&jwk[field]);
+    permits("use", |usage| usage == "sig")
+        && permits("key_ops", |all| {
+            all.as_array().is_some_and(|all| all.iter().any(|it| it == "verify" || it == "sign"))
+        })
+        && permits("alg", |name| name == "Ed25519" || ALGORITHMS.iter().any(|(known, ..)| name == known))
 }

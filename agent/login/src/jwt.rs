@@ -115,8 +115,13 @@ impl Jwt {
     }
 
     pub(super) async fn check(&self) -> Result<(), MethodError> {
-        let Keys::Remote(key, set) = &self.keys else { return Ok(()) };
-        set.refresh().await.map_err(|error| MethodError::Checking(key, error))
+        match &self.keys {
+            Keys::Remote(key, set) => set.refresh().await.map_err(|error| MethodError::Checking(key, error)),
+            // Not in `new`: a stored method keeps working with its other keys.
+            Keys::Given(keys) => {
+                keys.iter().position(|key| !key.is_usable()).map_or(Ok(()), |at| Err(MethodError::UnusableKey(at)))
+            }
+        }
     }
 
     pub(super) fn maps_to(&self, name: &str) -> bool {
@@ -147,9 +152,11 @@ impl Jwt {
         };
         let (issued, begins, ends) = (time("iat")?, time("nbf")?, time("exp")?);
         let latest_start = issued.into_iter().chain(begins).reduce(f64::max);
-        let ends = ends.or(latest_start.map(|start| start + self.expiration_leeway)).ok_or(LoginError::NoTime)?;
-        let begins = latest_start.unwrap_or(ends - self.not_before_leeway);
         let discovered = self.keys.discovered_issuer();
+        // OpenID Connect requires `exp`, and derives no time from another.
+        refuse_if(discovered.is_some() && ends.is_none(), "token has no expiration time (exp), which OIDC requires")?;
+        let ends = ends.or(latest_start.map(|start| start + self.expiration_leeway)).ok_or(LoginError::NoTime)?;
+        let begins = latest_start.unwrap_or(if discovered.is_some() { 0.0 } else { ends - self.not_before_leeway });
         let is_foreign = self.issuer.iter().chain(discovered).any(|issuer| claims["iss"] != **issuer);
         refuse_if(is_foreign, "validation failed, invalid issuer claim (iss)")?;
         let now = clock::wall().micros() as f64 / 1e6;

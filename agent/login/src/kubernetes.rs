@@ -14,6 +14,7 @@ pub(super) static SCHEMA: Schema =
 
 /// The annotation of a service account that replaces its name.
 const SERVICE_NAME: &str = "consul.hashicorp.com/service-name";
+const CAUSE_CHARS_MAX: usize = 512;
 
 pub(super) struct Kubernetes {
     host: Url,
@@ -43,6 +44,9 @@ impl Kubernetes {
             json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token.trim()}});
         let review = self.ask(&["apis", "authentication.k8s.io", "v1", "tokenreviews"], Some(&body)).await;
         let status = &review.map_err(LoginError::Lookup)?["status"];
+        if !status["error"].is_null() && status["error"] != "" {
+            return Err(LoginError::ReviewFailed(self.cause(&status["error"], token)));
+        }
         if status["authenticated"] != true {
             return Err(LoginError::Review("service account jwt not valid"));
         }
@@ -54,6 +58,14 @@ impl Kubernetes {
         let account = account.map_err(LoginError::Lookup)?;
         let name = account["metadata"]["annotations"][SERVICE_NAME].as_str().unwrap_or(name);
         Ok(json!({"serviceaccount": {"namespace": namespace, "name": name, "uid": status["user"]["uid"]}}))
+    }
+
+    /// The API's text on one line, without a part of either token: it is logged, and shown to anybody.
+    fn cause(&self, error: &Value, token: &str) -> String {
+        let text = error.as_str().map_or_else(|| error.to_string(), str::to_owned);
+        let parts = self.reviewer.split('.').chain(token.trim().split('.')).filter(|part| !part.is_empty());
+        let text = parts.fold(text, |text, part| text.replace(part, "<hidden>"));
+        text.replace(char::is_control, " ").chars().take(CAUSE_CHARS_MAX).collect()
     }
 
     async fn ask(&self, path: &[&str], body: Option<&Value>) -> Result<Value, FetchError> {

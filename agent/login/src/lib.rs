@@ -49,6 +49,11 @@ pub enum MethodError {
     Unused(&'static str, &'static str),
     #[error("error parsing public key JWTValidationPubKeys[{0}]: it is neither a public key nor a certificate in PEM")]
     PublicKey(usize),
+    #[error(
+        "error parsing public key JWTValidationPubKeys[{0}]: it is damaged, or none of RSA with 2048 to 8192 bits, P-256, \
+         P-384, P-521 and Ed25519"
+    )]
+    UnusableKey(usize),
     #[error("Invalid supported algorithm: {0}")]
     Algorithm(String),
     #[error("{0} contains multiple mappings for key {1:?}")]
@@ -86,6 +91,9 @@ pub enum LoginError {
     Lookup(FetchError),
     #[error("lookup failed: {0}")]
     Review(&'static str),
+    /// `status.error` of a `TokenReview`.
+    #[error("lookup failed: {0}")]
+    ReviewFailed(String),
     #[error("computed {0:?} bind name for bind target is invalid: {1:?}")]
     BindName(String, String),
 }
@@ -101,7 +109,7 @@ impl Validator {
         }))
     }
 
-    /// Fetches the keys of a method that is written, so that a wrong URL is found then.
+    /// Fetches or checks the keys of a method that is written, so that a wrong URL or key is found then.
     pub async fn check(&self) -> Result<(), MethodError> {
         match &self.0 {
             Kind::Jwt(jwt) => jwt.check().await,

@@ -12,6 +12,8 @@ use super::testing::Issuer;
 use super::*;
 
 const CA: &str = include_str!("../../../shared/x509/tests/certificates/authority.pem");
+/// A time in 2096.
+const FAR: u64 = 4_000_000_000;
 
 fn validator(kind: &str, config: &Value) -> Result<Validator, MethodError> {
     Validator::new(&serde_json::from_value(json!({"Type": kind, "Config": config})).expect("a method"))
@@ -149,17 +151,25 @@ async fn keys_are_fetched_again_for_an_unknown_one_and_once_for_many_logins() {
     let validator =
         Arc::new(validator("jwt", &json!({"OIDCDiscoveryURL": url, "JWTSupportedAlgs": "ES256"})).expect("valid"));
     validator.check().await.expect("the keys");
-    assert_eq!(refusal(&validator, &old.sign(json!({"iss": url, "aud": "any"}))).await, "");
-    assert!(refusal(&validator, &old.sign(json!({"iss": "other"}))).await.contains("(iss)"));
+    assert_eq!(refusal(&validator, &old.sign(json!({"exp": FAR, "iss": url, "aud": "any"}))).await, "");
+    assert!(refusal(&validator, &old.sign(json!({"exp": FAR, "iss": "other"}))).await.contains("(iss)"));
+    assert_eq!(refusal(&validator, &old.sign(json!({"iss": url, "exp": FAR, "iat": null}))).await, "");
+    for exp in [Value::Null, json!(0), json!(-1)] {
+        assert!(refusal(&validator, &old.sign(json!({"iss": url, "exp": exp}))).await.contains("(exp)"), "{exp}");
+    }
     server.set("/keys", json!({"keys": [new.jwk()]}));
     let mut logins = tokio::task::JoinSet::new();
     for _ in 0..20 {
-        let (validator, token) = (Arc::clone(&validator), new.sign(json!({"iss": url})));
+        let (validator, token) = (Arc::clone(&validator), new.sign(json!({"exp": FAR, "iss": url})));
         logins.spawn(async move { refusal(&validator, &token).await });
     }
     assert_eq!(logins.join_all().await.concat(), "");
     assert!(server.requests.lock().iter().filter(|line| line.starts_with("/keys")).count() <= 3);
-    assert!(refusal(&validator, &old.sign(json!({"iss": url}))).await.ends_with("failed to verify id token signature"));
+    assert!(
+        refusal(&validator, &old.sign(json!({"exp": FAR, "iss": url})))
+            .await
+            .ends_with("failed to verify id token signature")
+    );
 }
 
 #[tokio::test]
@@ -190,6 +200,11 @@ async fn kubernetes_names_the_service_account() {
     let review = |status| server.set("/apis/authentication.k8s.io/v1/tokenreviews", json!({"status": status}));
     review(json!({"user": {"username": "system:serviceaccount:shop:app"}}));
     assert!(refusal(&validator, &token).await.ends_with("not valid"));
+    for is_authenticated in [true, false] {
+        let user = json!({"username": "system:serviceaccount:shop:app"});
+        review(json!({"authenticated": is_authenticated, "user": user, "error": format!("revoked:\n{token}")}));
+        assert_eq!(refusal(&validator, &token).await, "lookup failed: revoked: <hidden>.<hidden>.<hidden>");
+    }
     review(json!({"authenticated": true, "user": {"username": "admin"}}));
     assert!(refusal(&validator, &token).await.ends_with("not a service account"));
     review(json!({"authenticated": true, "user": {"username": "system:serviceaccount:shop:app", "uid": "1"}}));
@@ -199,4 +214,39 @@ async fn kubernetes_names_the_service_account() {
     let bound = validator.bind(&rule("serviceaccount.namespace == shop", "service", "${serviceaccount.name}"), &claims);
     assert_eq!(bound.expect("valid"), Some(Binding::Service("web".into())));
     assert!(server.requests.lock().iter().all(|line| line.ends_with(&format!("Bearer {reviewer}"))));
+}
+
+#[test]
+fn the_keys_of_an_https_issuer_are_not_fetched_over_http() {
+    let issuer = fetch::url("https://localhost").expect("a URL");
+    assert_eq!(fetch::jwks_url(&issuer, "HTTP://localhost/keys"), Err(FetchError::Downgrade));
+    assert!(fetch::jwks_url(&issuer, "https://localhost/keys").is_ok());
+}
+
+#[test]
+fn a_jwk_for_encryption_verifies_nothing() {
+    for (field, value, expected) in [
+        ("use", json!("sig"), true),
+        ("use", json!("enc"), false),
+        ("key_ops", json!(["verify"]), true),
+        ("key_ops", json!(["encrypt", "wrapKey"]), false),
+        ("alg", json!("ES256"), true),
+        ("alg", json!("ECDH-ES"), false),
+    ] {
+        let mut jwk = Issuer::new("a").jwk();
+        jwk[field] = value;
+        assert_eq!(jws::Key::from_jwk(&jwk).is_some(), expected, "{jwk}");
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_key_is_refused_when_its_method_is_written() {
+    let issuer = Issuer::new("a");
+    let mut cut = issuer.pem();
+    cut.replace_range(80..84, "");
+    for key in [&cut, include_str!("../../../shared/x509/tests/certificates/rsa-1024.pem")] {
+        let stored = validator("jwt", &json!({"JWTValidationPubKeys": [issuer.pem(), key]})).expect("read");
+        assert!(matches!(stored.check().await, Err(MethodError::UnusableKey(1))));
+        assert_eq!(refusal(&stored, &issuer.sign(json!({}))).await, "");
+    }
 }

@@ -38,6 +38,27 @@ impl KeyType {
     }
 }
 
+/// Whether a `SubjectPublicKeyInfo` can verify any signature. Without aws-lc, only its structure and size are checked.
+pub fn is_usable(public_key: &[u8]) -> bool {
+    match KeyType::of(public_key) {
+        None | Some(KeyType::Rsa(..2_048 | 8_193..)) => false,
+        #[cfg(feature = "post-quantum")]
+        Some(kind) => {
+            use aws_lc_rs::signature::{self, ParsedPublicKey, VerificationAlgorithm};
+            let algorithm: &dyn VerificationAlgorithm = match kind {
+                KeyType::Ec(256) => &signature::ECDSA_P256_SHA256_ASN1,
+                KeyType::Ec(384) => &signature::ECDSA_P384_SHA384_ASN1,
+                KeyType::Ec(_) => &signature::ECDSA_P521_SHA512_ASN1,
+                KeyType::Rsa(_) => &signature::RSA_PKCS1_2048_8192_SHA256,
+                KeyType::Ed25519 => &signature::ED25519,
+            };
+            ParsedPublicKey::new(algorithm, public_key).is_ok()
+        }
+        #[cfg(not(feature = "post-quantum"))]
+        Some(_) => true,
+    }
+}
+
 /// Generates an RSA or P-521 key in PKCS #8, which may take seconds. None for other types, and without aws-lc.
 pub fn generate(kind: KeyType) -> Option<Vec<u8>> {
     generator(kind)?()
