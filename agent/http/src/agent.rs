@@ -101,7 +101,8 @@ fn consul_stats(context: &Context, status: &Status) -> Value {
     if let Some(wan) = &context.wan {
         datacenters.extend(wan.members().borrow().iter().filter_map(|member| member.tags.get("dc").cloned()));
     }
-    let is_leader = status.raft.as_ref().is_some_and(|raft| raft.role == Role::Leader);
+    // A leader without a quorum keeps its role in Raft, and names no leader.
+    let is_leader = !status.leader.is_empty() && status.raft.as_ref().is_some_and(|raft| raft.role == Role::Leader);
     texts([
         ("acl", acl.to_owned()),
         ("bootstrap", context.bootstrap.to_string()),

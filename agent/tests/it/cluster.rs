@@ -349,3 +349,15 @@ fn last_contact_counts_from_the_last_message_of_the_leader() {
     let millis: u128 = answer.header("x-consul-lastcontact").and_then(|text| text.parse().ok()).expect("a number");
     assert!(millis < (start.elapsed() + idle / 2).as_millis(), "{millis} ms after {:?}", start.elapsed());
 }
+
+#[test]
+fn a_leader_without_a_quorum_does_not_call_itself_leader() {
+    let cluster = Cluster::launch(&[3, 3, 3]);
+    let leader = cluster.leader(None);
+    let claim = || cluster.servers[leader].get("/v1/agent/self").json()["Stats"]["consul"]["leader"].clone();
+    assert_eq!(claim(), "true");
+    for follower in [leader + 1, leader + 2] {
+        cluster.servers[follower % 3].signal(Signal::KILL);
+    }
+    eventually("it steps down", claim, |claim| claim == "false");
+}
