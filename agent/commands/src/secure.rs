@@ -3,7 +3,7 @@
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-use agent_config::CERTIFICATES_DIR;
+use agent_config::{CERTIFICATES_DIR, SECURE_FILE, Settings};
 use agent_tls::pki::{self, Pair, Request, Role, Validity};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
@@ -26,6 +26,8 @@ const INIT: Command = Command {
     description: "  Writes a new directory with a folder for each server, one for the clients and\n  \
             one for operators: certificates, a gossip key, and configuration that demands\n  \
             them, with ACLs that deny by default. Prints what to copy where.\n  \
+            The datacenter, domain, gossip key and HTTPS port are those of the files in\n  \
+            -config-dir, if this host has any.\n  \
             Nothing is sent, and no running agent changes.",
     flags: &[
         Flag::new("address", Kind::String, "Address of a server, for the folder of the operators.")
@@ -33,8 +35,8 @@ const INIT: Command = Command {
         Flag::new("auto-encrypt", Kind::Bool, "Give clients no certificate: servers sign and renew one for each."),
         Flag::new("config-dir", Kind::String, "Configuration directory of the agents.").default("/etc/quorate"),
         Flag::new("days", Kind::Int, "Days for which the certificates are valid.").default("365"),
-        Flag::new("dc", Kind::String, "Datacenter of the agents.").default("dc1"),
-        Flag::new("domain", Kind::String, "Domain of the cluster.").default("consul"),
+        Flag::new("dc", Kind::String, "Datacenter of the agents, if not that in -config-dir.").default("dc1"),
+        Flag::new("domain", Kind::String, "Domain of the cluster, if not that in -config-dir.").default("consul"),
         Flag::new("servers", Kind::Int, "Number of servers.").default("3"),
     ],
     target: Target::Offline,
@@ -44,6 +46,7 @@ const INIT: Command = Command {
 /// Days for which the CA certificate is valid. Agents get new certificates from it.
 const CA_DAYS: u32 = 3_650;
 const SERVERS_MAX: u32 = 99;
+const HTTPS_PORT: u64 = 8501;
 
 /// Why the directory is incomplete. The files written so far remain.
 #[derive(Debug, thiserror::Error)]
@@ -59,12 +62,33 @@ struct Plan<'a> {
     directory: &'a Path,
     config_dir: &'a str,
     address: &'a str,
-    dc: &'a str,
-    domain: &'a str,
+    /// The configuration that this host has already.
+    existing: &'a Settings,
+    dc: Name,
+    domain: Name,
     gossip_key: String,
     ca: Pair,
     validity: Validity,
     auto_encrypt: bool,
+}
+
+/// The datacenter or the domain, for the names in the certificates.
+struct Name {
+    text: String,
+    /// Its line of configuration. Empty unless the user has asked for the name: it would override the agents' files.
+    setting: String,
+}
+
+impl Name {
+    fn choose(call: &Call, flag: &str, key: &str, existing: &Settings) -> Result<Self, Output> {
+        let of_flag = tls::label(call, flag)?;
+        let configured = text_of(existing, key).filter(|_| !call.flags.is_given(flag));
+        let text = configured.unwrap_or(of_flag).trim_end_matches('.').to_lowercase();
+        // The new file replaces that of an earlier run, which may be the only one with the name.
+        let is_written = call.flags.is_given(flag) || existing.is_from_secure_init(key);
+        let setting = if is_written { format!("{key} = {text:?}\n") } else { String::new() };
+        Ok(Self { text, setting })
+    }
 }
 
 fn init(call: &Call) -> Result<Output, Output> {
@@ -75,19 +99,39 @@ fn init(call: &Call) -> Result<Output, Output> {
     let validity = tls::validity(call)?;
     let ca = pki::create_ca(None, Validity { days: CA_DAYS, ..validity })
         .map_err(|error| Output::failure(format!("Error creating the CA: {error}")))?;
+    let config_dir = quotable(call, "config-dir")?.trim_end_matches('/');
+    let mut warnings = Vec::new();
+    let existing = existing_settings(config_dir).unwrap_or_else(|errors| {
+        warnings.push(format!("the settings in {config_dir} were not taken over: {}", errors.plain()));
+        Settings::default()
+    });
     let plan = Plan {
         directory,
-        config_dir: quotable(call, "config-dir")?.trim_end_matches('/'),
+        config_dir,
         address: quotable(call, "address")?,
-        dc: tls::label(call, "dc")?,
-        domain: tls::label(call, "domain")?,
-        gossip_key: offline::gossip_key()?,
+        existing: &existing,
+        dc: Name::choose(call, "dc", "datacenter", &existing)?,
+        domain: Name::choose(call, "domain", "domain", &existing)?,
+        gossip_key: text_of(&existing, "encrypt").map_or_else(offline::gossip_key, |key| Ok(key.to_owned()))?,
         ca,
         validity,
         auto_encrypt: call.flags.is_on("auto-encrypt"),
     };
     plan.write(servers).map_err(|error| Output::failure(format!("Error writing {}: {error}", directory.display())))?;
-    Ok(Output::success(plan.next_steps(servers, &call.program)))
+    warnings.extend(plan.warnings());
+    let lines: Vec<_> = warnings.iter().map(|text| format!("WARNING: {text}")).collect();
+    Ok(Output { stderr: lines.join("\n"), ..Output::success(plan.next_steps(servers, &call.program)) })
+}
+
+fn existing_settings(config_dir: &str) -> Result<Settings, agent_config::Errors> {
+    if matches!(Path::new(config_dir).try_exists(), Ok(false)) {
+        return Ok(Settings::default());
+    }
+    agent_config::load_settings(&[config_dir.to_owned()]).map(|(settings, _skipped)| settings)
+}
+
+fn text_of<'a>(settings: &'a Settings, key: &str) -> Option<&'a str> {
+    settings.value(key)?.as_str().filter(|text| !text.is_empty())
 }
 
 /// A text that needs no quoting in HCL and shells.
@@ -128,7 +172,7 @@ impl Plan<'_> {
             Role::Client => "client",
             Role::Cli => "cli",
         };
-        let name = format!("{kind}.{}.{}", self.dc, self.domain);
+        let name = format!("{kind}.{}.{}", self.dc.text, self.domain.text);
         let request = Request { role, name, dns_names: Vec::new(), addresses: Vec::new() };
         let (certificate, key) = (self.ca.certificate.as_bytes(), self.ca.key.as_bytes());
         pki::sign(certificate, key, &request, self.validity)
@@ -142,16 +186,42 @@ impl Plan<'_> {
             tls::save(&self.sign(role)?, &certificates.join("agent.pem"), &certificates.join("agent-key.pem"))?;
         }
         tls::write_new(&certificates.join("ca.pem"), &self.ca.certificate, 0o644)?;
-        Ok(tls::write_new(&folder.join("secure.hcl"), &self.configuration(role), 0o600)?)
+        Ok(tls::write_new(&folder.join(SECURE_FILE), &self.configuration(role), 0o600)?)
+    }
+
+    fn https_port(&self) -> u64 {
+        let configured = self.existing.value("ports.https").and_then(serde_json::Value::as_u64);
+        configured.filter(|port| *port > 0).unwrap_or(HTTPS_PORT)
+    }
+
+    /// Operators reach the servers from other hosts, unless the user has chosen addresses.
+    fn https_settings(&self) -> String {
+        let key = "addresses.https";
+        let has_own_addresses = self.existing.value(key).is_some() && !self.existing.is_from_secure_init(key);
+        let addresses = if has_own_addresses { "" } else { "addresses { https = \"0.0.0.0\" }\n" };
+        format!("\nports     {{ https = {} }}\n{addresses}", self.https_port())
+    }
+
+    /// The conflicts between the written files and the configuration of this host.
+    fn warnings(&self) -> Vec<String> {
+        let paths = [self.config_dir.to_owned(), self.directory.join("server-1").display().to_string()];
+        let both = agent_config::load_settings(&paths);
+        let mut warnings = both.map(|(settings, _skipped)| agent_config::contradictions(&settings)).unwrap_or_default();
+        let primary = text_of(self.existing, "primary_datacenter");
+        if let Some(primary) = primary.filter(|name| !name.eq_ignore_ascii_case(&self.dc.text)) {
+            warnings.push(format!(
+                "the primary datacenter {primary:?} does not trust the new CA: federated datacenters share one, \
+                 so sign with theirs by \"tls cert create\""
+            ));
+        }
+        warnings
     }
 
     fn configuration(&self, role: Role) -> String {
-        let Self { config_dir, dc, domain, gossip_key, .. } = self;
-        // Operators reach the servers from other hosts. A client serves its own host alone.
-        let https = match role {
-            Role::Server => "\nports     { https = 8501 }\naddresses { https = \"0.0.0.0\" }\n",
-            _ => "",
-        };
+        let Self { config_dir, gossip_key, .. } = self;
+        let names = format!("{}{}", self.dc.setting, self.domain.setting);
+        // A client serves its own host alone.
+        let https = if role == Role::Server { self.https_settings() } else { String::new() };
         let pair = format!(
             "cert_file = \"{config_dir}/{CERTIFICATES_DIR}/agent.pem\"\nkey_file  = \"{config_dir}/{CERTIFICATES_DIR}/agent-key.pem\""
         );
@@ -162,9 +232,7 @@ impl Plan<'_> {
         };
         format!(
             "# Secures this agent. Made by the command \"secure init\"; the key is a secret.
-datacenter = \"{dc}\"
-domain     = \"{domain}\"
-encrypt    = \"{gossip_key}\"
+{names}encrypt = {gossip_key:?}
 
 ca_file   = \"{config_dir}/{CERTIFICATES_DIR}/ca.pem\"
 {certificate}
@@ -186,18 +254,24 @@ acl {{
     fn environment(&self) -> String {
         format!(
             "# Use it in this folder: . ./environment
-export CONSUL_HTTP_ADDR=https://{}:8501
+export CONSUL_HTTP_ADDR=https://{}:{}
 export CONSUL_CACERT=\"$PWD/ca.pem\"
 export CONSUL_CLIENT_CERT=\"$PWD/cli.pem\"
 export CONSUL_CLIENT_KEY=\"$PWD/cli-key.pem\"
 export CONSUL_TLS_SERVER_NAME=server.{}.{}
 ",
-            self.address, self.dc, self.domain
+            self.address,
+            self.https_port(),
+            self.dc.text,
+            self.domain.text
         )
     }
 
     fn next_steps(&self, servers: u32, program: &str) -> String {
-        let (directory, config_dir) = (self.directory.display(), self.config_dir);
+        let directory = self.directory.display();
+        let config_dir = self.config_dir;
+        let dc = &self.dc.text;
+        let domain = &self.domain.text;
         let last = if servers > 1 { format!(" to server-{servers}") } else { String::new() };
         let tokens = match self.auto_encrypt {
             true => "6. Give each client its agent token. It gets its certificate with that.\n",
@@ -205,6 +279,7 @@ export CONSUL_TLS_SERVER_NAME=server.{}.{}
         };
         format!(
             "==> Saved certificates, gossip key and configuration in {directory}
+    They are for the datacenter {dc:?} and the domain {domain:?}; -dc and -domain name others.
 
 1. Copy the contents of {directory}/server-1{last} to {config_dir} of one server each,
    and those of {directory}/client to {config_dir} of every client:
@@ -228,10 +303,66 @@ fn create_dir(path: &Path) -> Result<(), OpenError> {
 mod tests {
     use super::*;
 
+    const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+
     fn run(directory: &str) -> Output {
-        let words = ["-servers=2", "-dc=dc7", directory].map(str::to_owned);
+        run_with(&["-servers=2", "-dc=dc7", directory])
+    }
+
+    fn run_with(words: &[&str]) -> Output {
+        let words: Vec<_> = words.iter().map(ToString::to_string).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(INIT.run("agent", &words))
+    }
+
+    /// Runs the command on a host with one file. Returns its warnings, and the settings and environment that it wrote.
+    fn init_beside(name: &str, text: &str, flag: &str) -> (String, Settings, String) {
+        let parent = tempfile::tempdir().expect("a directory");
+        std::fs::write(parent.path().join(name), text).expect("written");
+        let root = parent.path().display();
+        let output = run_with(&[flag, &format!("-config-dir={root}"), &format!("{root}/out")]);
+        let (settings, _) = agent_config::load_settings(&[format!("{root}/out/server-1")]).expect("valid");
+        let environment = std::fs::read_to_string(format!("{root}/out/operator/environment")).expect("written");
+        (output.stderr.replace(&format!("{root}/"), ""), settings, environment)
+    }
+
+    #[test]
+    fn the_settings_of_the_host_are_kept() {
+        let own = format!(
+            r#"datacenter = "Prod" domain = "corp." encrypt = "{KEY}" ports {{ https = 443 }} addresses {{ https = "::1" }}"#
+        );
+        let (warnings, settings, environment) = init_beside("agent.hcl", &own, "-days=1");
+        assert_eq!(warnings, "");
+        let written = ["datacenter", "domain", "addresses.https", "encrypt"].map(|key| text_of(&settings, key));
+        assert_eq!(written, [None, None, None, Some(KEY)]);
+        assert!(environment.contains(":443\n") && environment.contains("=server.prod.corp\n"), "{environment}");
+    }
+
+    #[test]
+    fn the_datacenter_is_written_only_if_it_was_asked_for() {
+        for (name, text, flag, expected) in [
+            ("agent.hcl", "", "-days=1", None),
+            ("agent.hcl", "", "-dc=prod", Some("prod")),
+            (SECURE_FILE, r#"datacenter = "prod""#, "-days=1", Some("prod")),
+        ] {
+            assert_eq!(text_of(&init_beside(name, text, flag).1, "datacenter"), expected, "{name} {flag}");
+        }
+    }
+
+    #[test]
+    fn conflicts_with_the_settings_of_the_host_are_warned_of() {
+        for (own, expected) in [
+            (
+                r#"datacenter = "prod""#,
+                "datacenter in out/server-1/secure.hcl:2 overrides another value in agent.hcl:1",
+            ),
+            (r#"ca_file = "own.pem""#, "ca_file in out/server-1/secure.hcl"),
+            (r#"primary_datacenter = "prod""#, "does not trust the new CA"),
+            ("datacenter = {", "were not taken over"),
+        ] {
+            let (warnings, ..) = init_beside("agent.hcl", own, "-dc=test");
+            assert!(warnings.contains(expected), "{own}: {warnings}");
+        }
     }
 
     #[test]

@@ -15,6 +15,8 @@ use super::document::Document;
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// The directory for certificates beside the configuration. The command `secure init` makes it.
 pub const CERTIFICATES_DIR: &str = "tls";
+/// The configuration file that the command `secure init` makes.
+pub const SECURE_FILE: &str = "secure.hcl";
 
 #[derive(Debug, Default)]
 pub(super) struct Files {

@@ -15,7 +15,7 @@ use super::files::{self, FileStamps, file_stamps};
 use super::key::Support;
 use super::settings::Settings;
 use super::values::Values;
-use super::{Checks, Config, Host, builder, definition_parser, lookup};
+use super::{Checks, Config, Host, builder, contradictions, definition_parser, lookup};
 use crate::service_definition::ServiceDefinition;
 
 /// A valid configuration and what should be logged about it.
@@ -72,9 +72,8 @@ pub fn validate(paths: &[String], format: Option<&str>, host: &Host) -> Result<L
     if refusal.is_empty() { Ok(loaded) } else { Err(Errors::Refused(refusal)) }
 }
 
-/// Loads the services that files and directories define, and a message for each skipped file.
-/// Script checks are allowed: the agent that gets the registration decides.
-pub fn load_services(paths: &[String]) -> Result<(Vec<ServiceDefinition>, Vec<String>), Errors> {
+/// Merges files and directories that need not make a whole configuration. Also returns a message for each skipped file.
+pub fn load_settings(paths: &[String]) -> Result<(Settings, Vec<String>), Errors> {
     let mut refusal = Refusal::default();
     let files = files::read(paths, None);
     files.errors.iter().for_each(|error| refusal.add(error));
@@ -82,10 +81,14 @@ pub fn load_services(paths: &[String]) -> Result<(Vec<ServiceDefinition>, Vec<St
     for document in &files.documents {
         refusal.files.extend(document::merge(document, &mut settings).err());
     }
-    // Stop here: what looks missing may be in a file that could not be read.
-    if !refusal.is_empty() {
-        return Err(Errors::Refused(refusal));
-    }
+    if refusal.is_empty() { Ok((settings, files.skipped)) } else { Err(Errors::Refused(refusal)) }
+}
+
+/// Loads the services that files and directories define, and a message for each skipped file.
+/// Script checks are allowed: the agent that gets the registration decides.
+pub fn load_services(paths: &[String]) -> Result<(Vec<ServiceDefinition>, Vec<String>), Errors> {
+    let (settings, skipped) = load_settings(paths)?;
+    let mut refusal = Refusal::default();
     let host = Host::default();
     let mut values = Values::new(&settings, &host, false);
     let checks = Checks { enable_local_script: true, ..builder::checks(&mut values) };
@@ -93,7 +96,7 @@ pub fn load_services(paths: &[String]) -> Result<(Vec<ServiceDefinition>, Vec<St
     refusal.problems.append(&mut values.problems);
     // The target agent may support what this one does not, so nothing may be dropped silently.
     values.notices.iter().for_each(|notice| refusal.add(&notice.text));
-    if refusal.is_empty() { Ok((services, files.skipped)) } else { Err(Errors::Refused(refusal)) }
+    if refusal.is_empty() { Ok((services, skipped)) } else { Err(Errors::Refused(refusal)) }
 }
 
 fn load_flags(flags: Flags, host: &Host) -> Result<Loaded, Errors> {
@@ -122,6 +125,8 @@ fn load_flags(flags: Flags, host: &Host) -> Result<Loaded, Errors> {
     if !refusal.is_empty() {
         return Err(Errors::Refused(Refusal { skipped: files.skipped, ..refusal }));
     }
+    // Before the flags, which override files on purpose.
+    let contradictions = contradictions(&settings).into_iter().map(|text| Notice { is_warning: true, text });
     settings.merge_flags(&flags.settings);
     let (config, problems, warnings) = builder::build(&settings, flags.dev, host);
     if !problems.is_empty() {
@@ -131,7 +136,7 @@ fn load_flags(flags: Flags, host: &Host) -> Result<Loaded, Errors> {
         config,
         expects_one: settings.get("bootstrap_expect").is_some_and(|setting| setting.value == 1),
         consul_warnings: files.skipped.into_iter().chain(consul_warnings(&settings)).collect(),
-        notices: warnings.into_iter().chain(atlas_notice(&flags)).chain(support_notices(&settings)).collect(),
+        notices: contradictions.chain(warnings).chain(atlas_notice(&flags)).chain(support_notices(&settings)).collect(),
         settings,
         paths: flags.paths,
         stamps,

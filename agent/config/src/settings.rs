@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::Path;
 
 use serde_json::Value;
 
+use super::files::SECURE_FILE;
 use super::key::Key;
 use super::lookup;
 
@@ -16,6 +18,10 @@ pub(super) struct Setting {
 }
 
 impl Setting {
+    pub(super) fn is_from_secure_init(&self) -> bool {
+        self.source().rsplit_once(':').is_some_and(|(file, _line)| Path::new(file).ends_with(SECURE_FILE))
+    }
+
     /// The sources as one text.
     pub(super) fn source(&self) -> String {
         let mut sources = self.sources.clone();
@@ -26,21 +32,39 @@ impl Setting {
 
 /// All keys that are set, by path. `Debug` hides the values, because some are secrets.
 #[derive(Clone, Default)]
-pub struct Settings(BTreeMap<&'static str, Setting>);
+pub struct Settings {
+    current: BTreeMap<&'static str, Setting>,
+    /// Values that a later source has replaced.
+    replaced: Vec<(&'static str, Setting)>,
+}
 
 impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
+        f.debug_set().entries(self.current.keys()).finish()
     }
 }
 
 impl Settings {
+    /// The value of a key as it was written.
+    pub fn value(&self, path: &str) -> Option<&Value> {
+        self.get(path).map(|setting| &setting.value)
+    }
+
+    /// Whether the key has its value from a file that the command `secure init` wrote.
+    pub fn is_from_secure_init(&self, path: &str) -> bool {
+        self.get(path).is_some_and(Setting::is_from_secure_init)
+    }
+
+    pub(super) fn replaced(&self) -> impl Iterator<Item = (&'static str, &Setting)> {
+        self.replaced.iter().map(|(path, setting)| (*path, setting))
+    }
+
     pub(super) fn get(&self, path: &str) -> Option<&Setting> {
-        self.0.get(path)
+        self.current.get(path)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&'static str, &Setting)> {
-        self.0.iter().map(|(path, setting)| (*path, setting))
+        self.current.iter().map(|(path, setting)| (*path, setting))
     }
 
     /// Keys that are set, with their rows of the table.
@@ -55,8 +79,8 @@ impl Settings {
     }
 
     fn merge_setting(&mut self, key: &'static Key, later: Setting) {
-        let Some(before) = self.0.get_mut(key.path) else {
-            self.0.insert(key.path, later);
+        let Some(before) = self.current.get_mut(key.path) else {
+            self.current.insert(key.path, later);
             return;
         };
         match (&mut before.value, later.value) {
@@ -67,8 +91,8 @@ impl Settings {
             }
             (Value::Object(map), Value::Object(more)) => map.extend(more),
             (old, value) => {
-                *old = value;
-                before.sources.clear();
+                let value = std::mem::replace(old, value);
+                self.replaced.push((key.path, Setting { value, sources: std::mem::take(&mut before.sources) }));
             }
         }
         before.sources.extend(later.sources);
@@ -77,7 +101,7 @@ impl Settings {
     /// Merges the flags over the files. Consul: a list from flags comes before that from files.
     pub(super) fn merge_flags(&mut self, flags: &Self) {
         for (key, flag) in flags.keys() {
-            let from_files = if flag.value.is_array() { self.0.remove(key.path) } else { None };
+            let from_files = if flag.value.is_array() { self.current.remove(key.path) } else { None };
             for setting in std::iter::once(flag.clone()).chain(from_files) {
                 self.merge_setting(key, setting);
             }
@@ -87,7 +111,7 @@ impl Settings {
     /// Keys that differ between the settings of the start and those now read, and that only a restart applies.
     /// A key that is set to its default counts as unset.
     pub fn pending_restart(&self, reloaded: &Self, is_dev: bool) -> Vec<&'static str> {
-        let value = |settings: &Self, key: &Key| match settings.get(key.path).map(|setting| &setting.value) {
+        let value = |settings: &Self, key: &Key| match settings.value(key.path) {
             None => key.default_value(is_dev).to_owned(),
             Some(Value::String(text)) => text.clone(),
             Some(Value::Array(list)) if list.is_empty() => String::new(),

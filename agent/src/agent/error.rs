@@ -22,7 +22,7 @@ pub(super) enum StartError {
     Watch(#[from] agent_watch::DefinitionError),
     #[error(
         "Failed to start Consul server: {} is not a server's certificate: it {}; \
-         use the folder of a server from `secure init`, or `tls cert create -server`",
+         use the folder of a server from `secure init`, or `tls cert create -server`, with this datacenter as -dc",
         .0.file, .0.cause
     )]
     NotServerCertificate(OwnCertificateError),
