@@ -1,11 +1,14 @@
-//! Opens the data directory: takes its lock, checks its format, and reads or creates the node ID.
+//! Opens the data directory: takes its lock, checks its format and its datacenter, and reads or creates the node ID.
 //! The root does this first; Raft and gossip keep their files in subdirectories. If opening fails, no file is changed.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
+use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use agent_config::Config;
+use agent_gossip::snapshot_format;
 use agent_raft::server_id;
 use agent_runtime::atomic_file::{self, Options, replace_with};
 use rustix::fs::{FlockOperation, flock};
@@ -14,8 +17,11 @@ use uuid::Uuid;
 
 /// The format that this version writes, and the newest that it reads. 1 has positional records, 2 tagged ones too.
 const FORMAT: u32 = 2;
-/// Limit for the files that are read here. They hold an ID or a number.
+/// Limit for the files that are read here. They hold an ID, a name or a number.
 const SMALL_FILE_BYTES_MAX: u64 = 256;
+/// Limit for the members of the WAN pool, which has only servers.
+const WAN_SNAPSHOT_BYTES_MAX: u64 = 4 << 20;
+const DATACENTER: &str = "datacenter";
 const NODE_ID: &str = "node-id";
 /// Marks the directory of a server as a copy of another's. Its original may be down at the next start.
 const COPY: &str = "copy";
@@ -47,6 +53,12 @@ pub enum Error {
     )]
     UnknownId { path: PathBuf },
     #[error(
+        "data directory {path} holds the state of datacenter {found:?}, but this agent is configured for \
+         {configured:?}: set datacenter = {found:?} (the last configuration file wins), or give another -data-dir. \
+         To rename the datacenter, write the new name into {path}/{DATACENTER} on all of its servers"
+    )]
+    OtherDatacenter { path: PathBuf, found: String, configured: String },
+    #[error(
         "data directory {path} has format {found}, this version reads up to {FORMAT}: start the version that wrote it"
     )]
     Newer { path: PathBuf, found: u32 },
@@ -70,13 +82,14 @@ pub enum Error {
 pub struct DataDir {
     path: PathBuf,
     node_id: Uuid,
+    previous_datacenter: Option<String>,
     /// The kernel releases the lock when the process ends, even after a crash.
     _lock: File,
 }
 
 impl DataDir {
-    /// Opens the directory, and creates it if it does not exist. `configured` is the value of `-node-id`.
-    pub fn open(path: &Path, configured: Option<Uuid>) -> Result<Self, Error> {
+    /// Opens the directory, and creates it if it does not exist.
+    pub fn open(path: &Path, config: &Config) -> Result<Self, Error> {
         let path = path.to_path_buf();
         match fs::metadata(&path) {
             Ok(found) if !found.is_dir() => return Err(Error::NotDirectory(path)),
@@ -94,12 +107,23 @@ impl DataDir {
         }
         let lock = lock(&path)?;
         let format = read_format(&path)?;
-        let node_id = node_id(&path, configured)?;
+        let recorded = recorded_datacenter(&path)?;
+        let is_recorded = recorded.as_ref() == Some(&config.datacenter);
+        let found = recorded.or_else(|| datacenter_in_wan_pool(&path, config));
+        let previous_datacenter = found.filter(|found| *found != config.datacenter);
+        if let Some(found) = previous_datacenter.clone().filter(|_| has_raft_log(&path)) {
+            return Err(Error::OtherDatacenter { path, found, configured: config.datacenter.clone() });
+        }
+        let node_id = node_id(&path, config.node_id)?;
+        if !is_recorded {
+            atomic_file::replace(&path.join(DATACENTER), format!("{}\n", config.datacenter).as_bytes())
+                .map_err(|source| unusable(&path, "write its datacenter", source))?;
+        }
         // Before any other file gets the new format, so that an earlier version refuses the directory.
         if format != Some(FORMAT) {
             write_format(&path).map_err(|source| unusable(&path, "write its format", source))?;
         }
-        Ok(Self { path, node_id, _lock: lock })
+        Ok(Self { path, node_id, previous_datacenter, _lock: lock })
     }
 
     pub fn path(&self) -> &Path {
@@ -109,6 +133,11 @@ impl DataDir {
     /// The ID of this node. It is created on the first start.
     pub fn node_id(&self) -> Uuid {
         self.node_id
+    }
+
+    /// The datacenter of the last start, if it was another. Only a directory without Raft data can change it.
+    pub fn previous_datacenter(&self) -> Option<&str> {
+        self.previous_datacenter.as_deref()
     }
 
     /// The directory of the Raft log and snapshots.
@@ -202,18 +231,46 @@ fn stored_id(path: &Path) -> Result<Option<Uuid>, Error> {
     text.map(parse).transpose().map_err(|_| Error::Unreadable { path: name, what: "a node ID" })
 }
 
+fn recorded_datacenter(path: &Path) -> Result<Option<String>, Error> {
+    let text = read_small(&path.join(DATACENTER)).map_err(|source| unusable(path, "read its datacenter", source))?;
+    Ok(text.map(|text| text.trim().to_lowercase()).filter(|name| !name.is_empty()))
+}
+
+/// Earlier releases and Consul record no datacenter, but a server is `NODE.DATACENTER` among its WAN members.
+/// The catalog is no evidence: a restored snapshot may be that of another datacenter.
+fn datacenter_in_wan_pool(path: &Path, config: &Config) -> Option<String> {
+    let snapshot = read_at_most(&path.join("serf/remote.snapshot"), WAN_SNAPSHOT_BYTES_MAX).ok()??;
+    let prefix = format!("{}.", config.node_name);
+    let datacenter_of = |(name, address): (&str, SocketAddr)| {
+        let datacenter = name.strip_prefix(&prefix).filter(|rest| !rest.contains('.'))?;
+        Some((datacenter.to_owned(), address))
+    };
+    let mut namesakes: Vec<_> = snapshot_format::ever_alive(&snapshot).filter_map(datacenter_of).collect();
+    // Other datacenters may have a node of this name.
+    let is_own = |(_, address): &(String, SocketAddr)| Some(*address) == config.listen.serf_wan_advertise;
+    if namesakes.iter().any(is_own) {
+        namesakes.retain(is_own);
+    }
+    let configured = namesakes.iter().find(|(datacenter, _)| *datacenter == config.datacenter);
+    configured.or(namesakes.last()).map(|(datacenter, _)| datacenter.clone())
+}
+
 fn has_raft_log(path: &Path) -> bool {
     fs::read_dir(path.join("raft/log")).is_ok_and(|mut names| names.next().is_some())
 }
 
 fn read_small(name: &Path) -> io::Result<Option<String>> {
+    read_at_most(name, SMALL_FILE_BYTES_MAX)
+}
+
+fn read_at_most(name: &Path, bytes_max: u64) -> io::Result<Option<String>> {
     let file = match File::open(name) {
         Ok(file) => file,
         Err(missing) if missing.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
     let mut text = Vec::new();
-    file.take(SMALL_FILE_BYTES_MAX).read_to_end(&mut text)?;
+    file.take(bytes_max).read_to_end(&mut text)?;
     Ok(Some(String::from_utf8_lossy(&text).into_owned()))
 }
 
@@ -229,16 +286,31 @@ mod tests {
 
     use super::*;
 
-    /// Opens a directory with these files and checks the error text, and that nothing was changed.
-    #[track_caller]
-    fn refuses(files: &[(&str, &str)], configured: Option<Uuid>, expected: &str) {
+    const ID: (&str, &str) = ("node-id", "00000000-0000-0000-0000-000000000001");
+    const LOG: (&str, &str) = ("raft/log/1.log", "log");
+    const WAN: &str = "serf/remote.snapshot";
+
+    /// Opens as the server `one` of `dc1`, at 127.0.0.1.
+    fn open(path: &Path, node_id: Option<Uuid>) -> Result<DataDir, Error> {
+        let loaded = agent_config::load(&["-dev", "-node=one"].map(str::to_owned), &agent_config::Host::default());
+        DataDir::open(path, &Config { node_id, ..loaded.expect("valid flags").config })
+    }
+
+    fn directory_with(files: &[(&str, &str)]) -> tempfile::TempDir {
         let dir = tempfile::tempdir().expect("a directory");
         for (name, text) in files {
             let name = dir.path().join(name);
             fs::create_dir_all(name.parent().expect("a parent")).expect("a directory");
             fs::write(name, text).expect("a file");
         }
-        let error = DataDir::open(dir.path(), configured).expect_err("refused").to_string();
+        dir
+    }
+
+    /// Opens a directory with these files and checks the error text, and that nothing was changed.
+    #[track_caller]
+    fn refuses(files: &[(&str, &str)], configured: Option<Uuid>, expected: &str) {
+        let dir = directory_with(files);
+        let error = open(dir.path(), configured).expect_err("refused").to_string();
         assert!(error.contains(expected), "{error}");
         assert!(error.contains(&dir.path().display().to_string()), "names the directory: {error}");
         for (name, text) in files {
@@ -246,6 +318,34 @@ mod tests {
         }
         let has_id = dir.path().join("node-id").exists();
         assert_eq!(has_id, files.iter().any(|(name, _)| *name == "node-id"), "an ID was written");
+    }
+
+    #[test]
+    fn the_state_of_another_datacenter_is_refused() {
+        for evidence in [
+            ("datacenter", "prod\n"),
+            (WAN, "alive: one.prod 10.0.0.1:8302\nalive: two.dc1 10.0.0.2:8302\nleave\n"),
+            (WAN, "alive: one.prod 127.0.0.1:8302\nalive: one.dc1 10.0.0.2:8302\n"),
+        ] {
+            refuses(&[ID, LOG, evidence], None, r#"datacenter "prod", but this agent is configured for "dc1""#);
+        }
+    }
+
+    #[test]
+    fn the_datacenter_is_recorded_and_changes_only_without_state() {
+        #[track_caller]
+        fn check(files: &[(&str, &str)], previous: Option<&str>) {
+            let dir = directory_with(files);
+            assert_eq!(open(dir.path(), None).expect("opens").previous_datacenter(), previous);
+            assert_eq!(fs::read_to_string(dir.path().join("datacenter")).expect("written"), "dc1\n");
+        }
+        let of_prod = (WAN, "alive: one.prod 127.0.0.1:8302\n");
+        check(&[ID, LOG], None);
+        check(&[ID, LOG, (WAN, "alive: one.dc1 10.0.0.1:8302\nalive: one.prod 10.0.0.2:8302\n")], None);
+        check(&[ID, LOG, (WAN, "alive: one.example.dc1 127.0.0.1:8302\n")], None);
+        check(&[ID, LOG, of_prod, ("datacenter", "dc1\n")], None);
+        check(&[ID, of_prod], Some("prod"));
+        check(&[ID, ("datacenter", "prod\n")], Some("prod"));
     }
 
     #[test]
@@ -277,15 +377,15 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let id = Uuid::from_u128(1);
         server_id::write(dir.path(), id).expect("written");
-        assert_eq!(DataDir::open(dir.path(), Some(id)).expect("opens").node_id(), id);
-        assert_eq!(DataDir::open(dir.path(), None).expect("opens with the restored ID").node_id(), id);
+        assert_eq!(open(dir.path(), Some(id)).expect("opens").node_id(), id);
+        assert_eq!(open(dir.path(), None).expect("opens with the restored ID").node_id(), id);
     }
 
     #[test]
     fn the_format_of_an_earlier_version_is_raised() {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("format"), "1\n").expect("a file");
-        DataDir::open(dir.path(), None).expect("opens");
+        open(dir.path(), None).expect("opens");
         assert_eq!(fs::read_to_string(dir.path().join("format")).expect("there"), "2\n");
     }
 
@@ -293,29 +393,29 @@ mod tests {
     fn the_node_id_survives_a_restart() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("new/one");
-        let first = DataDir::open(&path, None).expect("opens");
+        let first = open(&path, None).expect("opens");
         let id = first.node_id();
         let mode = fs::metadata(path.join("node-id")).expect("there").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         drop(first);
-        assert_eq!(DataDir::open(&path, None).expect("opens again").node_id(), id);
-        assert_eq!(DataDir::open(&path, Some(id)).expect("opens as itself").node_id(), id);
+        assert_eq!(open(&path, None).expect("opens again").node_id(), id);
+        assert_eq!(open(&path, Some(id)).expect("opens as itself").node_id(), id);
     }
 
     #[test]
     fn a_directory_in_use_names_the_process() {
         let dir = tempfile::tempdir().expect("a directory");
-        let _held = DataDir::open(dir.path(), None).expect("opens");
-        let error = DataDir::open(dir.path(), None).expect_err("in use").to_string();
+        let _held = open(dir.path(), None).expect("opens");
+        let error = open(dir.path(), None).expect_err("in use").to_string();
         assert!(error.ends_with(&format!("is in use by a running agent (pid {})", std::process::id())), "{error}");
     }
 
     #[test]
     fn a_path_that_cannot_be_a_directory_is_refused() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        let error = DataDir::open(file.path(), None).expect_err("a file").to_string();
+        let error = open(file.path(), None).expect_err("a file").to_string();
         assert!(error.ends_with("is not a directory"), "{error}");
-        let error = DataDir::open(Path::new("/proc/self/nothing"), None).expect_err("not there").to_string();
+        let error = open(Path::new("/proc/self/nothing"), None).expect_err("not there").to_string();
         assert_eq!(error, "create data directory /proc/self/nothing");
     }
 }

@@ -28,6 +28,14 @@ pub struct PreviousNode {
     pub address: String,
 }
 
+/// The names and addresses of all members in a file, in its order, even of those that have failed or left since.
+pub fn ever_alive(text: &str) -> impl Iterator<Item = (&str, std::net::SocketAddr)> {
+    text.lines().filter_map(|line| {
+        let (name, address) = line.strip_prefix("alive: ")?.rsplit_once(' ')?;
+        Some((name, address.parse().ok()?))
+    })
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PoolSnapshot {
     alive: BTreeMap<String, String>,

@@ -76,10 +76,8 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         .map_err(|error| format!("==> failed to initialize telemetry: {}", shared_text::error::chain(&error)))?;
     let mut data = None;
     if let Some(path) = &config.data_dir {
-        data = Some(
-            DataDir::open(path, config.node_id)
-                .map_err(|error| format!("==> {}", shared_text::error::chain(&error)))?,
-        );
+        data =
+            Some(DataDir::open(path, &config).map_err(|error| format!("==> {}", shared_text::error::chain(&error)))?);
     }
     last_seen::check(&config).map_err(|error| format!("==> {error}"))?;
     let node_id = match &data {
@@ -92,6 +90,11 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     logs.print_banner("");
     logs.flush_buffered();
     log_notices(&loaded);
+    if let Some(previous) = data.as_ref().and_then(DataDir::previous_datacenter) {
+        let text = "the data directory is from another datacenter, with its services, tokens and gossip keys: \
+                    unless this agent is meant to move, correct datacenter in its configuration";
+        tracing::warn!(target: "agent", previous, configured = config.datacenter, "{text}");
+    }
     let log = logs.clone();
     let start = StartContext {
         descriptors: descriptors::raise(),
