@@ -1,31 +1,34 @@
 #!/bin/sh
 # Takes the arguments and the environment of the official Consul image:
-#   agent [FLAGS]      an agent on /consul/data and /consul/config
+#   agent [FLAGS]      an agent on CONSUL_DATA_DIR and CONSUL_CONFIG_DIR
 #   VERB [FLAGS]       any other verb of the agent
 #   PROGRAM [...]      anything else that is in the image
-# CONSUL_BIND_INTERFACE and CONSUL_CLIENT_INTERFACE name interfaces whose IPv4 address is bound;
-# CONSUL_LOCAL_CONFIG is configuration as JSON.
-set -eu
-data=/consul/data config=/consul/config
+# install.md lists the variables.
+set -euf
+data=${CONSUL_DATA_DIR:-/consul/data}
+config=${CONSUL_CONFIG_DIR:-/consul/config}
 
 # address_of INTERFACE VARIABLE: prints the first IPv4 address, or exits with an error.
 address_of() {
-    found=$(ip -o -4 addr show dev "$1" 2>/dev/null | awk '{ sub("/.*", "", $4); print $4; exit }') || true
-    [ -n "$found" ] || { echo "$2: interface $1 has no IPv4 address" >&2; exit 1; }
+    ip -o -4 addr show dev "$1" 2>/dev/null | awk '{ sub("/.*", "", $4); print $4; exit }' | grep . ||
+        { echo "$2: interface $1 has no IPv4 address" >&2; exit 1; }
 }
+
+if [ -n "${CONSUL_LOCAL_CONFIG:-}" ]; then
+    printf '%s\n' "$CONSUL_LOCAL_CONFIG" >"$config/local.json"
+fi
 
 case ${1:-} in
     agent)
         shift
-        if [ -n "${CONSUL_CLIENT_INTERFACE:-}" ]; then
-            address_of "$CONSUL_CLIENT_INTERFACE" CONSUL_CLIENT_INTERFACE
-            set -- "-client=$found" "$@"
+        if [ -z "${CONSUL_BIND:-}" ] && [ -n "${CONSUL_BIND_INTERFACE:-}" ]; then
+            CONSUL_BIND=-bind=$(address_of "$CONSUL_BIND_INTERFACE" CONSUL_BIND_INTERFACE)
         fi
-        if [ -n "${CONSUL_BIND_INTERFACE:-}" ]; then
-            address_of "$CONSUL_BIND_INTERFACE" CONSUL_BIND_INTERFACE
-            set -- "-bind=$found" "$@"
+        if [ -z "${CONSUL_CLIENT:-}" ] && [ -n "${CONSUL_CLIENT_INTERFACE:-}" ]; then
+            CONSUL_CLIENT=-client=$(address_of "$CONSUL_CLIENT_INTERFACE" CONSUL_CLIENT_INTERFACE)
         fi
-        set -- consul agent "-data-dir=$data" "-config-dir=$config" "$@"
+        # shellcheck disable=SC2086 # each holds flags
+        set -- consul agent "-data-dir=$data" "-config-dir=$config" ${CONSUL_BIND:-} ${CONSUL_CLIENT:-} "$@"
         ;;
     -*) set -- consul "$@" ;;
     '') set -- consul --help ;;
@@ -33,17 +36,33 @@ case ${1:-} in
     *) if consul "$1" --help >/dev/null 2>&1; then set -- consul "$@"; fi ;;
 esac
 
-if [ "$1" = consul ]; then
-    if [ -n "${CONSUL_LOCAL_CONFIG:-}" ]; then
-        printf '%s\n' "$CONSUL_LOCAL_CONFIG" >"$config/local.json"
-    fi
-    if [ "$(id -u)" = 0 ]; then
-        # Mounted directories belong to root.
-        for directory in "$data" "$config"; do
-            [ "$(stat -c %u "$directory")" = "$(id -u consul)" ] || chown -R consul:consul "$directory"
-        done
-        # shellcheck disable=SC2016 # expanded by the inner shell
-        exec su -p -s /bin/sh -- consul -c 'exec "$0" "$@"' "$@"
-    fi
+# Consul: the two switches count when they are set, even to nothing.
+if [ "$1" != consul ] || [ -n "${CONSUL_DISABLE_PERM_MGMT+set}" ]; then
+    exec "$@"
 fi
-exec "$@"
+
+if [ "$(id -u)" != 0 ]; then
+    if [ "${CONSUL_UID:-$(id -u)}:${CONSUL_GID:-$(id -g)}" != "$(id -u):$(id -g)" ]; then
+        echo "CONSUL_UID and CONSUL_GID need a container that starts as root: remove them, or --user" >&2
+        exit 1
+    fi
+    if [ -n "${CONSUL_ALLOW_PRIVILEGED_PORTS+set}" ]; then
+        echo "CONSUL_ALLOW_PRIVILEGED_PORTS has no effect unless the container starts as root" >&2
+    fi
+    exec "$@"
+fi
+
+user=${CONSUL_UID:-$(id -u consul)}
+group=${CONSUL_GID:-$(id -g consul)}
+# A missing configuration directory stays an error: an empty one would start the agent without its ACLs.
+mkdir -p "$data"
+# Mounted directories belong to root.
+for directory in "$data" "$config"; do
+    owner=$(stat -c %u "$directory/")
+    [ "$owner" = "$user" ] || chown -R "$user:$group" "$directory/"
+done
+if [ -n "${CONSUL_ALLOW_PRIVILEGED_PORTS+set}" ]; then
+    set -- --inh-caps +net_bind_service --ambient-caps +net_bind_service "$@"
+fi
+# By its path: BusyBox has one of the same name that cannot change the user.
+exec /usr/bin/setpriv --reuid "$user" --regid "$group" --clear-groups "$@"
