@@ -1,7 +1,8 @@
-"""Tries the console and a bad WAN link on real agents of both programs. See README.md."""
+"""Tries the console, the manual and a bad WAN link on real agents of both programs. See README.md."""
 
 import argparse
 import json
+import os
 import signal
 import sys
 import time
@@ -13,9 +14,10 @@ from typing import Any
 
 from lab import programs
 
-from . import actions, by_hand, statements, trials, wan
+from . import actions, by_hand, manual, statements, trials, wan
 from .cluster import CLIENT, VANTAGES, Cluster, Maker, until
 from .faults import FAULTS, Fault
+from .installation import Installation
 from .supervisor import Supervisor
 from .troubles import TROUBLES
 
@@ -139,20 +141,34 @@ def console_drills(makers: dict[str, Maker], args: argparse.Namespace) -> bool:
     return trials.run_all(makers, drills, args.times, args.jobs)
 
 
+def procedures(agents: dict[str, str], console: str, args: argparse.Namespace) -> bool:
+    def make(name: str) -> Installation:
+        return Installation(name, agents["Quorate"], console, agents["Consul"])
+
+    if args.kind:
+        sys.exit("manual takes no --kind: each procedure chooses its programs")
+    programs.require("nft", "jq", "setpriv", "/usr/bin/python3")
+    # The agents and the callers are other users, and read what is written here.
+    os.umask(0o022)
+    chosen = manual.choose(args.names, args.quick)
+    return manual.run_all(make, chosen, args.earlier or agents["Quorate"], args.jobs, args.verbose)
+
+
 def main() -> bool:
     parser = argparse.ArgumentParser(prog="run", description=__doc__)
-    parser.add_argument("drill", choices=["console", "faults", "healthy", "restart", "up", "wan"])
-    parser.add_argument("names", nargs="*", help="console, faults: only these drills, faults or rules")
+    parser.add_argument("drill", choices=["console", "faults", "healthy", "manual", "restart", "up", "wan"])
+    parser.add_argument("names", nargs="*", help="console, faults, manual: only those of these names")
     parser.add_argument("--agent", type=programs.executable, help="default: the release build")
     parser.add_argument("--console", type=programs.executable, help="default: the release build")
+    parser.add_argument("--earlier", type=programs.executable, help="manual: the agent before an upgrade")
     parser.add_argument("--minutes", type=float, default=60, help="healthy, up: the duration")
-    parser.add_argument("--jobs", type=int, default=6, help="console, faults: labs at a time")
-    parser.add_argument("--verbose", action="store_true", help="faults: print all findings")
+    parser.add_argument("--jobs", type=int, default=6, help="console, faults, manual: labs at a time")
+    parser.add_argument("--verbose", action="store_true", help="faults: print all findings; manual: all commands")
     parser.add_argument("--kind", choices=["Quorate", "Consul"], help="only the agents of this program")
     parser.add_argument("--federated", action="store_true", help="up: add a second datacenter")
     parser.add_argument("--times", type=int, default=4, help="console: runs of each drill on each program")
     parser.add_argument("--at", choices=list(VANTAGES), help="console: only this vantage point")
-    parser.add_argument("--quick", action="store_true", help="console: only the drills of .ci/run")
+    parser.add_argument("--quick", action="store_true", help="console, manual: only the drills of .ci/run")
     args = parser.parse_intermixed_args()
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
@@ -174,6 +190,8 @@ def main() -> bool:
         return by_hand.keep_up(makers[args.kind or "Quorate"]("up", False), args.minutes, args.federated)
     if args.drill == "console":
         return console_drills(makers, args)
+    if args.drill == "manual":
+        return procedures(agents, console, args)
     if args.drill == "faults":
         return faults(makers, args)
     if args.drill == "wan":

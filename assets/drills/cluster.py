@@ -213,7 +213,7 @@ class Cluster:
 
     def ask(self, path: str, host: str = "n1", body: object = None) -> Any:
         """Reads a path below /v1, or with a body or @FILE writes it. Returns None after an error."""
-        token = self.env.get("CONSUL_HTTP_TOKEN", "") if self.is_open else TOKEN
+        token = self.env.get("CONSUL_HTTP_TOKEN", "" if self.is_open else TOKEN)
         text = body if body is None or isinstance(body, str) else json.dumps(body)
         if text and text.startswith("@"):
             text = Path(text[1:]).read_text()

@@ -20,6 +20,11 @@ class Issuer:
         self._key = _openssl("genrsa", "2048")
         self.public_key = _openssl("rsa", "-pubout", stdin=self._key).decode()
 
+    def key_set(self) -> dict[str, object]:
+        """Returns the public key as a JWKS."""
+        modulus = _openssl("rsa", "-noout", "-modulus", stdin=self._key).decode().removeprefix("Modulus=")
+        return {"keys": [{"kty": "RSA", "e": "AQAB", "n": _encode(bytes.fromhex(modulus))}]}
+
     def sign(self, claims: dict[str, object], algorithm: str = "RS256") -> str:
         """Returns a token for the next hour, unless the claims say otherwise. Only its header has `algorithm`."""
         now = int(time.time())

@@ -1,0 +1,57 @@
+"""An application on a host of the lab: writes new keys, and contends for the lock. Prints each success with its time.
+
+Its argument is a file with its token.
+"""
+
+import contextlib
+import http.client
+import itertools
+import json
+import socket
+import sys
+import threading
+import time
+from pathlib import Path
+from typing import Any
+
+HOST = socket.gethostname()
+
+
+def put(path: str, body: str = "") -> Any:
+    """Returns None after an error."""
+    connection = http.client.HTTPConnection("127.0.0.1", 8500, timeout=10)
+    with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(connection):
+        connection.request("PUT", f"/v1/{path}", body, {"X-Consul-Token": Path(sys.argv[1]).read_text()})
+        answer = connection.getresponse()
+        return json.load(answer) if answer.status == 200 else None
+    return None
+
+
+def report(key: str) -> None:
+    sys.stdout.write(f"{time.monotonic()} {key}\n")
+    sys.stdout.flush()
+
+
+def write() -> None:
+    for number in itertools.count():
+        key = f"written/{HOST}-{number}"
+        if put(f"kv/{key}"):
+            report(key)
+        time.sleep(0.1)
+
+
+def contend() -> None:
+    session = None
+    while True:
+        session = session or put("session/create", '{"Checks": [], "NodeChecks": []}')
+        is_acquired = session and put(f"kv/lock?acquire={session['ID']}")
+        if is_acquired is None:
+            session = None
+        else:
+            report("acquired" if is_acquired else "refused")
+        time.sleep(0.25)
+
+
+if __name__ == "__main__":
+    threading.Thread(target=contend, daemon=True).start()
+    write()

@@ -1,0 +1,515 @@
+"""For each procedure of the manual: the cluster before it, what its prose asks for, and what must hold after it.
+
+The commands are those of the pages. The slowest procedures come first.
+"""
+
+import base64
+import json
+import shutil
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from lab.hosts import address
+from lab.issuer import Issuer
+
+from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Settings, until
+from .credentials import GOSSIP_KEY, TOKEN, secret
+from .installation import DATA_DIR, TLS_FILES
+from .reader import Reader, expect
+
+AGENTS = (*SERVERS, CLIENT)
+ROTATED_KEY = base64.b64encode(bytes(range(224, 256))).decode()
+NO_MANAGEMENT_TOKEN = {"acl": {"tokens": {"master": None}}}
+
+ADD = "operations#add-remove-and-replace-servers"
+BACKUP = "operations#back-up-and-restore"
+FEDERATE = "operations#federate"
+LOSE_PRIMARY = "operations#lose-the-primary"
+MOVE_PRIMARY = "operations#move-the-primary"
+NEW_SERVERS = "operations#restore-on-new-servers"
+RECOVER = "operations#recover-a-lost-quorum"
+REMOVE_DATACENTER = "operations#remove-a-datacenter"
+REPLACE = "operations#replace-consuls-servers"
+REPLACE_DATACENTER = "operations#replace-one-datacenter"
+START = "operations#start-a-cluster"
+UPGRADE = "operations#upgrade"
+ACLS = "security#acls"
+AUTO_ENCRYPT = "security#certificates-from-the-servers"
+CERTIFICATES = "security#certificates"
+ROTATE_KEY = "security#rotate-the-gossip-key"
+RUNNING = "security#a-running-cluster"
+SECURE = "security#secure-a-cluster"
+SWITCH_TO_TLS = "security#switch-to-tls"
+
+FILE_SERVER = """
+import http.server, os, socketserver, sys
+os.chdir(sys.argv[1])
+socketserver.TCPServer(("", 80), http.server.SimpleHTTPRequestHandler).serve_forever()
+"""
+STATSD = """
+import socket
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.bind(("127.0.0.1", 8125))
+while True:
+    print(server.recv(2000), flush=True)
+"""
+
+Script = Callable[[Reader], None]
+
+
+@dataclass(frozen=True)
+class Procedure:
+    name: str
+    run: Script
+    # It must take every step of these.
+    sections: Sequence[str]
+    is_quick: bool
+    # The manual then promises only the locks of sessions without node checks.
+    restarts_client: bool
+
+
+PROCEDURES: list[Procedure] = []
+
+
+def procedure(*sections: str, is_quick: bool = True, restarts_client: bool = False) -> Callable[[Script], Script]:
+    def register(run: Script) -> Script:
+        PROCEDURES.append(Procedure(run.__name__.replace("_", "-"), run, sections, is_quick, restarts_client))
+        return run
+
+    return register
+
+
+def form(reader: Reader, common: Settings | None = None, **of_hosts: Settings) -> None:
+    reader.cluster.form(common, **of_hosts)
+    rotate_keyring(reader)
+    reader.workload.start()
+
+
+def form_federation(reader: Reader) -> None:
+    reader.cluster.federate()
+    reader.cluster.settle(FAR_SERVERS[0])
+    rotate_keyring(reader)
+
+
+def form_unprotected(reader: Reader) -> None:
+    reader.cluster.is_open = True
+    reader.use_token("")
+    reader.cluster.form({"client_addr": None})
+    reader.workload.start()
+
+
+def rotate_keyring(reader: Reader) -> None:
+    """Leaves the old key in the configuration, so that only the keyring has the right one."""
+    flags = (f"-install {ROTATED_KEY}", f"-use {ROTATED_KEY}", f"-remove {GOSSIP_KEY}")
+    reader.shell("n1", "\n".join(f"until agent keyring {it}; do sleep 1; done" for it in flags))
+
+
+def restart_in_turn(reader: Reader) -> None:
+    reader.find_leader()
+    reader.follow(UPGRADE, before="agent leave")
+
+
+def restore(reader: Reader, first: str = "") -> None:
+    reader.follow(NEW_SERVERS, first, before="snapshot restore")
+    # A person is slower than a script: the callers get time to find the empty cluster.
+    time.sleep(3)
+    reader.follow(NEW_SERVERS, "snapshot restore")
+
+
+def voters(reader: Reader, host: str = CLIENT) -> set[str]:
+    raft = reader.cluster.ask("operator/raft/configuration", host) or {"Servers": []}
+    return {it["Node"] for it in raft["Servers"] if it["Voter"]}
+
+
+def expect_replication(reader: Reader, primary: str = "n1", secondary: Sequence[str] = FAR_SERVERS) -> None:
+    ask = reader.cluster.ask
+    name = f"probe-{time.monotonic_ns()}"
+    policy = until("the primary takes a policy", lambda: ask("acl/policy", primary, {"Name": name}))
+
+    def is_copied() -> bool:
+        status = ask("acl/replication", reader.cluster.leader(secondary))
+        return bool(status and status["Running"] and status["ReplicatedIndex"] >= policy["ModifyIndex"])
+
+    # Consul: after an outage it pauses for more than a minute.
+    until("the secondary replicates", lambda: is_copied() and ask(f"acl/policy/{policy['ID']}", secondary[0]), 150)
+
+
+def expect_registration(reader: Reader, host: str) -> None:
+    """Only an agent with a token and a server can change the metadata of its node."""
+    mark = str(time.monotonic_ns())
+    reader.cluster.reconfigure([host], {"node_meta": {"mark": mark}})
+    reader.shell(host, "until agent reload; do sleep 1; done")
+    until(f"{host} writes its node", lambda: reader.cluster.ask(f"catalog/nodes?node-meta=mark:{mark}"))
+
+
+def expect_secured(reader: Reader) -> None:
+    for host in AGENTS:
+        expect_registration(reader, host)
+        own = reader.cluster.ask("agent/self", host)
+        expect(own["Config"]["Datacenter"] == reader.cluster.datacenter, f"{host} is in another datacenter")
+        expect(own["Stats"]["serf_lan"]["encrypted"] == "true", f"{host} has no gossip key")
+        reader.shell(host, "CONSUL_HTTP_TOKEN= agent kv put anonymous 1 2>&1 | grep 403")
+
+
+def replace_datacenter(reader: Reader, name: str) -> None:
+    reader.words["DATACENTER"] = name
+    reader.find_leader()
+    reader.follow(REPLACE_DATACENTER, before="-status=failed")
+    reader.follow(REPLACE)
+    reader.follow(REPLACE_DATACENTER, "-status=failed", before="join -wan")
+    reader.follow(NEW_SERVERS, before="join CLIENT")
+    reader.follow(REPLACE_DATACENTER, "join -wan")
+    restore(reader, "join CLIENT")
+    expect_replication(reader)
+
+
+@procedure(REPLACE_DATACENTER, is_quick=False)
+def replace_primary(reader: Reader) -> None:
+    reader.cluster.enable("consul", [*AGENTS, *FAR_SERVERS])
+    form_federation(reader)
+    reader.workload.start()
+    replace_datacenter(reader, reader.cluster.datacenter)
+
+
+@procedure(REPLACE_DATACENTER, is_quick=False)
+def replace_secondary(reader: Reader) -> None:
+    cluster = reader.cluster
+    cluster.enable("consul", [*AGENTS, OPERATOR, *FAR_SERVERS])
+    form_federation(reader)
+    joins = [address(it) for it in FAR_SERVERS]
+    cluster.configure(OPERATOR, {"datacenter": cluster.far_datacenter, "retry_join": joins, "encrypt": ROTATED_KEY})
+    cluster.start(OPERATOR)
+    reader.turn_to(FAR_SERVERS, [OPERATOR])
+    reader.workload.start(OPERATOR, FAR_SERVERS[0])
+    replace_datacenter(reader, cluster.far_datacenter)
+
+
+@procedure(REPLACE, NEW_SERVERS)
+def replace_consul(reader: Reader) -> None:
+    cluster = reader.cluster
+    cluster.enable("consul", AGENTS)
+    form(reader, n2={"acl": {"enable_token_persistence": True, "tokens": {"agent": None}}})
+    reader.shell("n2", f"consul acl set-agent-token agent {secret('n2')}; consul services register -name=web")
+    reader.find_leader()
+    reader.follow(REPLACE)
+    restore(reader)
+    expect_registration(reader, "n2")
+    expect(cluster.ask("agent/service/web", "n2"), "the service of a server is gone")
+
+
+def stop_and_save(reader: Reader) -> None:
+    """Takes the first steps of the way back."""
+    words = reader.words
+    reader.words = words | {"--now consul": "--now quorate", "consul": "agent"}
+    reader.find_leader()
+    reader.follow(REPLACE, before="-status=failed")
+    reader.words = words
+
+
+@procedure(NEW_SERVERS)
+def back_to_consul(reader: Reader) -> None:
+    form(reader)
+    stop_and_save(reader)
+    reader.words |= {"agent": "consul", "quorate": "consul"}
+    restore(reader)
+    expect(reader.cluster.path("n1", f"{DATA_DIR}/raft/raft.db").exists(), "the servers are not Consul's")
+
+
+@procedure(RUNNING, restarts_client=True)
+def secure_running(reader: Reader) -> None:
+    form_unprotected(reader)
+    reader.follow(SECURE, before="systemctl restart")
+    for step in reader.steps(RUNNING):
+        if "rm " in step.text:
+            reader.follow(SECURE, "acl bootstrap")
+        reader.take(step)
+        restart_in_turn(reader)
+    expect_secured(reader)
+
+
+@procedure(MOVE_PRIMARY, restarts_client=True)
+def move_primary(reader: Reader) -> None:
+    form_federation(reader)
+    reader.workload.start()
+    expect_replication(reader)
+    reader.quote(MOVE_PRIMARY, "console datacenters")
+    reader.follow(MOVE_PRIMARY, before="REPLICATION_TOKEN")
+    reader.turn_to(FAR_SERVERS, [])
+    restart_in_turn(reader)
+    reader.turn_to(SERVERS, [CLIENT])
+    reader.follow(MOVE_PRIMARY, "REPLICATION_TOKEN")
+    restart_in_turn(reader)
+    expect_replication(reader, primary=FAR_SERVERS[0], secondary=SERVERS)
+
+
+def lose_servers(reader: Reader) -> None:
+    with reader.workload.announced_loss():
+        reader.shell("n1", "agent snapshot save backup.snap")
+        reader.cluster.lose(SERVERS)
+    reader.cluster.reconfigure(SERVERS, {"encrypt": ROTATED_KEY})
+
+
+@procedure(NEW_SERVERS)
+def lose_primary(reader: Reader) -> None:
+    form_federation(reader)
+    reader.workload.start()
+    lose_servers(reader)
+    restore(reader)
+    reader.follow(FEDERATE)
+    expect_replication(reader)
+
+
+@procedure(LOSE_PRIMARY)
+def follow_empty_primary(reader: Reader) -> None:
+    cluster = reader.cluster
+    form_federation(reader)
+    expect_replication(reader)
+    reader.workload.start(*FAR_SERVERS[:2])
+    cluster.lose(SERVERS)
+    cluster.reconfigure(SERVERS, {"encrypt": ROTATED_KEY, "retry_join_wan": [address(FAR_SERVERS[0])]})
+    for host in SERVERS:
+        cluster.start(host)
+    cluster.issue_tokens()
+    leader = cluster.leader(FAR_SERVERS)
+    until("the secondary refuses", lambda: "acl-replication-reset" in str(cluster.ask("acl/replication", leader)))
+    reader.places["the leader of the secondary"] = [leader]
+    reader.follow(LOSE_PRIMARY)
+    expect_replication(reader)
+
+
+@procedure(REMOVE_DATACENTER)
+def remove_datacenter(reader: Reader) -> None:
+    cluster = reader.cluster
+    form_federation(reader)
+    reader.workload.start()
+    reader.turn_to(FAR_SERVERS, [])
+    *leaving, gone = FAR_SERVERS
+    reader.places["each server of the secondary in turn"] = leaving
+    reader.follow(REMOVE_DATACENTER, before="force-leave")
+    cluster.stop(gone)
+    reader.words |= {"NODE": gone, "DATACENTER": cluster.far_datacenter}
+    reader.follow(REMOVE_DATACENTER, "force-leave")
+    until("one datacenter is left", lambda: cluster.ask("catalog/datacenters") == [cluster.datacenter])
+
+
+@procedure(FEDERATE, "federation#acls", "federation#requests")
+def federate(reader: Reader) -> None:
+    cluster = reader.cluster
+    form(reader, n4={"services": [{"name": "web"}]})
+    own: Settings = {"server": True, "bootstrap_expect": 3, "datacenter": cluster.far_datacenter}
+    own |= {"retry_join": [address(it) for it in FAR_SERVERS], "encrypt": ROTATED_KEY, "primary_datacenter": None}
+    own["acl"] = {"enabled": None, "enable_token_replication": None, "tokens": {"replication": None}}
+    shutil.copy(cluster.directory / "ca.pem", cluster.work / "consul-agent-ca.pem")
+    shutil.copy(cluster.directory / "ca.pem.key", cluster.work / "consul-agent-ca-key.pem")
+    reader.quote(FEDERATE, "agent tls cert create")
+    pair = cluster.work / f"{cluster.far_datacenter}-server-consul-0"
+    reader.follow("federation#acls")
+    for host in FAR_SERVERS:
+        cluster.configure(host, own | {"cert_file": f"{pair}.pem", "key_file": f"{pair}-key.pem"})
+        cluster.start(host)
+    cluster.leader(FAR_SERVERS)
+    reader.follow(FEDERATE)
+    expect_replication(reader)
+    cluster.ask("kv/key", body="1")
+    reader.follow("federation#requests")
+
+
+@procedure(UPGRADE, restarts_client=True)
+def upgrade(reader: Reader) -> None:
+    cluster = reader.cluster
+    cluster.units["quorate"] = reader.earlier_agent
+    form(reader)
+    cluster.units["quorate"] = cluster.agent
+    reader.take_on("n2", reader.steps(UPGRADE)[0])
+    cluster.units["quorate"] = reader.earlier_agent
+    reader.places["the server that goes back"] = ["n2"]
+    reader.follow(UPGRADE, "agent leave")
+    cluster.units["quorate"] = cluster.agent
+    restart_in_turn(reader)
+    expect(voters(reader) == set(SERVERS), "a server has no vote")
+
+
+@procedure(NEW_SERVERS)
+def downgrade(reader: Reader) -> None:
+    form(reader)
+    stop_and_save(reader)
+    for host in SERVERS:
+        reader.shell(host, f"rm -rf {DATA_DIR}/{{format,registrations}}")
+    reader.cluster.units["quorate"] = reader.earlier_agent
+    restore(reader)
+
+
+@procedure(ADD)
+def replace_server(reader: Reader) -> None:
+    cluster = reader.cluster
+    form(reader)
+    cluster.configure(OPERATOR, {"server": True, "bootstrap_expect": 3, "encrypt": ROTATED_KEY})
+    leader = cluster.leader()
+    stays, dies = cluster.followers()
+    reader.places |= {"the new server": [OPERATOR], "the server that goes": [leader]}
+    reader.follow(ADD)
+    expect(voters(reader) == {stays, dies, OPERATOR}, "the server was not replaced")
+    cluster.stop(dies)
+    reader.words["NODE"] = dies
+    reader.quote(ADD, "agent force-leave", stays)
+    until("the dead server is removed before autopilot does it", lambda: voters(reader) == {stays, OPERATOR}, 25)
+
+
+@procedure(NEW_SERVERS)
+def lose_cluster(reader: Reader) -> None:
+    form(reader)
+    lose_servers(reader)
+    reader.cluster.reconfigure(SERVERS, NO_MANAGEMENT_TOKEN)
+    reader.follow(NEW_SERVERS, before="join CLIENT")
+    reader.cluster.leader()
+    reader.quote(NEW_SERVERS, "agent acl bootstrap")
+    reader.use_token(reader.words["SECRETID"])
+    restore(reader, "join CLIENT")
+    reader.use_token(TOKEN)
+
+
+@procedure(RECOVER)
+def recover_quorum(reader: Reader) -> None:
+    form(reader)
+    with reader.workload.announced_loss():
+        time.sleep(0.5)
+        reader.cluster.lose(SERVERS[1:])
+    reader.places |= {"each remaining server": ["n1"], "one remaining server": ["n1"]}
+    reader.follow(RECOVER)
+    expect(voters(reader, "n1") == {"n1"}, "a lost server has a vote")
+
+
+@procedure(SECURE, restarts_client=True)
+def secure(reader: Reader) -> None:
+    form_unprotected(reader)
+    reader.follow(SECURE)
+    expect_secured(reader)
+
+
+@procedure(restarts_client=True)
+def secure_auto_encrypt(reader: Reader) -> None:
+    form_unprotected(reader)
+    reader.quote(AUTO_ENCRYPT, "agent secure init")
+    reader.follow(SECURE, "scp")
+    expect_secured(reader)
+
+
+@procedure(AUTO_ENCRYPT, restarts_client=True)
+def rotate_built_in_ca(reader: Reader) -> None:
+    cluster = reader.cluster
+    form(reader)
+    cluster.reconfigure([CLIENT], {"cert_file": None, "key_file": None})
+    reader.follow(AUTO_ENCRYPT, before="set-config")
+    restart_in_turn(reader)
+    kept = cluster.path(CLIENT, f"{DATA_DIR}/auto-encrypt.json")
+    until("the client has a certificate", kept.exists)
+    first = kept.read_text()
+    reader.follow(AUTO_ENCRYPT, "set-config")
+    expect(len(cluster.ask("connect/ca/roots")["Roots"]) == 2, "there is no new root")
+    until("the client renews its certificate", lambda: kept.read_text() != first)
+
+
+@procedure(CERTIFICATES, SWITCH_TO_TLS, restarts_client=True)
+def switch_to_tls(reader: Reader) -> None:
+    form(reader, dict.fromkeys([*TLS_FILES, "verify_incoming", "verify_outgoing", "verify_server_hostname", "ports"]))
+    reader.follow(CERTIFICATES)
+    for host in AGENTS:
+        for made, name in zip(("consul-agent-ca.pem", "PAIR.pem", "PAIR-key.pem"), TLS_FILES.values(), strict=True):
+            installed = reader.cluster.path(host, f"/etc/quorate/tls/{name}")
+            shutil.copyfile(reader.cluster.work / reader.filled(made, host), installed)
+    for step in reader.steps(SWITCH_TO_TLS):
+        reader.take(step)
+        for host in AGENTS:
+            reader.quote(SWITCH_TO_TLS, "agent reload", host)
+        reader.workload.await_progress()
+    restart_in_turn(reader)
+
+
+@procedure("security#rotate-the-ca", restarts_client=True)
+def rotate_ca(reader: Reader) -> None:
+    form(reader)
+    reader.follow(CERTIFICATES)
+    reader.follow("security#rotate-the-ca")
+    # Only new connections show whether the certificates fit.
+    restart_in_turn(reader)
+
+
+@procedure(ROTATE_KEY, restarts_client=True)
+def rotate_gossip_key(reader: Reader) -> None:
+    cluster = reader.cluster
+    cluster.form()
+    reader.workload.start()
+    key = reader.quote(ROTATE_KEY, "agent keygen").strip()
+    reader.words |= {"OLD_KEY": GOSSIP_KEY, "NEW_KEY": key}
+    reader.follow(ROTATE_KEY)
+    cluster.lose([CLIENT])
+    cluster.start(CLIENT)
+    reader.workload.await_progress()
+    expect(all(list(it["Keys"]) == [key] for it in cluster.ask("operator/keyring")), "a keyring has another key")
+
+
+@procedure(ACLS)
+def bootstrap_acls(reader: Reader) -> None:
+    cluster = reader.cluster
+    reader.use_token("")
+    reader.words["DEFAULT_TOKEN"] = secret("dns")
+    reader.follow(ACLS, before="acl bootstrap")
+    for host in SERVERS:
+        cluster.configure(host, {"acl": None})
+        cluster.start(host)
+    cluster.leader()
+    reader.follow(ACLS, "acl bootstrap", before="acl-bootstrap-reset")
+    form(reader, {"acl": None})
+    reader.find_leader()
+    reader.follow(ACLS, "acl-bootstrap-reset")
+    reader.use_token(reader.words["SECRETID"])
+    expect_secured(reader)
+
+
+@procedure("security#login")
+def login(reader: Reader) -> None:
+    cluster = reader.cluster
+    form(reader)
+    issuer = Issuer()
+    (cluster.work / "keys").write_text(json.dumps(issuer.key_set()))
+    (cluster.work / "job.jwt").write_text(issuer.sign({"aud": "consul.io", "project": "web"}))
+    cluster.serve("issuer", OPERATOR, 80, ["python3", "-c", FILE_SERVER, str(cluster.work)])
+    reader.words["https://ci.example.com"] = f"http://{address(OPERATOR)}"
+    reader.follow("security#login")
+    expect(cluster.ask("acl/tokens?authmethod=ci") == [], "the token of the login is left")
+
+
+@procedure(BACKUP)
+def back_up_and_restore(reader: Reader) -> None:
+    form(reader)
+    with reader.workload.announced_loss():
+        reader.follow(BACKUP)
+    reader.quote(BACKUP, "agent kv")
+
+
+@procedure("operations#metrics")
+def send_metrics(reader: Reader) -> None:
+    reader.follow("operations#metrics")
+    form(reader)
+    reader.cluster.spawn("statsd", "n1", ["python3", "-c", STATSD])
+    until("a metric arrives", lambda: "consul." in (reader.cluster.directory / "statsd.log").read_text())
+
+
+@procedure(START, "operations#operations", "operations#what-autopilot-does")
+def start_and_inspect(reader: Reader) -> None:
+    cluster = reader.cluster
+    step = reader.steps(START)[0]
+    for host in SERVERS:
+        cluster.configure(host, {})
+        cluster.reconfigure(
+            [host], dict.fromkeys(["server", "bootstrap_expect", "data_dir", "bind_addr", "retry_join"])
+        )
+        cluster.spawn(host, host, ["enter", "bash", "-c", reader.filled(step.text, host)])
+    reader.done.append(step)
+    form(reader)
+    reader.words |= {"srv-2": "n2", "srv-3": "n3"}
+    reader.quote("operations#operations", "agent ")
+    reader.quote("operations#operations", "console status")
+    reader.quote("operations#operations", "console impact", code=3)
+    reader.quote("operations#what-autopilot-does", "agent ")
