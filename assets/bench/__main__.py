@@ -17,6 +17,7 @@ from bench import etcd, identity, plot, record, scale, throughput, timing
 from bench.cluster import BenchError, Run, Samples, Table
 from lab import programs
 from lab.isolation import isolate
+from lab.launcher import ExitedError
 
 
 def headline(run: Run) -> Samples:
@@ -146,7 +147,7 @@ def main() -> int:
                     samples: list[tuple[str, str, float]] = []
                     try:
                         samples.extend(turns[name]())
-                    except (BenchError, OSError, subprocess.SubprocessError) as error:
+                    except (BenchError, ExitedError, OSError, subprocess.SubprocessError) as error:
                         print(f"FAILED {bench}, {name}: {error}", flush=True)
                         failed = True
                         # The steps of `record` that a program survived are a result too.

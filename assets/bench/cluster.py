@@ -6,13 +6,15 @@ import http.client
 import json
 import os
 import re
-import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
+
+from lab.launcher import Launcher, Process, merged, wait_for
 
 now = time.perf_counter
 
@@ -24,14 +26,6 @@ Table = dict[tuple[str, str], dict[str, list[float]]]
 
 class BenchError(Exception):
     """An agent gave a wrong answer or none, so its figures would mean nothing."""
-
-
-def wait_for(what: str, test: Callable[[], object], limit_s: float = 90, every_s: float = 0.005) -> None:
-    deadline = now() + limit_s
-    while not test():
-        if now() > deadline:
-            raise BenchError(f"not within {limit_s} s: {what}")
-        time.sleep(every_s)
 
 
 class Http:
@@ -75,24 +69,27 @@ class Http:
 
 
 class Agent:
-    def __init__(self, argv: Sequence[str], address: str, directory: Path) -> None:
-        self.argv, self.address, self.directory = argv, address, directory
+    """A process of a launcher, with its meters. `launch` starts it under `name`."""
+
+    def __init__(self, launcher: Launcher, name: str, address: str, launch: Callable[[], Process]) -> None:
+        self.launcher = launcher
+        self.name = name
+        self.address = address
+        self.launch = launch
+        self.data_dir = launcher.directory / name
         self.start()
 
     def start(self) -> None:
-        self.http, self.started = Http(self.address), now()
-        with (self.directory / "log").open("ab") as log:
-            self.process = subprocess.Popen(self.argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.http = Http(self.address)
+        self.started = now()
+        self.process = self.launch()
 
     def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        self.launcher.stop(self.name)
         self.http.connection.close()
 
     def check_alive(self) -> None:
-        if self.process.poll() is not None:
-            log = (self.directory / "log").read_text(errors="replace")
-            raise BenchError(f"{self.address} exited with {self.process.returncode}: {log[-400:]}")
+        self.launcher.check_running(self.name)
 
     def cpu_s(self) -> float:
         # The clock of another process, as `clock_getcpuclockid` computes it.
@@ -121,6 +118,12 @@ def cpu_s(agents: Iterable[Agent]) -> float:
     return sum(agent.cpu_s() for agent in agents)
 
 
+@contextlib.contextmanager
+def temporary_launcher() -> Iterator[Launcher]:
+    with tempfile.TemporaryDirectory(prefix="bench-") as directory, Launcher(Path(directory), os.environ) as launcher:
+        yield launcher
+
+
 @dataclass
 class Run:
     """One program in one benchmark."""
@@ -128,28 +131,32 @@ class Run:
     name: str
     program: str
     options: argparse.Namespace
+    # Keeps apart the clusters that run at the same time.
+    subnet: int = 0
+
+    def address(self, number: int) -> str:
+        return f"127.0.{self.subnet}.{number}"
 
     @contextlib.contextmanager
-    def agent(self, number: int, *flags: str, config: Mapping[str, Any] | None = None) -> Iterator[Agent]:
-        address = f"127.0.0.{number}"
-        with tempfile.TemporaryDirectory(prefix="bench-") as name:
-            directory = Path(name)
-            (directory / "config.json").write_text(json.dumps({"disable_update_check": True, **(config or {})}))
-            argv = [self.program, "agent", f"-node=n{number}", f"-bind={address}", f"-client={address}", *flags]
-            argv += [f"-config-file={name}/config.json", *([] if "-dev" in flags else [f"-data-dir={name}/data"])]
-            agent = Agent(argv, address, directory)
-            try:
-                yield agent
-            finally:
-                agent.kill()
+    def agent(
+        self, number: int, *flags: str, config: Mapping[str, Any] | None = None, servers: Sequence[str] = ()
+    ) -> Iterator[Agent]:
+        name = f"n{number}"
+        address = self.address(number)
+        with temporary_launcher() as launcher:
+            settings = launcher.agent_settings(name, address, servers)
+            if "-dev" in flags:
+                del settings["data_dir"]
+            launcher.write_config(name, merged(settings, dict(config or {})))
+            yield Agent(launcher, name, address, partial(launcher.start_agent, name, self.program, *flags))
 
     @contextlib.contextmanager
     def starting(self, count: int, config: Mapping[str, Any] | None = None) -> Iterator[list[Agent]]:
         """Starts servers and does not wait for them."""
         numbers = range(1, count + 1)
-        flags = ["-server", f"-bootstrap-expect={count}", *(f"-retry-join=127.0.0.{n}" for n in numbers if count > 1)]
+        addresses = [self.address(number) for number in numbers]
         with contextlib.ExitStack() as stack:
-            yield [stack.enter_context(self.agent(number, *flags, config=config)) for number in numbers]
+            yield [stack.enter_context(self.agent(number, config=config, servers=addresses)) for number in numbers]
 
     @contextlib.contextmanager
     def servers(self, count: int, config: Mapping[str, Any] | None = None) -> Iterator[list[Agent]]:

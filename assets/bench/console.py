@@ -8,7 +8,8 @@ import subprocess
 import termios
 from functools import partial
 
-from bench.cluster import Agent, BenchError, Samples, now, proc_number, wait_for
+from bench.cluster import Agent, BenchError, Samples, now, proc_number
+from lab.launcher import wait_for
 
 ROWS, COLUMNS = 36, 120
 DOWN, REDRAW = b"\x1b[B", b"\x0c"
@@ -46,7 +47,12 @@ def measure(case: str, console: str, server: Agent, screens: dict[str, bytes]) -
     terminal, side = os.openpty()
     fcntl.ioctl(side, termios.TIOCSWINSZ, struct.pack("4H", ROWS, COLUMNS, 0, 0))
     argv = ["setsid", "--ctty", console, "--addr", f"{server.address}:8500"]
-    environment = {"PATH": os.environ["PATH"], "HOME": str(server.directory), "TERM": "xterm", "LANG": "C.UTF-8"}
+    environment = {
+        "PATH": os.environ["PATH"],
+        "HOME": str(server.launcher.directory),
+        "TERM": "xterm",
+        "LANG": "C.UTF-8",
+    }
     process = subprocess.Popen(argv, stdin=side, stdout=side, stderr=side, env=environment)
     os.close(side)
     try:

@@ -2,27 +2,25 @@
 
 import contextlib
 import json
-import tempfile
-from pathlib import Path
+from functools import partial
 
-from bench.cluster import Agent, BenchError, Run, Samples, wait_for
+from bench.cluster import Agent, BenchError, Run, Samples, temporary_launcher
 from bench.throughput import measure
+from lab.launcher import wait_for
 
 
 def writes(run: Run) -> Samples:
     peers = ",".join(f"n{n}=http://127.0.0.{n}:2380" for n in (1, 2, 3))
-    with contextlib.ExitStack() as stack:
+    with temporary_launcher() as launcher:
         servers = []
         for n in 1, 2, 3:
-            directory, url = (
-                Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-"))),
-                f"http://127.0.0.{n}",
-            )
-            argv = [run.program, f"--name=n{n}", f"--data-dir={directory}/data", f"--initial-cluster={peers}"]
+            name = f"n{n}"
+            url = f"http://127.0.0.{n}"
+            argv = [run.program, f"--name={name}", f"--data-dir={launcher.directory / name}"]
+            argv.append(f"--initial-cluster={peers}")
             argv += [f"--{flag}-client-urls={url}:8500" for flag in ("listen", "advertise")]
             argv += [f"--{flag}-peer-urls={url}:2380" for flag in ("listen", "initial-advertise")]
-            servers.append(Agent(argv, f"127.0.0.{n}", directory))
-            stack.callback(servers[-1].kill)
+            servers.append(Agent(launcher, name, f"127.0.0.{n}", partial(launcher.launch, name, argv)))
 
         def leads(server: Agent) -> bool:
             with contextlib.suppress(BenchError):

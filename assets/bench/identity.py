@@ -4,8 +4,9 @@ import json
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from bench.cluster import Agent, BenchError, Http, Run, Samples, cpu_s, now, wait_for
+from bench.cluster import Agent, BenchError, Http, Run, Samples, cpu_s, now
 from lab.issuer import Issuer
+from lab.launcher import wait_for
 
 COUNT, CONNECTIONS = 1_000, 16
 ROOT = "7d3f5c1e-9a42-4b68-8e07-2c6b1f4a9d53"

@@ -13,9 +13,10 @@ from functools import partial
 from typing import Any
 
 from bench import console, members
-from bench.cluster import Agent, BenchError, Http, Run, Samples, now, wait_for
+from bench.cluster import Agent, BenchError, Http, Run, Samples, now
 from bench.throughput import HEALTH, register, register_web
 from bench.timing import TIMINGS
+from lab.launcher import wait_for
 
 
 def read_index(sock: socket.socket) -> int:
@@ -91,7 +92,7 @@ def large(run: Run) -> Samples:
         list(pool.map(fill, range(writers)))
         time.sleep(5)
         yield case, "RSS per key, B", (server.memory_mib() - before_mib) * 2**20 / count
-        yield case, "data directory, MiB", sum(f.stat().st_blocks for f in server.directory.glob("data/**/*")) / 2048
+        yield case, "data directory, MiB", sum(f.stat().st_blocks for f in server.data_dir.rglob("*")) / 2048
         for name, path in ("snapshot", "/v1/snapshot"), ("recursive read", "/v1/kv/bench/?recurse"):
             began, size = now(), len(server.http.send("GET", path))
             yield case, f"{name}, s", now() - began

@@ -11,7 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.cluster import Agent, BenchError, Http, Run, Samples, cpu_s, now, wait_for
+from bench.cluster import Agent, BenchError, Http, Run, Samples, cpu_s, now
+from lab.launcher import wait_for
 
 HERE = Path(__file__).parent
 CONNECTIONS = (1, 16, 64)
@@ -184,12 +185,11 @@ def ceiling(run: Run) -> Samples:
     """Reads of a key, as a share of what wrk reaches against a C server that does nothing."""
     with run.servers(1) as (server,):
         server.http.send("PUT", "/v1/kv/read", "v" * 256)
-        subprocess.run(["cc", "-O2", "-o", server.directory / "ceiling", HERE / "ceiling.c"], check=True)
-        with subprocess.Popen([server.directory / "ceiling"]) as bare:
-            try:
-                reads, most = (wrk(server.address, 64, run.options.secs, "/v1/kv/read", port) for port in (8500, 8400))
-            finally:
-                bare.kill()
+        bare = str(server.launcher.directory / "ceiling")
+        subprocess.run(["cc", "-O2", "-o", bare, HERE / "ceiling.c"], check=True)
+        server.launcher.launch("ceiling", [bare])
+        reads = wrk(server.address, 64, run.options.secs, "/v1/kv/read")
+        most = wrk(server.address, 64, run.options.secs, "/v1/kv/read", port=8400)
     if reads.failed:
         raise BenchError(f"{reads.failed} reads failed")
     yield "reads, 64 conn.", "share of the ceiling", reads.per_s / most.per_s

@@ -1,7 +1,6 @@
 """One side of a comparison: runs steps with one program, in a lab of its own."""
 
 import contextlib
-import ctypes
 import dataclasses
 import http.client
 import json
@@ -19,21 +18,17 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from concurrent.futures import wait as wait_for_futures
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
 
 from conformance import normalise
 from conformance.steps import Answer, Step
 from lab.hosts import Lab, address
+from lab.launcher import Launcher, Process, wait_for
 
 DATA = Path(__file__).parent / "data"
-CLONE_NEWNET = 0x40000000
-LIBC = ctypes.CDLL(None, use_errno=True)
-# CHECKPOINT_DISABLE: Consul does not look for updates.
-ENVIRONMENT = {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8", "CHECKPOINT_DISABLE": "1"}
+ENVIRONMENT = {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"}
 # Once set, the next step of every scenario raises KeyboardInterrupt.
 INTERRUPTED = threading.Event()
-
-Process = subprocess.Popen[bytes]
 
 
 @dataclasses.dataclass
@@ -41,7 +36,8 @@ class Agent:
     process: Process
     flags: list[str]
     client: str
-    log: Path
+    # Its name in the launcher. Each start has another, and so a log of its own.
+    name: str
 
 
 class Side:
@@ -51,7 +47,7 @@ class Side:
         self.agents: dict[str, Agent] = {}
         self.begun: dict[str, tuple[Process, Step]] = {}
         self.saved: dict[str, Any] = {"reference": reference, **{host: address(host) for host in self.hosts}}
-        self.starts = 0
+        self.launcher = Launcher(directory, dict(ENVIRONMENT))
         for host in self.hosts:
             (directory / host).mkdir(parents=True)
 
@@ -95,17 +91,19 @@ class Side:
 
     # Processes
 
-    def spawn(self, step: Step, argv: Sequence[str], log: IO[bytes] | None = None) -> Process:
-        env = {**ENVIRONMENT, **({"CONSUL_HTTP_TOKEN": step.token} if step.token else {}), **step.env}
-        return subprocess.Popen(
-            self.lab.command(step.host, argv),
-            stdin=subprocess.DEVNULL if step.stdin is None else subprocess.PIPE,
-            stdout=log or subprocess.PIPE,
-            stderr=log or subprocess.PIPE,
-            start_new_session=True,
-            cwd=self.directory / step.host,
-            env={name: self.fill(value, step.host) for name, value in env.items()},
-        )
+    def process_options(self, step: Step) -> dict[str, Any]:
+        env = {**self.launcher.env, **({"CONSUL_HTTP_TOKEN": step.token} if step.token else {}), **step.env}
+        return {
+            "stdin": subprocess.DEVNULL if step.stdin is None else subprocess.PIPE,
+            "start_new_session": True,
+            "cwd": self.directory / step.host,
+            "env": {name: self.fill(value, step.host) for name, value in env.items()},
+        }
+
+    def spawn(self, step: Step, argv: Sequence[str]) -> Process:
+        """Starts a command whose output is compared."""
+        command = self.lab.command(step.host, argv)
+        return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **self.process_options(step))
 
     def command(self, step: Step) -> list[str]:
         line = self.fill(step.what, step.host)
@@ -187,20 +185,23 @@ class Side:
     def start(self, step: Step, flags: list[str], client: str) -> Answer:
         if step.host in self.agents and not self.has_exited(step.host):
             raise RuntimeError(f"an agent already runs on {step.host}")
-        self.starts += 1
-        path = self.directory / step.host / f"agent-{self.starts}.log"
-        with path.open("ab") as log:
-            process = self.spawn(step, [self.program, "agent", *flags], log)
-        self.agents[step.host] = Agent(process, flags, client, path)
-        deadline = time.monotonic() + step.timeout
-        while step.wait and process.poll() is None:
-            if self.do(Step("http", step.host, "GET /v1/agent/self", timeout=2)).status in (200, 403):
-                break
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"the agent does not answer on its HTTP port: {self.log(step.host)[-600:]}")
-            time.sleep(0.05)
-        if process.poll() is not None:
-            raise RuntimeError(f"the agent exited with {process.returncode}: {self.log(step.host)[-600:]}")
+        name = f"{step.host}/agent-{len(self.launcher.processes) + 1}"
+        # The scenario gives all settings, since the defaults are compared too.
+        command = self.lab.command(step.host, [self.program, "agent", *flags])
+        process = self.launcher.launch(name, command, **self.process_options(step))
+        self.agents[step.host] = Agent(process, flags, client, name)
+
+        def answers() -> bool:
+            self.launcher.check_running(name)
+            return self.do(Step("http", step.host, "GET /v1/agent/self", timeout=2)).status in (200, 403)
+
+        if step.wait:
+            try:
+                wait_for("the HTTP port", answers, step.timeout, every_s=0.05)
+            except TimeoutError as error:
+                log = self.launcher.log_tail(name)
+                raise TimeoutError(f"the agent does not answer on its HTTP port: {log}") from error
+        self.launcher.check_running(name)
         return Answer({})
 
     def do_refuses(self, step: Step) -> Answer:
@@ -231,7 +232,7 @@ class Side:
         return self.do_gone(step)
 
     def log(self, host: str) -> str:
-        return self.agents[host].log.read_text(errors="replace")
+        return self.launcher.log(self.agents[host].name)
 
     def do_log(self, step: Step) -> Answer:
         deadline = time.monotonic() + step.timeout
@@ -264,16 +265,9 @@ class Side:
         return self.agents[host].client if host in self.agents else "127.0.0.1"
 
     def connect(self, step: Step) -> socket.socket:
-        # A socket stays in the namespace that it was created in.
-        with open("/proc/thread-self/ns/net") as home, open(f"/run/netns/{self.lab.namespace(step.host)}") as there:
-            enter_namespace(there)
-            try:
-                sock = socket.socket()
-            finally:
-                enter_namespace(home)
+        port = 8500 if step.tls is None else 8501
+        sock = self.lab.connect(step.host, port, step.timeout, self.client_address(step.host))
         try:
-            sock.settimeout(step.timeout)
-            sock.connect((self.client_address(step.host), 8500 if step.tls is None else 8501))
             return sock if step.tls is None else with_tls(sock, step.tls, self.directory / step.host)
         except OSError:
             sock.close()
@@ -408,12 +402,6 @@ def collect(process: Process, step: Step) -> tuple[int | str, str, str]:
         kill_group(process)
         code, out, err = "timeout", expired.stdout or b"", expired.stderr or b""
     return code, out.decode(errors="replace"), err.decode(errors="replace")
-
-
-def enter_namespace(file: IO[str]) -> None:
-    """Moves the calling thread into a network namespace."""
-    if LIBC.setns(file.fileno(), CLONE_NEWNET):
-        raise OSError(ctypes.get_errno(), "setns")
 
 
 def with_tls(sock: socket.socket, tls: Mapping[str, str], directory: Path) -> ssl.SSLSocket:

@@ -147,7 +147,7 @@ class Running(unittest.TestCase):
     def setUp(self) -> None:
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.side = Side("agent", "consul", mock.Mock(), 1, self.directory)
-        self.enterContext(mock.patch.object(self.side, "spawn")).return_value.poll.return_value = None
+        self.enterContext(mock.patch("lab.launcher.subprocess")).Popen.return_value.poll.return_value = None
         self.request = self.enterContext(mock.patch.object(self.side, "request"))
 
     def test_save_must_find_a_value(self) -> None:
@@ -164,7 +164,7 @@ class Running(unittest.TestCase):
 
     def test_nolog_fails_on_a_matching_line(self) -> None:
         self.side.do(Step("start", "n1", wait=False))
-        self.side.agents["n1"].log.write_text("started replication\n")
+        (self.directory / "n1/agent-1.log").write_text("started replication\n")
         self.assertEqual(self.side.do(Step("nolog", "n1", "stopped")).seen, {})
         self.assertIn("unexpected line", self.side.do(Step("nolog", "n1", "started")).seen["error"])
 

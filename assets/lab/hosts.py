@@ -123,14 +123,14 @@ class Lab:
         named = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', host]
         return ["ip", "netns", "exec", self.namespace(host), *named, *argv]
 
-    def connect(self, host: str, port: int, seconds: float) -> socket.socket:
-        """Connects to a port on the loopback of a host."""
+    def connect(self, host: str, port: int, seconds: float, target: str = "127.0.0.1") -> socket.socket:
+        """Connects from a host, by default to its own loopback."""
 
         def from_inside() -> socket.socket:
             with Path("/run/netns", self.namespace(host)).open() as namespace:
                 if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
                     raise LabError(f"cannot enter {host}: {os.strerror(ctypes.get_errno())}")
-            return socket.create_connection(("127.0.0.1", port), seconds)
+            return socket.create_connection((target, port), seconds)
 
         # Only the thread enters the namespace.
         with ThreadPoolExecutor(1) as thread:

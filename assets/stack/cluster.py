@@ -3,7 +3,7 @@
 import base64
 from typing import Any
 
-from stack.steps import expect, http, start, step, wait, write
+from stack.steps import LAUNCHER, expect, http, step, wait
 
 SERVER, CLIENT = "172.20.20.10", "172.20.20.11"
 ADDRESS = f"{CLIENT}:8500"
@@ -20,12 +20,11 @@ def api(method: str, path: str, body: object = None, *, token: str = MANAGEMENT_
 
 
 def start_agents(config: dict[str, Any]) -> None:
-    server = {"server": True, "bootstrap_expect": 1, "performance": {"raft_multiplier": 1}}
-    client = {"retry_join": [SERVER], "retry_interval": "1s"}
+    server = {"performance": {"raft_multiplier": 1}}
+    client = {"retry_interval": "1s"}
     for name, address, role in ("server", SERVER, server), ("client", CLIENT, client):
-        own = {"node_name": name, "bind_addr": address, "client_addr": address, "data_dir": f"{name}-data"}
-        file = write(f"{name}.json", own | role | config | {"disable_update_check": True})
-        start(name, "consul", "agent", "-config-file", file)
+        LAUNCHER.write_config(name, LAUNCHER.agent_settings(name, address, [SERVER]) | role | config)
+        LAUNCHER.start_agent(name, "consul")
     wait(lambda: api("GET", "status/leader"), f"{SERVER}:8300")
 
 

@@ -2,8 +2,8 @@
 
 import contextlib
 import json
+import os
 import subprocess
-import time
 import urllib.error
 import urllib.request
 from collections import Counter
@@ -11,10 +11,13 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Literal
 
+from lab.launcher import ExitedError, Launcher, wait_for
+
 WAIT_SECONDS = 60
 COMMAND_SECONDS = 180
 COUNTS: Counter[str] = Counter()
-STARTED: dict[str, subprocess.Popen[bytes]] = {}
+# The sandbox has set the directory and the environment.
+LAUNCHER = Launcher(Path.cwd(), os.environ)
 
 
 class StepError(Exception):
@@ -44,7 +47,7 @@ def step(title: str, *, is_needed: bool = False) -> Iterator[None]:
 
 
 def describe(error: Exception) -> str:
-    return str(error) if isinstance(error, StepError) else f"{type(error).__name__}: {error}"
+    return str(error) if isinstance(error, StepError | ExitedError) else f"{type(error).__name__}: {error}"
 
 
 def tail(text: str, lines: int = 8) -> str:
@@ -58,18 +61,17 @@ def expect(actual: object, expected: object) -> None:
 
 def wait(read: Callable[[], object], expected: object) -> None:
     """Repeats `read`, which may fail meanwhile, until it returns `expected`."""
-    deadline = time.monotonic() + WAIT_SECONDS
-    while True:
+    transient = (StepError, OSError, LookupError, ValueError)
+
+    def is_expected() -> bool:
         try:
-            return expect(read(), expected)
-        except (StepError, OSError, LookupError, ValueError) as error:
-            for name, process in STARTED.items():
-                if process.poll() is not None:
-                    log = tail(Path(f"{name}.log").read_text(errors="replace"))
-                    raise StepError(f"{name} exited with {process.returncode}:\n{log}") from error
-            if time.monotonic() > deadline:
-                raise StepError(f"after {WAIT_SECONDS} s, {describe(error)}") from error
-        time.sleep(0.25)
+            expect(read(), expected)
+        except transient:
+            LAUNCHER.check_running()
+            raise
+        return True
+
+    wait_for("the expected answer", is_expected, WAIT_SECONDS, every_s=0.25, retry_on=transient)
 
 
 def command(*words: str, code: int = 0) -> str:
@@ -83,14 +85,12 @@ def command(*words: str, code: int = 0) -> str:
 
 def start(name: str, *words: str) -> None:
     """Starts a process that runs until `kill` or the end of the namespace. Its input stays open and empty."""
-    with open(f"{name}.log", "ab") as log:
-        STARTED[name] = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=log, stderr=log)
+    LAUNCHER.launch(name, words, stdin=subprocess.PIPE)
 
 
 def kill(name: str) -> None:
-    process = STARTED.pop(name)
-    process.kill()
-    process.wait()
+    LAUNCHER.stop(name)
+    del LAUNCHER.processes[name]
 
 
 def write(name: str, content: object) -> str:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from lab import programs
 from lab.isolation import isolate
+from lab.launcher import ExitedError
 from upgrade import storage
 from upgrade.cluster import FIRST_RELEASE
 from upgrade.interfaces import interfaces, lost
@@ -73,5 +74,7 @@ def main() -> int:
 if __name__ == "__main__":
     try:
         sys.exit(main())
+    except (ExitedError, TimeoutError) as error:
+        sys.exit(str(error))
     except KeyboardInterrupt:
         sys.exit(130)

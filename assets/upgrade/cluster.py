@@ -2,7 +2,7 @@
 
 import base64
 import json
-import signal
+import os
 import subprocess
 import time
 import urllib.error
@@ -10,6 +10,8 @@ import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Self
+
+from lab.launcher import Launcher, wait_for
 
 KEY = base64.b64encode(bytes(range(32))).decode()
 HOSTS = {"one": "127.0.31.1", "two": "127.0.31.2", "three": "127.0.31.3", "edge": "127.0.31.4"}
@@ -33,8 +35,8 @@ REQUESTS = [
 # Releases after the first also hold ACLs, sessions, locks, prepared queries and proxies, and run with default deny.
 FIRST_RELEASE = "a8fd702"
 ROOT, READER = "0a0a0a0a-1111-4222-8333-444444444444", "0b0b0b0b-1111-4222-8333-444444444444"
-TOKENS = f'tokens {{ master = "{ROOT}", agent = "{ROOT}" }}'
-ACL = f'acl {{ enabled = true, default_policy = "deny", enable_token_persistence = true, {TOKENS} }}'
+TOKENS = {"master": ROOT, "agent": ROOT}
+ACL = {"enabled": True, "default_policy": "deny", "enable_token_persistence": True, "tokens": TOKENS}
 LATER_REQUESTS = [
     ("one", "/v1/acl/tokens"),
     ("one", "/v1/acl/policies"),
@@ -61,16 +63,15 @@ LOGIN_REQUESTS = [
 VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex"}
 
 
-class Cluster:
+class Cluster(Launcher):
     """Three servers and a client; each may run another program."""
 
     def __init__(self, root: str, program: str, release: str | None = None) -> None:
         """`release` limits the state to the kinds that this release has."""
-        self.root = Path(root)
+        super().__init__(Path(root), os.environ)
         self.programs = dict.fromkeys(HOSTS, program)
         self.is_first_release = release == FIRST_RELEASE
         self.has_login = release not in BEFORE_LOGIN
-        self.running: dict[str, subprocess.Popen[bytes]] = {}
 
     def __enter__(self) -> Self:
         try:
@@ -82,37 +83,15 @@ class Cluster:
             raise
         return self
 
-    def __exit__(self, *_: object) -> None:
-        for name in list(self.running):
-            self.stop(name)
-
     def start(self, name: str) -> None:
-        ip, data = HOSTS[name], self.root / name
-        data.mkdir(parents=True, exist_ok=True)
-        command = [
-            self.programs[name],
-            f"-node={name}",
-            f"-bind={ip}",
-            f"-client={ip}",
-            f"-data-dir={data}",
-            f"-encrypt={KEY}",
-            "-log-level=info",
-            "-hcl=raft_snapshot_threshold = 200",
-            '-hcl=raft_snapshot_interval = "1s"',
-            "-hcl=raft_trailing_logs = 50",
-        ]
-        command += [f"-retry-join={other}" for other in HOSTS.values() if other != ip]
-        if name in SERVERS:
-            command += ["-server", "-bootstrap-expect=3"]
+        settings = self.agent_settings(name, HOSTS[name], [HOSTS[server] for server in SERVERS])
+        settings |= {"raft_snapshot_threshold": 200, "raft_snapshot_interval": "1s", "raft_trailing_logs": 50}
+        settings["retry_join"] = [address for other, address in HOSTS.items() if other != name]
+        settings["encrypt"] = KEY
         if not self.is_first_release:
-            command.append(f"-hcl={ACL}")
-        with (self.root / f"{name}.log").open("ab") as log:
-            self.running[name] = subprocess.Popen(command, stdout=log, stderr=log)
-
-    def stop(self, name: str, how: int = signal.SIGKILL) -> None:
-        self.running[name].send_signal(how)
-        self.running[name].wait(30)
-        del self.running[name]
+            settings["acl"] = ACL
+        self.write_config(name, settings)
+        self.start_agent(name, self.programs[name])
 
     def ask(self, name: str, path: str, method: str = "GET", body: object = None, timeout: float = 10) -> bytes:
         data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
@@ -126,22 +105,11 @@ class Cluster:
             raise
 
     def until(self, what: str, test: Callable[[], Any], seconds: float = 60) -> Any:
-        end, last = time.monotonic() + seconds, None
-        while time.monotonic() < end:
-            for name, process in self.running.items():
-                if process.poll() is not None:
-                    raise SystemExit(f"{name} exited with {process.returncode} before {what}:\n{self.tail(name)}")
-            try:
-                last = test()
-                if last:
-                    return last
-            except (OSError, ValueError) as error:
-                last = error
-            time.sleep(0.1)
-        raise SystemExit(f"not seen within {seconds} s: {what}; last: {last}")
+        def probe() -> Any:
+            self.check_running()
+            return test()
 
-    def tail(self, name: str) -> str:
-        return "\n".join((self.root / f"{name}.log").read_text(errors="replace").splitlines()[-12:])
+        return wait_for(what, probe, seconds, every_s=0.1, retry_on=(OSError, ValueError))
 
     def ready(self) -> None:
         def all_pass() -> bool:

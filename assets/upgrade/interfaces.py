@@ -4,14 +4,16 @@ import json
 import os
 import re
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
+
+from lab.launcher import Launcher, wait_for
 
 ADDR = "127.0.31.9"
 PATHS = """
@@ -94,60 +96,48 @@ def events() -> dict[str, list[str]]:
 
 
 def interfaces(agent: str, console: str) -> dict[str, Any]:
-    with tempfile.TemporaryDirectory() as data:
-        process = subprocess.Popen(
-            [agent, "-server", "-bootstrap", "-node=one", f"-bind={ADDR}", f"-client={ADDR}", f"-data-dir={data}"],
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        )
-        try:
-            end = time.monotonic() + 30
-            while True:
-                try:
-                    if run(console, "status", "--addr", f"{ADDR}:8500")[0] in (0, 2):
-                        break
-                except subprocess.TimeoutExpired:
-                    pass
-                if time.monotonic() > end or process.poll() is not None:
-                    sys.exit("the agent does not lead")
-                time.sleep(0.1)
-            for path, body in (
-                ("agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}}),
-                ("kv/key", "value"),
-            ):
-                urllib.request.urlopen(
-                    urllib.request.Request(f"http://{ADDR}:8500/v1/{path}", json.dumps(body).encode(), method="PUT"),
-                    timeout=5,
+    def has_leader() -> bool:
+        launcher.check_running()
+        return run(console, "status", "--addr", f"{ADDR}:8500")[0] in (0, 2)
+
+    with tempfile.TemporaryDirectory() as directory, Launcher(Path(directory), os.environ) as launcher:
+        launcher.write_config("one", launcher.agent_settings("one", ADDR))
+        launcher.start_agent("one", agent, "-server", "-bootstrap")
+        wait_for("a leader", has_leader, 30, every_s=0.1, retry_on=(subprocess.TimeoutExpired,))
+        for path, body in (
+            ("agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}}),
+            ("kv/key", "value"),
+        ):
+            urllib.request.urlopen(
+                urllib.request.Request(f"http://{ADDR}:8500/v1/{path}", json.dumps(body).encode(), method="PUT"),
+                timeout=5,
+            )
+        time.sleep(1)
+        later = threading.Timer(1, lambda: run(agent, "event", "-name=deploy", "x"))
+        later.start()
+        fields = events()
+        later.join()
+        return {
+            "flags": dict(verbs(agent)),
+            "paths": {path: ask(path) for path in PATHS.split()},
+            "events": fields,
+            "console flags": sorted(set(re.findall(r"--[a-z][a-z-]*", run(console, "--help")[1]))),
+            "console status": sorted(
+                set(shape(json.loads(run(console, "status", "--json", "--addr", f"{ADDR}:8500")[1])))
+            ),
+            **{
+                f"console {verb}": sorted(
+                    set(shape(json.loads(run(console, verb, "--json", "--addr", f"{ADDR}:8500")[1] or "null")))
                 )
-            time.sleep(1)
-            later = threading.Timer(1, lambda: run(agent, "event", "-name=deploy", "x"))
-            later.start()
-            fields = events()
-            later.join()
-            return {
-                "flags": dict(verbs(agent)),
-                "paths": {path: ask(path) for path in PATHS.split()},
-                "events": fields,
-                "console flags": sorted(set(re.findall(r"--[a-z][a-z-]*", run(console, "--help")[1]))),
-                "console status": sorted(
-                    set(shape(json.loads(run(console, "status", "--json", "--addr", f"{ADDR}:8500")[1])))
-                ),
-                **{
-                    f"console {verb}": sorted(
-                        set(shape(json.loads(run(console, verb, "--json", "--addr", f"{ADDR}:8500")[1] or "null")))
-                    )
-                    for verb in ("members", "raft", "services", "elections")
-                },
-                "console verbs": sorted(
-                    set(re.findall(r"^(?:usage:)? +console ([a-z]+)", run(console, "--help")[1], re.M))
-                ),
-                "console impact": sorted(
-                    set(shape(json.loads(run(console, "impact", "one", "--json", "--addr", f"{ADDR}:8500")[1])))
-                ),
-            }
-        finally:
-            process.kill()
-            process.wait()
+                for verb in ("members", "raft", "services", "elections")
+            },
+            "console verbs": sorted(
+                set(re.findall(r"^(?:usage:)? +console ([a-z]+)", run(console, "--help")[1], re.M))
+            ),
+            "console impact": sorted(
+                set(shape(json.loads(run(console, "impact", "one", "--json", "--addr", f"{ADDR}:8500")[1])))
+            ),
+        }
 
 
 def lost(was: Any, now: Any, at: str) -> Iterator[str]:

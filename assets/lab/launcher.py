@@ -1,0 +1,127 @@
+"""Configures, starts, watches and stops the agents of a cluster and the programs around them.
+
+Benchmarks, conformance, drills, stack and upgrade all use it. The network is the caller's: see hosts and isolation.
+"""
+
+import json
+import signal
+import subprocess
+import time
+from collections.abc import Callable, MutableMapping, Sequence
+from pathlib import Path
+from typing import Any, Self, TypeVar
+
+STOP_LIMIT_S = 60
+LOG_TAIL_LINES = 12
+
+Process = subprocess.Popen[bytes]
+Settings = dict[str, Any]
+T = TypeVar("T")
+
+
+class ExitedError(Exception):
+    """A process that should be running has exited."""
+
+
+class Launcher:
+    """Processes by name. The directory has NAME.log for each, and NAME.json and the data in NAME for an agent."""
+
+    def __init__(self, directory: Path, env: MutableMapping[str, str]) -> None:
+        """`env` is not copied: a process gets it as it is when the process starts."""
+        self.directory = directory
+        self.env = env
+        # HashiCorp's programs must not look for updates.
+        self.env["CHECKPOINT_DISABLE"] = "1"
+        self.processes: dict[str, Process] = {}
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for name in self.processes:
+            self.stop(name)
+
+    def agent_settings(self, name: str, address: str, servers: Sequence[str] = ()) -> Settings:
+        """Returns the settings of an agent that joins the addresses in `servers`, as a server if it is among them."""
+        settings: Settings = {
+            "node_name": name,
+            "bind_addr": address,
+            "client_addr": address,
+            "data_dir": str(self.directory / name),
+            "disable_update_check": True,
+        }
+        if address in servers:
+            settings |= {"server": True, "bootstrap_expect": len(servers)}
+        if any(server != address for server in servers):
+            settings["retry_join"] = list(servers)
+        return settings
+
+    def write_config(self, name: str, settings: Settings) -> None:
+        self.config_file(name).write_text(json.dumps(settings))
+
+    def start_agent(self, name: str, program: str, *flags: str, wrapper: Sequence[str] = ()) -> Process:
+        """Starts an agent with the file of `write_config`. `wrapper` precedes its command, as `Lab.command` does."""
+        return self.launch(name, [*wrapper, program, "agent", "-config-file", str(self.config_file(name)), *flags])
+
+    def launch(self, name: str, argv: Sequence[str], **options: Any) -> Process:
+        """Starts any program, and appends its output to its log. `options` are those of `Popen`."""
+        options.setdefault("stdin", subprocess.DEVNULL)
+        options.setdefault("env", self.env)
+        with self.log_file(name).open("ab") as log:
+            self.processes[name] = subprocess.Popen(argv, stdout=log, stderr=log, **options)
+        return self.processes[name]
+
+    def stop(self, name: str, how: int = signal.SIGKILL) -> None:
+        self.processes[name].send_signal(how)
+        self.processes[name].wait(STOP_LIMIT_S)
+
+    def is_running(self, name: str) -> bool:
+        return name in self.processes and self.processes[name].poll() is None
+
+    def check_running(self, *names: str) -> None:
+        """Raises `ExitedError` if one of these processes has exited. Without names it checks all."""
+        for name in names or self.processes:
+            if not self.is_running(name):
+                raise ExitedError(f"{name} exited with {self.processes[name].returncode}:\n{self.log_tail(name)}")
+
+    def config_file(self, name: str) -> Path:
+        return self.directory / f"{name}.json"
+
+    def log_file(self, name: str) -> Path:
+        return self.directory / f"{name}.log"
+
+    def log(self, name: str) -> str:
+        return self.log_file(name).read_text(errors="replace")
+
+    def log_tail(self, name: str) -> str:
+        return "\n".join(line[:400] for line in self.log(name).splitlines()[-LOG_TAIL_LINES:])
+
+
+def wait_for(
+    what: str,
+    probe: Callable[[], T | None],
+    limit_s: float = 90,
+    every_s: float = 0.005,
+    retry_on: tuple[type[Exception], ...] = (),
+) -> T:
+    """Returns the first true result of `probe`. The `TimeoutError` includes the error of the last attempt."""
+    deadline = time.monotonic() + limit_s
+    while True:
+        cause = ""
+        try:
+            if found := probe():
+                return found
+        except retry_on as error:
+            cause = f"; {type(error).__name__}: {error}"
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"not within {limit_s} s: {what}{cause}")
+        time.sleep(every_s)
+
+
+def merged(base: Settings, changes: Settings) -> Settings:
+    """Merges at every depth. None removes a key."""
+    both = base | changes
+    for key, value in changes.items():
+        if isinstance(value, dict):
+            both[key] = merged(base.get(key, {}), value)
+    return {key: value for key, value in both.items() if value is not None}
