@@ -13,7 +13,7 @@ import time
 from functools import partial
 from pathlib import Path
 
-from bench import etcd, identity, plot, record, scale, throughput, timing
+from bench import etcd, identity, plot, record, scale, throughput, timing, workloads
 from bench.cluster import BenchError, Run, Samples, Table
 from lab import programs
 from lab.isolation import isolate
@@ -50,6 +50,7 @@ BENCHES = {
         *(headline, replicated),
         *(throughput.kv_write, throughput.kv_read, throughput.catalog, throughput.dns),
         *(throughput.overload, throughput.ceiling),
+        *(workloads.locks, workloads.snapshots, workloads.security),
         *(timing.startup, timing.bootstrap, timing.elect_kill, timing.elect_stop, timing.gossip, timing.idle),
         timing.datacenters,
         *(scale.blocking, scale.large, scale.big_catalog, record.record, identity.identity),
@@ -57,7 +58,7 @@ BENCHES = {
 }
 TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
 TOOLS["identity"] = ["openssl"]
-TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload")}
+TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload", "locks", "security")}
 
 
 def named_program(text: str) -> tuple[str, str]:

@@ -1,4 +1,6 @@
 -- Requests for wrk. Arguments: a kind of `writes` or "read", and a name that makes the writes of this run distinct.
+-- Or "cycle", a file with lines of "METHOD PATH BODY", the server's PID, and the number of requests after which to
+-- copy its /proc/PID/stat to FILE.stat.
 local value = string.rep("v", 256)
 local writes = {
   key = function(id) return "/v1/kv/bench/" .. id, value end,
@@ -16,7 +18,28 @@ local writes = {
 
 local count, next_request = 0, nil
 
+local function cycle(file, pid, warm_up)
+  local requests = {}
+  for line in io.lines(file) do
+    local method, path, body = line:match("^(%S+) (%S+) ?(.*)$")
+    requests[#requests + 1] = wrk.format(method, path, nil, method ~= "GET" and body or nil)
+  end
+  return function()
+    count = count + 1
+    if count == warm_up then
+      local copy = io.open(file .. ".stat", "w")
+      copy:write(io.open("/proc/" .. pid .. "/stat"):read("*l"))
+      copy:close()
+    end
+    return requests[(count - 1) % #requests + 1]
+  end
+end
+
 function init(args)
+  if args[1] == "cycle" then
+    next_request = cycle(args[2], args[3], tonumber(args[4]))
+    return
+  end
   local write, read = writes[args[1]], wrk.format()
   next_request = function()
     if not write then return read end

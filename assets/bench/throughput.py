@@ -32,8 +32,12 @@ class Load:
 def wrk(address: str, connections: int, seconds: int, request: str, port: int = 8500) -> Load:
     """Sends reads of a path, or writes of a kind of requests.lua, in a closed loop."""
     path, kind = (request, "read") if request.startswith("/") else ("/", request)
+    return run_wrk(connections, seconds, f"http://{address}:{port}{path}", "--", kind, os.urandom(3).hex())
+
+
+def run_wrk(connections: int, seconds: int, *arguments: str) -> Load:
     flags = ["-t1", f"-c{connections}", f"-d{seconds}s", "--timeout=30s", f"--script={HERE}/requests.lua"]
-    argv = ["wrk", *flags, f"http://{address}:{port}{path}", "--", kind, os.urandom(3).hex()]
+    argv = ["wrk", *flags, *arguments]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=seconds + 60, check=False)
     if not (match := re.search(r"^result (.*)", done.stdout, re.M)):
         raise BenchError(f"wrk: {done.stdout[-400:]}{done.stderr[-400:]}")

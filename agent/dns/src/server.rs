@@ -2,7 +2,7 @@
 //!
 //! Each UDP socket has a task, which also owns the queries in flight on it. Each TCP listener has one for its
 //! connections. The accept loop of hickory-server is not used, since it has no limit on them, and neither is its UDP
-//! loop: `benches/dns.rs` compares it.
+//! loop, which takes half as much CPU time again for a query.
 
 use std::future::{Future, poll_fn};
 use std::io;

@@ -10,7 +10,6 @@ use agent_filter::{CHECK, INSTANCE};
 use agent_store::command::CheckStatus;
 use agent_store::query::{Check, InstanceHealth};
 use axum::response::Response;
-use bytes::Bytes;
 
 use super::catalog_read::{CatalogRead, RowRenderer};
 use super::convert;
@@ -85,11 +84,6 @@ fn render_tagged(
     renderer.sort(&mut instances, |instance| &instance.node.fields.name);
     instances.retain(|instance| has_tags(tags, &instance.service.fields.tags));
     renderer.shared_rows(instances, convert::entry)
-}
-
-/// Renders the response body of `/v1/health/service/` without parameters. For benchmarks.
-pub fn render_instances(instances: Vec<InstanceHealth>) -> Option<Bytes> {
-    render_tagged(instances, &[], &RowRenderer::default()).ok().map(|body| body.bytes)
 }
 
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {

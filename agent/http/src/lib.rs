@@ -80,7 +80,6 @@ use shared_go::network::Network;
 
 pub use self::access::header_token;
 pub use self::event_access::may_read as may_read_event;
-pub use self::health::render_instances;
 pub use self::https::Https;
 pub use self::memory_budget::MemoryBudget;
 pub use self::metrics::push_gauges;

@@ -1,4 +1,4 @@
-//! A single server in this process, without sockets or files. Fuzz targets and benchmarks include this file.
+//! A single server in this process, without sockets or files. The fuzz targets include this file.
 
 use std::time::Duration;
 
