@@ -12,8 +12,9 @@ import sys
 import time
 from functools import partial
 from pathlib import Path
+from typing import TextIO
 
-from bench import etcd, identity, plot, record, scale, throughput, timing, workloads
+from bench import cost, etcd, identity, plot, record, scale, throughput, timing, workloads
 from bench.cluster import BenchError, Run, Samples, Table
 from lab import programs
 from lab.isolation import isolate
@@ -56,6 +57,9 @@ BENCHES = {
         *(scale.blocking, scale.large, scale.big_catalog, record.record, identity.identity),
     )
 }
+# `cost` takes all programs at once.
+DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost": cost.cost.__doc__}
+FAILURES = (BenchError, ExitedError, OSError, subprocess.SubprocessError)
 TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
 TOOLS["identity"] = ["openssl"]
 TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload", "locks", "security")}
@@ -67,7 +71,7 @@ def named_program(text: str) -> tuple[str, str]:
 
 
 def parse() -> argparse.Namespace:
-    epilog = "benchmarks:\n" + "\n".join(f"  {name:<12} {bench.__doc__}" for name, bench in BENCHES.items())
+    epilog = "benchmarks:\n" + "\n".join(f"  {name:<12} {text}" for name, text in DESCRIPTIONS.items())
     parser = argparse.ArgumentParser(
         "assets/bench/run", description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -88,8 +92,8 @@ def parse() -> argparse.Namespace:
     add("--out", type=Path, help="also write every sample to this file, as JSON lines")
     options = parser.parse_args()
     if options.benches == ["all"]:
-        options.benches = list(BENCHES)
-    if unknown := set(options.benches) - set(BENCHES):
+        options.benches = list(DESCRIPTIONS)
+    if unknown := set(options.benches) - set(DESCRIPTIONS):
         parser.error(f"no such benchmarks: {', '.join(sorted(unknown))}")
     if options.quick:
         options.reps = options.secs = 1
@@ -116,12 +120,60 @@ def print_table(title: str, names: list[str], table: Table) -> None:
     print(f"\n## {title}\n", *(f"| {' | '.join(row)} |" for row in rows), sep="\n", flush=True)
 
 
+def write_sample(out: TextIO, bench: str, program: str, case: str, metric: str, value: float) -> None:
+    sample = {"bench": bench, "program": program, "case": case, "metric": metric, "value": value}
+    print(json.dumps(sample), file=out, flush=True)
+
+
+def run_in_turns(bench: str, paths: dict[str, str], options: argparse.Namespace, out: TextIO) -> bool:
+    """Prints the table, and returns whether all programs passed."""
+    failed = False
+    table: Table = {}
+    turns = {name: partial(BENCHES[bench], Run(name, path, options)) for name, path in paths.items()}
+    if bench == "replicated" and options.etcd:
+        turns["etcd"] = partial(etcd.writes, Run("etcd", options.etcd, options))
+    for rep in range(options.reps):
+        for name in reversed(turns) if rep % 2 else turns:
+            print(f"{bench} {rep + 1}/{options.reps}: {name}", file=sys.stderr)
+            samples: list[tuple[str, str, float]] = []
+            try:
+                samples.extend(turns[name]())
+            except FAILURES as error:
+                print(f"FAILED {bench}, {name}: {error}", flush=True)
+                failed = True
+                # The steps of `record` that a program survived are a result too.
+                samples = samples if bench == "record" else []
+            for case, metric, value in samples:
+                table.setdefault((case, metric), {}).setdefault(name, []).append(value)
+                write_sample(out, bench, name, case, metric, value)
+    print_table(bench, list(turns), table)
+    if bench == "record" and options.plot:
+        options.plot.write_text(plot.bars(list(paths), table, record.PLOTTED))
+    return not failed
+
+
+def run_cost(paths: dict[str, str], options: argparse.Namespace, out: TextIO) -> bool:
+    try:
+        table = cost.cost([Run(name, path, options) for name, path in paths.items()])
+    except FAILURES as error:
+        print(f"FAILED cost: {error}", flush=True)
+        return False
+    for (case, metric), by_program in table.items():
+        for name, values in by_program.items():
+            for value in values:
+                write_sample(out, "cost", name, case, metric, value)
+    memory = {cost.IDLE_MEMORY: table.pop(cost.IDLE_MEMORY)}
+    print_table("cost", list(paths), table)
+    print_table("cost at rest", list(memory[cost.IDLE_MEMORY]), memory)
+    return True
+
+
 def main() -> int:
     options = parse()
     programs.require("ip", *{tool for name in options.benches for tool in TOOLS.get(name, [])})
     if "record" in options.benches:
         options.load = options.load or programs.built("agent-load")
-    if not options.program:
+    if not options.program or "cost" in options.benches:
         # The private network has no way to Debian.
         os.environ["QUORATE_REAL_CONSUL"] = programs.real_consul()
     paths = dict(options.program or [("Consul", programs.real_consul()), ("Quorate", programs.built("agent"))])
@@ -134,33 +186,14 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     print(f"{os.cpu_count()} cores, Linux {platform.release()}, load {os.getloadavg()[0]:.1f} at the start.")
-    print(f"Median (range) of {options.reps} repetitions with loads of {options.secs} s, and the ratio of medians.")
-    failed = False
+    loads = "" if options.benches == ["cost"] else f" with loads of {options.secs} s"
+    print(f"Median (range) of {options.reps} repetitions{loads}, and the ratio of medians.")
     with open(options.out or os.devnull, "w") as out:
-        for bench in options.benches:
-            table: Table = {}
-            turns = {name: partial(BENCHES[bench], Run(name, path, options)) for name, path in paths.items()}
-            if bench == "replicated" and options.etcd:
-                turns["etcd"] = partial(etcd.writes, Run("etcd", options.etcd, options))
-            for rep in range(options.reps):
-                for name in reversed(turns) if rep % 2 else turns:
-                    print(f"{bench} {rep + 1}/{options.reps}: {name}", file=sys.stderr)
-                    samples: list[tuple[str, str, float]] = []
-                    try:
-                        samples.extend(turns[name]())
-                    except (BenchError, ExitedError, OSError, subprocess.SubprocessError) as error:
-                        print(f"FAILED {bench}, {name}: {error}", flush=True)
-                        failed = True
-                        # The steps of `record` that a program survived are a result too.
-                        samples = samples if bench == "record" else []
-                    for case, metric, value in samples:
-                        table.setdefault((case, metric), {}).setdefault(name, []).append(value)
-                        sample = {"bench": bench, "program": name, "case": case, "metric": metric, "value": value}
-                        print(json.dumps(sample), file=out, flush=True)
-            print_table(bench, list(turns), table)
-            if bench == "record" and options.plot:
-                options.plot.write_text(plot.bars(list(paths), table, record.PLOTTED))
-    return int(failed)
+        passed = [
+            run_cost(paths, options, out) if bench == "cost" else run_in_turns(bench, paths, options, out)
+            for bench in options.benches
+        ]
+    return 0 if all(passed) else 1
 
 
 if __name__ == "__main__":

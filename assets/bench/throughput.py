@@ -125,19 +125,28 @@ def catalog(run: Run) -> Samples:
         yield from measure(run, "catalog/services", servers, servers[0], "/v1/catalog/services", CONNECTIONS)
 
 
-def dns_latencies_ms(server: Agent, name: str, kind: str, seconds: float) -> list[float]:
+def dns_query(name: str, kind: str) -> bytes:
     labels = b"".join(bytes([len(label)]) + label.encode() for label in [*name.split("."), ""])
-    query = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!2H", {"A": 1, "SRV": 33}[kind], 1)
+    return struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!2H", {"A": 1, "SRV": 33}[kind], 1)
+
+
+def check_dns_response(response: bytes, question: str) -> None:
+    _, flags, _, answers = struct.unpack_from("!4H", response)
+    if flags & 15 or not answers:
+        raise BenchError(f"no records for {question}")
+
+
+def dns_latencies_ms(server: Agent, name: str, kind: str, seconds: float) -> list[float]:
+    query = dns_query(name, kind)
     latencies, end = [], now() + seconds
     with socket.socket(type=socket.SOCK_DGRAM) as sock:
         sock.settimeout(2)
         sock.connect((server.address, 8600))
         while (sent := now()) < end:
             sock.send(query)
-            _, flags, _, answers = struct.unpack_from("!4H", sock.recv(4096))
+            response = sock.recv(4096)
             latencies.append((now() - sent) * 1e3)
-            if flags & 15 or not answers:
-                raise BenchError(f"no records for {name} {kind}")
+            check_dns_response(response, f"{name} {kind}")
     return latencies
 
 
