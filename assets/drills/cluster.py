@@ -8,15 +8,15 @@ import http.client
 import json
 import os
 import shutil
-import signal
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 from lab.hosts import SUBNET, Lab, address, ip
+from lab.launcher import Launcher, Settings, merged, wait_for
 
 from . import credentials, gateways
 from .credentials import GOSSIP_KEY, RULES, agent_rules, certify, secret
@@ -55,43 +55,26 @@ while True:
     time.sleep(float(sys.argv[2]))
 """
 
-Settings = dict[str, Any]
 T = TypeVar("T")
 
 
 def until(what: str, probe: Callable[[], T | None], seconds: float = 90) -> T:
-    deadline = time.monotonic() + seconds
-    while not (found := probe()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"not within {seconds} s: {what}")
-        time.sleep(0.3)
-    return found
+    return wait_for(what, probe, seconds, every_s=0.3)
 
 
-def merged(base: Settings, changes: Settings) -> Settings:
-    """Merges at every depth. None removes a key."""
-    both = base | changes
-    for key, value in changes.items():
-        if isinstance(value, dict):
-            both[key] = merged(base.get(key, {}), value)
-    return {key: value for key, value in both.items() if value is not None}
-
-
-class Cluster:
+class Cluster(Launcher):
     def __init__(self, name: str, agent: str, console: str, is_open: bool = False) -> None:
+        directory = Path(tempfile.mkdtemp(prefix="drill-"))
+        super().__init__(directory, {"PATH": f"{directory}/bin:{os.environ['PATH']}", "HOME": str(directory)})
         self.lab = Lab(f"{name}-{os.getpid()}")
         self.agent = agent
         self.console = console
         self.is_open = is_open
         self.datacenter = "dc1" if is_open else "fra"
         self.far_datacenter = "dc2" if is_open else "sin"
-        self.directory = Path(tempfile.mkdtemp(prefix="drill-"))
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.env = {"PATH": f"{self.directory}/bin:{os.environ['PATH']}", "HOME": str(self.directory)}
-        self.env["CHECKPOINT_DISABLE"] = "1"
         self.console_flags: list[str] = []
 
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> Self:
         if not self.is_open:
             certify(self.directory, "ca")
             certify(self.directory, "operator")
@@ -100,31 +83,26 @@ class Cluster:
 
     def __exit__(self, *_: object) -> None:
         self.lab.down()
-        for process in self.processes.values():
-            process.wait()
+        super().__exit__()
         shutil.rmtree(self.directory)
 
     def spawn(self, name: str, host: str, argv: Sequence[str]) -> None:
-        with (self.directory / f"{name}.log").open("ab") as log:
-            command = self.lab.command(host, argv)
-            self.processes[name] = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.env
-            )
+        self.launch(name, self.lab.command(host, argv))
 
     def run(self, host: str, *argv: str, seconds: float = 30) -> subprocess.CompletedProcess[str]:
         command = self.lab.command(host, argv)
         return subprocess.run(command, capture_output=True, text=True, env=self.env, timeout=seconds, check=False)
 
     def configure(self, host: str, settings: Settings) -> None:
-        own: Settings = {"bind_addr": address(host), "data_dir": str(self.directory / host)}
-        own |= {"disable_update_check": True, "retry_join": [address(it) for it in SERVERS], "retry_interval": "1s"}
-        own |= {"server": True, "bootstrap_expect": 3} if host in SERVERS else {}
-        own |= {"datacenter": self.datacenter}
+        own = self.agent_settings(host, address(host), [address(it) for it in SERVERS])
+        # As in production, the node is named after its host and serves HTTP on loopback.
+        del own["node_name"], own["client_addr"]
+        own |= {"datacenter": self.datacenter, "retry_interval": "1s"}
         own |= {"client_addr": "0.0.0.0"} if self.is_open else self.protection(host, own | settings)
         whole = merged(own, settings)
         if "services" in whole and not self.is_open:
             whole["services"] = [{"token": secret("application")} | it for it in whole["services"]]
-        (self.directory / f"{host}.json").write_text(json.dumps(whole))
+        self.write_config(host, whole)
 
     def protection(self, host: str, own: Settings) -> Settings:
         """Issues the certificate of an agent, and returns its settings for ACLs, TLS and gossip."""
@@ -157,15 +135,7 @@ class Cluster:
             create("acl/token", {"Description": name, "SecretID": secret(name), "Policies": [{"Name": name}]})
 
     def start(self, host: str, wrapper: Sequence[str] = (), agent: str | None = None) -> None:
-        config = str(self.directory / f"{host}.json")
-        self.spawn(host, host, [*wrapper, agent or self.agent, "agent", "-config-file", config])
-
-    def stop(self, host: str, number: int = signal.SIGKILL) -> None:
-        self.processes[host].send_signal(number)
-        self.processes[host].wait(60)
-
-    def is_running(self, name: str) -> bool:
-        return name in self.processes and self.processes[name].poll() is None
+        self.start_agent(host, agent or self.agent, wrapper=self.lab.command(host, wrapper))
 
     def form(self, common: Settings | None = None, **of_hosts: Settings) -> None:
         """Starts the servers and the client that do not run yet, and waits until all is well."""
@@ -195,13 +165,13 @@ class Cluster:
         """Writes through the client from now on, in place of an earlier writer."""
         if self.is_running("writer"):
             self.stop("writer")
-        (self.directory / "writer.log").write_text("")
+        self.log_file("writer").write_text("")
         token = "" if self.is_open else secret("application")
         self.spawn("writer", CLIENT, ["python3", "-c", WRITER, token, str(pause)])
 
     def writes(self) -> list[tuple[float, int, str]]:
         """Returns the monotonic time, the status and the text of each answer to the writer."""
-        lines = (self.directory / "writer.log").read_text().split("\n")[:-1]
+        lines = self.log("writer").split("\n")[:-1]
         return [(float(at), int(status), text) for at, status, text in (line.split(" ", 2) for line in lines)]
 
     def settle(self, host: str = "n1") -> None:
@@ -266,8 +236,7 @@ class Cluster:
 
     def serve(self, name: str, host: str, port: int, argv: Sequence[str]) -> None:
         def is_listening() -> bool:
-            if not self.is_running(name):
-                raise RuntimeError(f"{name} has ended: {(self.directory / f'{name}.log').read_text()}")
+            self.check_running(name)
             return bool(self.run(host, "ss", "-Hltn", f"sport = {port}").stdout)
 
         self.spawn(name, host, argv)

@@ -8,7 +8,9 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Cluster, Settings, merged
+from lab.launcher import Settings, merged
+
+from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Cluster
 
 HOSTS = (*SERVERS, CLIENT, OPERATOR, *FAR_SERVERS)
 USERS = {"root": 0, "quorate": 901, "consul": 902, "application": 903}

@@ -49,7 +49,7 @@ def evidence(reader: Reader) -> str:
     lines = list(reader.transcript)
     for host in HOSTS:
         if host in reader.cluster.processes:
-            log = (reader.cluster.directory / f"{host}.log").read_text(errors="replace")
+            log = reader.cluster.log(host)
             lines += [f"{host}: {line}" for line in log.splitlines()[-15:]]
     return "\n".join(lines)
 

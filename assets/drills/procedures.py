@@ -12,8 +12,9 @@ from dataclasses import dataclass
 
 from lab.hosts import address
 from lab.issuer import Issuer
+from lab.launcher import Settings
 
-from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Settings, until
+from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, until
 from .credentials import GOSSIP_KEY, TOKEN, secret
 from .installation import DATA_DIR, TLS_FILES
 from .reader import Reader, expect
@@ -493,7 +494,7 @@ def send_metrics(reader: Reader) -> None:
     reader.follow("operations#metrics")
     form(reader)
     reader.cluster.spawn("statsd", "n1", ["python3", "-c", STATSD])
-    until("a metric arrives", lambda: "consul." in (reader.cluster.directory / "statsd.log").read_text())
+    until("a metric arrives", lambda: "consul." in reader.cluster.log("statsd"))
 
 
 @procedure(START, "operations#operations", "operations#what-autopilot-does")

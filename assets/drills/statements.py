@@ -92,7 +92,7 @@ def agent_command(trial: Trial) -> None:
 
 def ssh_servers(trial: Trial) -> None:
     def logins() -> list[int]:
-        return [(trial.cluster.directory / f"sshd-{it}.log").read_text().count("Accepted") for it in SERVERS[1:]]
+        return [trial.cluster.log(f"sshd-{it}").count("Accepted") for it in SERVERS[1:]]
 
     before = logins()
     done = trial.cluster.use("wait", "--leader", "--timeout", "20s", at=trial.at)

@@ -5,8 +5,9 @@ import signal
 from collections.abc import Callable
 
 from lab.hosts import SUBNET, ip
+from lab.launcher import Settings
 
-from .cluster import CLIENT, OPERATOR, SERVERS, Cluster, Settings, until
+from .cluster import CLIENT, OPERATOR, SERVERS, Cluster, until
 from .credentials import certify, secret
 from .faults import KEYS, QUICK, Fault, collector
 

@@ -81,7 +81,7 @@ def measure(kind: str, cluster: Cluster) -> bool:
             cluster.spawn(f"{name} {link}", OPERATOR, ["python3", "-c", PROBE, at, *request, str(SECONDS)])
         for name in PROBES:
             cluster.processes[f"{name} {link}"].wait()
-        times = [json.loads((cluster.directory / f"{name} {link}.log").read_text()) for name in PROBES]
+        times = [json.loads(cluster.log(f"{name} {link}")) for name in PROBES]
         elections = terms(cluster) - before
         print(f"| {kind} | {link} | {' | '.join(map(cell, times))} | {elections} |", flush=True)
         is_unharmed &= elections == 0 and None not in times[0] + times[1]

@@ -7,7 +7,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from .cluster import CLIENT, Settings, until
+from lab.launcher import Settings
+
+from .cluster import CLIENT, until
 from .installation import Installation, as_user
 
 
@@ -46,7 +48,7 @@ class Workload:
         self.await_progress()
 
     def reports(self, host: str) -> list[tuple[float, str]]:
-        lines = (self.cluster.directory / f"caller-{host}.log").read_text().split("\n")[:-1]
+        lines = self.cluster.log(f"caller-{host}").split("\n")[:-1]
         return [(float(at), key) for at, key in map(str.split, lines)]
 
     def await_progress(self) -> None:
