@@ -4,7 +4,8 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use color_eyre::eyre::{Result, bail};
-use shared_client::{Client, Settings, address};
+use shared_api::address;
+use shared_client::{Client, Settings};
 
 use crate::configuration::{self, Configuration};
 use crate::observe::Target;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use shared_client::{Client, Settings, address};
+use shared_api::address;
+use shared_client::{Client, Settings};
 use shared_cluster::mark::Mark;
 use shared_text::format;
 

@@ -5,7 +5,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use color_eyre::eyre::{Report, Result, bail, eyre};
-use shared_client::{ADDRESS_DEFAULT, Settings};
+use shared_api::address::ADDRESS_DEFAULT;
+use shared_client::Settings;
 use shared_go::flags;
 use shared_text::Language;
 

@@ -5,6 +5,7 @@
 //! empty. The store converts its own records, which are validated and typed, to and from these.
 
 pub mod acl;
+pub mod address;
 pub mod agent;
 pub mod ca;
 pub mod catalog;

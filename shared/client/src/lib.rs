@@ -3,7 +3,6 @@
 //! A [`Client`] is built from [`Settings`] and makes a [`Request`], which returns an [`Answer`]. Requests have a time
 //! limit and bodies a size limit, except for streams, which are read in chunks. Redirects are not followed.
 
-pub mod address;
 pub mod blocking;
 mod error;
 mod large_json;
@@ -26,8 +25,8 @@ use reqwest::{Method, StatusCode};
 use scope::Scope;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-pub use settings::{ADDRESS_DEFAULT, Settings, ca_files};
-use shared_api::query;
+pub use settings::{Settings, ca_files};
+use shared_api::{address, query};
 use shared_go::url;
 use transport::Transport;
 

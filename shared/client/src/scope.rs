@@ -1,10 +1,11 @@
 //! Applies `#NODE` and `?dc=NAME` of an address to its requests.
 
 use reqwest::Method;
+use shared_api::address;
 use shared_api::query;
 use shared_go::url;
 
-use super::{Answer, Error, Failure, address};
+use super::{Answer, Error, Failure};
 
 const AGENT: &str = "/v1/agent/";
 /// Reads outside of [`AGENT`] that each server answers from its own view.

@@ -6,14 +6,12 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use shared_api::address::{self, ADDRESS_DEFAULT};
 use shared_go::os::OpenError;
 use shared_go::strconv::to_bool;
 use shared_text::encoding;
 
-use super::{Error, FileError, address, ssh};
-
-/// The default address of an agent's HTTP API.
-pub const ADDRESS_DEFAULT: &str = "127.0.0.1:8500";
+use super::{Error, FileError, ssh};
 
 /// The most entries of a directory of CA certificates, with those of its subdirectories.
 const CA_ENTRIES_MAX: usize = 4_096;

@@ -11,9 +11,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use shared_api::address::{self, Parts};
 use tokio::time::{Instant, sleep};
 
-use super::address::{self, Parts};
 use super::{Error, Failure};
 
 /// Far above the servers of a datacenter, and the nodes that an operator changes in a session.

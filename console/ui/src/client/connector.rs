@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use shared_client::address;
+use shared_api::address;
 use shared_events::Level;
 use tokio::sync::watch;
 

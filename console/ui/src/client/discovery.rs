@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_ok};
-use shared_client::address::at_host;
-use shared_client::{Client, Settings, address};
+use shared_api::address;
+use shared_api::address::at_host;
+use shared_client::{Client, Settings};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

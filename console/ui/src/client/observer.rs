@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use serde_json::Value;
-use shared_client::address;
+use shared_api::address;
 
 use super::agent_self::{parse_identity, parse_raft_stats};
 use super::agent_session::AgentSession;

@@ -2,7 +2,8 @@
 //!
 //! Quorate's agents refuse a request that names another node. Others get it only at an address of their own.
 
-use shared_client::{Client, Settings, address};
+use shared_api::address;
+use shared_client::{Client, Settings};
 use shared_text::t;
 
 use super::request_error::classify;

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use shared_api::address;
 use shared_api::agent::AgentMember;
 use shared_api::registration::{UNREGISTERED, UNREGISTERED_META};
-use shared_client::address;
 use shared_events::consul_server::ServerTags;
 use tokio::sync::Notify;
 

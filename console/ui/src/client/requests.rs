@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use shared_api::address;
 use shared_api::query;
-use shared_client::{Client, Error, Settings, address};
+use shared_client::{Client, Error, Settings};
 use shared_cluster::change_request::{ChangeRequest, JOIN_ADDRESSES_MAX, Method};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;

@@ -9,7 +9,8 @@ use futures_util::stream::FuturesUnordered;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use serde_json::Value;
-use shared_client::{BALANCER_ATTEMPTS_MAX, Client, address};
+use shared_api::address;
+use shared_client::{BALANCER_ATTEMPTS_MAX, Client};
 use tokio::time::{sleep, timeout};
 
 use super::agent_self::parse_identity;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use shared_client::{Client, address};
+use shared_api::address;
+use shared_client::Client;
 
 use super::agent_session::REQUEST_TIMEOUT;
 use super::route;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use shared_client::address;
+use shared_api::address;
 use shared_events::MemberStatus;
 use shared_time::WallTime;
 

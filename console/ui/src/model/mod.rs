@@ -51,7 +51,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use panes::{Layout, Pane, RowCounts};
 use serde::{Deserialize, Serialize};
 use services::{HealthCounts, Service};
-use shared_client::address;
+use shared_api::address;
 use shared_cluster::impact::Impact;
 use shared_cluster::mark::Mark;
 use shared_cluster::quorum::Verdict;

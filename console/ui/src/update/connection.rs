@@ -16,7 +16,7 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
     let Some(agent) = model.agent_mut(id) else { return false };
     let was_live = matches!(agent.connection, ConnectionState::Live { .. });
     let (was_lost, had_contact) = (agent.lost_at.is_some(), agent.last_contact.is_some());
-    let address = shared_client::address::node(&agent.address).unwrap_or(&agent.address).to_owned();
+    let address = shared_api::address::node(&agent.address).unwrap_or(&agent.address).to_owned();
     match &state {
         ConnectionState::Live { kind } => {
             agent.kind = Some(*kind);

@@ -1,7 +1,7 @@
 //! Adds the other servers of the member list to the agents of this console, and probes the Raft ports of those that
 //! stay out of reach.
 
-use shared_client::address;
+use shared_api::address;
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::{Leader, Peer};
 use shared_text::t;

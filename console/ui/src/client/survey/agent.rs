@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use shared_api::address;
 use shared_api::agent::AgentMember;
-use shared_client::{Answer, Error, Failure, address};
+use shared_client::{Answer, Error, Failure};
 use shared_cluster::diagnosis::{AgentFacts, Disk, Registrations, Symptoms};
 use shared_events::{CertificateExpiry, Event, Protection};
 use shared_time::WallTime;

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use futures_util::future::join_all;
 use serde_json::Value;
 use shared_api::acl::{Link, Token};
+use shared_api::address;
 use shared_api::login::BindingRule;
 use shared_api::operator::KeyringResponse;
-use shared_client::{Settings, address};
+use shared_client::Settings;
 use shared_cluster::diagnosis::{Binding, Datacenter, ExpiringToken, Keyring, Logins, Survey};
 use shared_time::WallTime;
 

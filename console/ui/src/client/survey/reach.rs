@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
+use shared_api::address;
 use shared_api::agent::AgentMember;
-use shared_client::{Client, Error, Settings, address};
+use shared_client::{Client, Error, Settings};
 use shared_events::consul_server::ServerTags;
 use tokio::time::timeout;
 

@@ -8,7 +8,7 @@ pub mod tasks;
 
 use maintenance::ServiceInstance;
 use serde::{Deserialize, Serialize};
-use shared_client::{ADDRESS_DEFAULT, address};
+use shared_api::address::{self, ADDRESS_DEFAULT};
 use shared_cluster::change_request::{ChangeRequest, join_addresses, quoted};
 use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::member::status_word;

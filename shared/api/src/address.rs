@@ -1,4 +1,4 @@
-//! The parts of an agent's address, and the addresses that are derived from it. Pure.
+//! The parts of an agent's address, and the addresses that are derived from it.
 //!
 //! ```text
 //! [http[s]://]HOST[:PORT][/PATH]    unix://PATH    ssh://[USER@]HOST[:PORT][/https][/PORT]
@@ -6,9 +6,9 @@
 //!
 //! Each may end in `?dc=NAME`, for another datacenter through this agent, or in `#NODE`, for the agent of that node.
 
-use super::ADDRESS_DEFAULT;
-
-pub(super) const SSH: &str = "ssh://";
+/// The default address of an agent's HTTP API.
+pub const ADDRESS_DEFAULT: &str = "127.0.0.1:8500";
+const SSH: &str = "ssh://";
 const DATACENTER: &str = "?dc=";
 
 /// The address that is connected to, without datacenter and node.
@@ -43,18 +43,18 @@ pub fn with_datacenter(address: &str, datacenter: &str) -> String {
 
 /// The components of a [`gateway`] other than a Unix socket.
 #[derive(Debug)]
-pub(super) struct Parts<'a> {
+pub struct Parts<'a> {
     /// With its `://`, or empty.
-    pub(super) scheme: &'a str,
-    pub(super) user: Option<&'a str>,
+    pub scheme: &'a str,
+    pub user: Option<&'a str>,
     /// Without brackets.
-    pub(super) host: &'a str,
-    pub(super) port: Option<&'a str>,
+    pub host: &'a str,
+    pub port: Option<&'a str>,
     /// With its first slash, or empty.
-    pub(super) path: &'a str,
+    pub path: &'a str,
 }
 
-pub(super) fn parts(address: &str) -> Parts<'_> {
+pub fn parts(address: &str) -> Parts<'_> {
     let address = gateway(address);
     let (scheme, rest) = address.split_at(address.find("://").map_or(0, |at| at + "://".len()));
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
