@@ -1,21 +1,16 @@
 //! `console datacenters`: all datacenters of a federation at a glance, and a service in each.
 
-use std::time::Duration;
-
 use color_eyre::eyre::{Result, WrapErr, bail};
 use shared_api::address;
 use shared_client::{Client, Settings};
 use shared_cluster::mark::Mark;
 use shared_text::format;
 
-use crate::client::datacenters;
+use crate::client::datacenters::{self, REQUEST_LIMIT};
 use crate::model::discovery::Discover;
 use crate::observe::Target;
 use crate::options::Options;
 use crate::status::Report;
-
-/// Far above the round trip to another continent.
-pub(crate) const REQUEST_LIMIT: Duration = Duration::from_secs(3);
 
 /// Exit codes: 0 if each has a leader and replicates, 2 if not.
 pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Report> {

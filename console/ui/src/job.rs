@@ -101,3 +101,6 @@ pub enum Lookup {
 
 /// Labels and values.
 pub type Details = Vec<(String, String)>;
+
+/// Lines of a lookup that a popup shows.
+pub const DETAILS_MAX: usize = 500;

@@ -19,11 +19,15 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::client::{Client, Periods, QUEUE_CAPACITY};
 use crate::configuration::Configuration;
-use crate::connection::ConnectionState;
+use crate::connection::{AgentId, ConnectionState};
+use crate::doctor::{Examination, examine};
+use crate::job::Lookup;
 use crate::model::discovery::Discover;
+use crate::model::doctor::Diagnosis;
 use crate::model::history::Chapter;
 use crate::model::{Model, Preferences, Recording, Setup, TerminalCapabilities};
 use crate::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
+use crate::observe::Target;
 use crate::options::Options;
 use crate::platform::{self, SignalAction, Signals, StarReport};
 use crate::terminal::{self, Guard};
@@ -167,6 +171,8 @@ struct Console<'s> {
     /// Where to look for recordings.
     recordings: Vec<PathBuf>,
     seeks: JoinSet<(Seek, std::result::Result<Box<Chapter>, recording::ReadError>)>,
+    /// The doctor, and lookups in the recording.
+    blocking_tasks: JoinSet<Msg>,
     messages: mpsc::Receiver<Msg>,
     /// `None` while an editor runs, and until the terminal has reported.
     keys: Option<EventStream>,
@@ -188,8 +194,7 @@ struct Console<'s> {
 
 async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
     let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
-    let mut client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?;
-    client.use_recordings(launch.recording.directories());
+    let client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?;
     let signals = Signals::new().wrap_err("listen for signals")?;
     let guard = Guard::take(launch.preferences.mouse)?;
     let look = launch.look;
@@ -226,6 +231,7 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
         client,
         recordings,
         seeks: JoinSet::new(),
+        blocking_tasks: JoinSet::new(),
         messages,
         keys: star.is_none().then(EventStream::new),
         star,
@@ -275,9 +281,10 @@ impl Console<'_> {
                 () = sleep_until(draw_at), if self.model.dirty => {}
                 Some(found) = self.seeks.join_next() => {
                     let (seek, result) = found.wrap_err("read the recording")?;
-                    let effects = update::sought(&mut self.model, seek, result);
+                    let effects = update::sought(&mut self.model, seek, result.map_err(|error| error.to_string()));
                     self.perform(effects)?;
                 }
+                Some(msg) = self.blocking_tasks.join_next() => self.handle(msg.wrap_err("an internal task failed")?)?,
                 Some(msg) = self.messages.recv() => self.handle_batch(msg)?,
                 () = sleep_until(tick) => {
                     self.handle(Msg::Tick { now: clock::now() })?;
@@ -447,6 +454,10 @@ impl Console<'_> {
                 Some(Effect::Copy(text)) => terminal::copy(&text).wrap_err("copy a text to the clipboard")?,
                 Some(Effect::Edit { name, text }) => self.edit(&name, &text)?,
                 Some(Effect::Seek(seek)) => self.seek(seek),
+                Some(Effect::Examine { agent, discover }) => self.examine(agent, discover),
+                Some(Effect::Lookup { lookup: Lookup::CheckHistory { node, checks }, .. }) => {
+                    self.read_check_history(node, checks);
+                }
                 _ => {}
             }
         }
@@ -457,6 +468,27 @@ impl Console<'_> {
     fn seek(&mut self, seek: Seek) {
         let recordings = self.recordings.clone();
         self.seeks.spawn_blocking(move || (seek, recording::read(&recordings, seek).map(Box::new)));
+    }
+
+    /// Runs the doctor on another thread. The model starts one examination at a time.
+    fn examine(&mut self, in_use: AgentId, discover: Discover) {
+        let target = Target { agents: self.client.agents_starting_with(in_use), discover };
+        let recordings = self.recordings.clone();
+        self.blocking_tasks.spawn_blocking(move || {
+            let diagnosis = match examine(&target, &recordings) {
+                Ok(Examination { findings, well, .. }) => Diagnosis::Made { findings, well },
+                Err(error) => Diagnosis::Failed(format!("{error:#}")),
+            };
+            Msg::Examined { at: clock::now(), diagnosis }
+        });
+    }
+
+    fn read_check_history(&mut self, node: String, checks: Vec<String>) {
+        let recordings = self.recordings.clone();
+        self.blocking_tasks.spawn_blocking(move || {
+            let details = recording::check_history(&recordings, &node, &checks);
+            Msg::LookedUp { lookup: Lookup::CheckHistory { node, checks }, details }
+        });
     }
 
     fn apply_to_demo(&mut self, node: String, action: DemoAction) -> Result<()> {

@@ -75,11 +75,6 @@ pub(crate) fn notes(model: &Model) -> String {
     notes.into_iter().flatten().map(|note| format!("note    {note}\n")).collect()
 }
 
-/// Whether the token may read which servers have a vote.
-pub(crate) fn are_votes_known(model: &Model) -> bool {
-    model.servers.iter().all(|server| !server.in_raft || server.vote.is_some())
-}
-
 /// The lines about quorum and leader.
 pub(crate) fn summary(model: &Model) -> String {
     let verdict = model.verdict();
@@ -92,11 +87,11 @@ pub(crate) fn summary(model: &Model) -> String {
         Verdict::Forming { expected, here } => wording::forming(expected, here),
         Verdict::Unseen { .. } => format!("no leader {}", verdict_line::point_of_view(&model.raft)),
         // "0 up" would read as if the voters that are not seen were down.
-        _ if are_votes_known(model) && quorum.up == 0 && quorum.unseen > 0 => {
+        _ if model.are_votes_known() && quorum.up == 0 && quorum.unseen > 0 => {
             let voters = format::counted(quorum.voters, "voter");
             format!("{} of {voters} down{unseen}, needs {}, can lose 0", quorum.down(), quorum.need())
         }
-        _ if are_votes_known(model) => format!(
+        _ if model.are_votes_known() => format!(
             "{} of {} up{unseen}, needs {}, can lose {}",
             quorum.up,
             format::counted(quorum.voters, "voter"),
@@ -143,7 +138,7 @@ fn to_json(model: &Model, verdict: Verdict) -> Value {
             "Type": member.kind(),
         })
     });
-    let known = |count: usize| are_votes_known(model).then_some(count);
+    let known = |count: usize| model.are_votes_known().then_some(count);
     let cut_off = model.servers.iter().filter(|row| row.role == ServerRole::CutOff);
     json!({
         "Verdict": verdict_word(verdict),

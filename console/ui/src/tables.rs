@@ -20,7 +20,7 @@ use crate::model::services::Service;
 use crate::model::{Model, PastEvents, lists};
 use crate::msg::{Screen, Source};
 use crate::observe::{Observer, Target};
-use crate::recording::Recording;
+use crate::recording::recorded_model;
 use crate::status::{Report, exit_code};
 
 /// The list of one verb.
@@ -90,7 +90,7 @@ pub fn report(target: &Target, table: Table, recordings: &[PathBuf], is_json: bo
     // The agent's own report is more complete.
     if table.pane == Pane::Elections
         && model.raft.elections.is_empty()
-        && let Some(recorded) = recorded(&model, recordings)
+        && let Some(recorded) = recorded_model(&model, recordings)
     {
         model = recorded;
     }
@@ -128,7 +128,7 @@ fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
         observer.follow();
     }
     let model = &mut observer.model;
-    let recorded = recorded(model, recordings);
+    let recorded = recorded_model(model, recordings);
     recorded.iter().for_each(|recorded| model.event_log.merge(&recorded.event_log));
     // Without the permission, the agent's kind is unknown too.
     if model.past_events != PastEvents::Logged && !model.is_refused() {
@@ -159,12 +159,6 @@ fn write_new_events(out: &mut impl Write, model: &mut Model, is_json: bool) -> i
     // A repetition of a written event becomes an event of its own.
     model.event_log.freeze();
     out.flush()
-}
-
-/// The state at the end of the recording of the same cluster.
-pub(crate) fn recorded(model: &Model, recordings: &[PathBuf]) -> Option<Model> {
-    let recorded = recordings.iter().find_map(|path| Recording::open(path).ok()?.last_model().ok())?;
-    (!model.raft.is_other_cluster(&recorded.raft.peers)).then_some(recorded)
 }
 
 /// Brings the rows in order, as before a frame.

@@ -17,7 +17,7 @@ use crate::msg::Source;
 use crate::observe::{Observer, Target};
 use crate::options::Options;
 use crate::roll_call::{self, Wanted};
-use crate::status::{Report, are_votes_known};
+use crate::status::Report;
 
 const PERIOD: Duration = Duration::from_millis(200);
 
@@ -93,7 +93,7 @@ fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
     let leader = model.raft.leader_name().filter(|_| model.raft.has_leader() && verdict != Verdict::Waiting);
     let Some(leader) = leader else { return Ok((false, "no leader".to_owned())) };
     let Some(wanted) = can_lose else { return Ok((true, format!("{leader} leads"))) };
-    if model.is_forbidden(Source::RaftConfiguration) && !are_votes_known(model) {
+    if model.is_forbidden(Source::RaftConfiguration) && !model.are_votes_known() {
         bail!("the voters are unknown: the token needs operator:read");
     }
     let quorum = Quorum::of(&model.servers);

@@ -11,10 +11,7 @@ use shared_api::catalog::Node;
 use shared_client::{Client, Error};
 use shared_cluster::health::SERF_HEALTH;
 
-use super::survey::ALIVE;
-
-/// Serf's status code.
-const FAILED: u8 = 4;
+use super::member_status::{ALIVE, FAILED};
 
 pub(super) async fn read(client: &Client, limit: Duration) -> Result<Vec<AgentMember>, Error> {
     let get = |path| client.get(path).query("stale", "").within(limit);

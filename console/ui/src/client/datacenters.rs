@@ -14,9 +14,11 @@ use shared_text::format;
 use tokio::time::Instant;
 
 use super::discovery::anonymous;
+use super::member_status::ALIVE;
 use super::request_error::classify;
-use super::survey::ALIVE;
 
+/// Far above the round trip to another continent.
+pub const REQUEST_LIMIT: Duration = Duration::from_secs(3);
 /// Servers of another datacenter that are asked about the way back.
 const ASKED_MAX: usize = 3;
 

@@ -1,7 +1,5 @@
 //! Reads what only an open overlay shows.
 
-use std::path::PathBuf;
-
 use serde_json::Value;
 use shared_api::acl::Policy;
 use shared_api::login::BindingRule;
@@ -11,21 +9,11 @@ use shared_text::{format, t};
 
 use super::request_error::classify;
 use super::{REQUEST_TIMEOUT, datacenters};
-use crate::clock;
-use crate::job::{Details, Lookup};
+use crate::job::{DETAILS_MAX, Details, Lookup};
 use crate::model::key_values::NAMES_MAX;
-use crate::recording::Recording;
-
-/// Lines of a lookup that a popup shows.
-const LINES_MAX: usize = 500;
 
 /// An error becomes a line. A replay has no agent.
-pub(super) async fn find(settings: Option<&Settings>, recordings: Vec<PathBuf>, lookup: Lookup) -> Details {
-    if let Lookup::CheckHistory { node, checks } = lookup {
-        return tokio::task::spawn_blocking(move || check_history(&recordings, &node, &checks))
-            .await
-            .unwrap_or_default();
-    }
+pub(super) async fn find(settings: Option<&Settings>, lookup: Lookup) -> Details {
     let Some(settings) = settings else { return Vec::new() };
     match ask(settings, &lookup).await {
         Ok(details) => details,
@@ -40,7 +28,7 @@ async fn ask(settings: &Settings, lookup: &Lookup) -> Result<Details, Error> {
     let get = |path: &str| client.get(path).query("stale", "").within(REQUEST_TIMEOUT);
     let labelled = |label: &str, values: Vec<String>| -> Details {
         let values = if values.is_empty() { vec![t!("none").to_owned()] } else { values };
-        values.into_iter().take(LINES_MAX).map(|value| (label.to_owned(), value)).collect()
+        values.into_iter().take(DETAILS_MAX).map(|value| (label.to_owned(), value)).collect()
     };
     Ok(match lookup {
         Lookup::Node(name) => {
@@ -60,7 +48,7 @@ async fn ask(settings: &Settings, lookup: &Lookup) -> Result<Details, Error> {
         }
         Lookup::Rules(id) => {
             let policy: Policy = get(&format!("/v1/acl/policy/{id}")).json().await?;
-            policy.rules.lines().take(LINES_MAX).map(|line| (String::new(), line.replace('\t', "  "))).collect()
+            policy.rules.lines().take(DETAILS_MAX).map(|line| (String::new(), line.replace('\t', "  "))).collect()
         }
         Lookup::Bindings(method) => {
             let rules: Vec<BindingRule> = get("/v1/acl/binding-rules").query("authmethod", method).json().await?;
@@ -71,7 +59,7 @@ async fn ask(settings: &Settings, lookup: &Lookup) -> Result<Details, Error> {
             keys.into_iter().take(NAMES_MAX).map(|key| (String::new(), key)).collect()
         }
         Lookup::Datacenters => {
-            let all = datacenters::read(&client, "", crate::datacenters::REQUEST_LIMIT).await?;
+            let all = datacenters::read(&client, "", datacenters::REQUEST_LIMIT).await?;
             let row =
                 |it: &Datacenter| (format::clean(&it.name).to_string(), format::clean(&it.summary().1).to_string());
             all.iter().map(row).collect()
@@ -86,14 +74,4 @@ async fn ask(settings: &Settings, lookup: &Lookup) -> Result<Details, Error> {
 struct HeldKey {
     key: String,
     session: String,
-}
-
-/// The changes of these checks, newest first.
-fn check_history(recordings: &[PathBuf], node: &str, checks: &[String]) -> Details {
-    let Some(recording) = recordings.iter().find_map(|path| Recording::open(path).ok()) else { return Vec::new() };
-    let head = t!("status changes since {time}", time = clock::format_local(recording.start()));
-    let changes = recording.check_changes(node, checks).into_iter().rev().take(LINES_MAX);
-    let lines =
-        changes.map(|(at, id, status)| (String::new(), format!("{}  {status:8}  {id}", clock::format_local(at))));
-    std::iter::once((t!("recorded").to_owned(), head)).chain(lines).collect()
 }

@@ -22,6 +22,7 @@ mod event_stream;
 pub mod jobs;
 mod key_values;
 mod lookups;
+pub mod member_status;
 mod metrics;
 mod monitor;
 mod observer;
@@ -40,7 +41,6 @@ pub mod survey;
 mod vantage;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,6 +57,7 @@ use tokio::task::JoinSet;
 
 pub use self::agent_session::REQUEST_TIMEOUT;
 use crate::connection::AgentId;
+use crate::job::Lookup;
 use crate::msg::{CatalogPurpose, CatalogWatch, Effect, Msg, Source};
 use crate::secret::Secret;
 
@@ -158,9 +159,9 @@ impl Client {
         Ok(())
     }
 
-    /// Names the recordings that lookups read.
-    pub fn use_recordings(&mut self, directories: Vec<PathBuf>) {
-        self.requests.recordings = directories;
+    /// The settings of the agent in use, then those of the agents that were given at the start.
+    pub fn agents_starting_with(&self, in_use: AgentId) -> Vec<Settings> {
+        self.requests.starting_with(in_use, self.configured)
     }
 
     /// Performs an effect that concerns the agents, and returns any other one. Results arrive as messages.
@@ -176,8 +177,9 @@ impl Client {
             Effect::Send { id, to, node, request } => self.requests.send(id, &to, node, request),
             Effect::Authorize { agent, node } => self.requests.authorize(agent, node),
             Effect::WatchProcesses(agents) => self.requests.watch_processes(&agents),
-            Effect::Examine { agent, discover } => self.requests.examine(agent, self.configured, discover),
             Effect::Run { agent, job } => self.requests.run(agent, job),
+            // Only a recording has the answer.
+            Effect::Lookup { lookup: Lookup::CheckHistory { .. }, .. } => return Some(effect),
             Effect::Lookup { agent, lookup } => self.requests.look_up(agent, lookup),
             Effect::Probe { agent, probe } => self.requests.probe(agent, probe),
             Effect::Watch(interest) => {

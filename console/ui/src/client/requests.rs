@@ -22,12 +22,8 @@ use super::{check_policies, compare, discovery, jobs, lookups, permissions, proc
 use crate::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
 use crate::clock;
 use crate::connection::{AgentId, ConnectionError, Destination};
-use crate::doctor::{self, Examination};
 use crate::job::{Job, Lookup};
-use crate::model::discovery::Discover;
-use crate::model::doctor::Diagnosis;
 use crate::msg::{ListedServer, Msg, NodeAgent, RaftPort};
-use crate::observe::Target;
 use crate::secret::Secret;
 
 /// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
@@ -48,11 +44,10 @@ pub(super) struct RequestTasks {
     agents: Vec<Settings>,
     messages: mpsc::Sender<Msg>,
     tasks: JoinSet<()>,
-    /// Searches for servers, probes of their ports, and the doctor. The model starts one of each at a time.
+    /// Searches for servers, and probes of their ports. The model starts one of each at a time.
     searches: JoinSet<()>,
     probe: Option<AbortHandle>,
     lookup: Option<AbortHandle>,
-    pub(super) recordings: Vec<PathBuf>,
     new_key: jobs::NewKey,
     /// Tasks that poll the compared agents.
     compared: Vec<AbortHandle>,
@@ -71,7 +66,6 @@ impl RequestTasks {
             searches: JoinSet::new(),
             probe: None,
             lookup: None,
-            recordings: Vec::new(),
             new_key: jobs::NewKey::default(),
             compared: Vec::new(),
             processes: JoinSet::new(),
@@ -186,29 +180,19 @@ impl RequestTasks {
         });
     }
 
-    /// Examines the cluster from the agent in use and the first `given` ones.
-    pub(super) fn examine(&mut self, in_use: AgentId, given: usize, discover: Discover) {
+    /// The settings of the agent in use, then those of the first `given` ones.
+    pub(super) fn starting_with(&self, in_use: AgentId, given: usize) -> Vec<Settings> {
         let in_use = usize::from(in_use.0);
         let order = std::iter::once(in_use).chain((0..given).filter(|at| *at != in_use));
-        let target = Target { agents: order.filter_map(|at| self.agents.get(at).cloned()).collect(), discover };
-        let recordings = self.recordings.clone();
-        self.search(async move {
-            let diagnosis = match tokio::task::spawn_blocking(move || doctor::examine(&target, &recordings)).await {
-                Ok(Ok(Examination { findings, well, .. })) => Diagnosis::Made { findings, well },
-                Ok(Err(error)) => Diagnosis::Failed(format!("{error:#}")),
-                Err(error) => Diagnosis::Failed(error.to_string()),
-            };
-            Msg::Examined { at: clock::now(), diagnosis }
-        });
+        order.filter_map(|at| self.agents.get(at).cloned()).collect()
     }
 
     pub(super) fn look_up(&mut self, agent: AgentId, lookup: Lookup) {
         self.lookup.take().inspect(AbortHandle::abort);
         self.reap();
         let (settings, messages) = (self.settings(agent, None), self.messages.clone());
-        let recordings = self.recordings.clone();
         self.lookup = Some(self.tasks.spawn(async move {
-            let details = lookups::find(settings.as_ref(), recordings, lookup.clone()).await;
+            let details = lookups::find(settings.as_ref(), lookup.clone()).await;
             let _ = messages.send(Msg::LookedUp { lookup, details }).await;
         }));
     }

@@ -9,7 +9,7 @@ use shared_go::addr::host_port;
 
 use crate::client::survey::Surveyed;
 use crate::model::Model;
-use crate::tables::recorded;
+use crate::recording::recorded_model;
 
 /// A recording that ended longer ago does not continue into the present.
 const RECORDING_GAP_US: u64 = 120_000_000;
@@ -49,7 +49,7 @@ pub(super) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
     if surveyed.events.is_some() || !model.has_data() || model.is_refused() {
         return;
     }
-    match recorded(model, recordings).filter(|past| model.now.micros_since(past.now) < RECORDING_GAP_US) {
+    match recorded_model(model, recordings).filter(|past| model.now.micros_since(past.now) < RECORDING_GAP_US) {
         Some(past) => {
             add_recorded_lines(&past, surveyed);
             model.checks.backdate_from(&past.checks);

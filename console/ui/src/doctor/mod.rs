@@ -21,7 +21,7 @@ use crate::model::panes::Pane;
 use crate::model::{Model, Setup, attention};
 use crate::msg::Source;
 use crate::observe::{Observer, Target};
-use crate::status::{Report, are_votes_known};
+use crate::status::Report;
 
 /// The first look uses what has arrived after this time.
 const FIRST_LOOK: Duration = Duration::from_millis(2_500);
@@ -177,7 +177,7 @@ fn add_gaps(model: &Model, gaps: &mut Gaps) {
         gaps.add("checks and catalog", "no answer", "", "run it again with a leader");
     }
     let unseen = model.servers.iter().filter(|row| row.in_raft && row.up.is_none());
-    if !are_votes_known(model) {
+    if !model.are_votes_known() {
         gaps.add("quorum and replication", lacks("operator:read"), "", other_token);
     } else {
         for row in unseen {

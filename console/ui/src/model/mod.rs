@@ -504,6 +504,11 @@ impl Model {
         if self.is_catching_up() { Verdict::Waiting } else { Verdict::of(&self.servers, &self.raft) }
     }
 
+    /// Whether the token may read which servers have a vote.
+    pub fn are_votes_known(&self) -> bool {
+        self.servers.iter().all(|server| !server.in_raft || server.vote.is_some())
+    }
+
     /// The console is connected again, and the picture is still that from before.
     pub fn is_catching_up(&self) -> bool {
         self.is_live() && self.raft.unobserved_since.is_some()

@@ -10,7 +10,6 @@ use shared_time::WallTime;
 use super::dialog::raft_servers::version_without_transfer;
 use super::process::{self, Process};
 use super::{Agent, Model};
-use crate::status::are_votes_known;
 
 /// Another server is down, not only late with a report, after this time.
 const TROUBLE_US: u64 = 3_000_000;
@@ -124,7 +123,7 @@ impl Rollout {
             return Err(PlanError::OtherDatacenter);
         }
         let peers = || model.servers.iter().filter(|row| row.in_raft);
-        if peers().next().is_none() || !are_votes_known(model) {
+        if peers().next().is_none() || !model.are_votes_known() {
             return Err(PlanError::VotersUnknown);
         }
         if let Some(unknown) = nodes.iter().find(|node| peers().all(|row| row.node != **node)) {

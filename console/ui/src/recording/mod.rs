@@ -21,9 +21,13 @@ pub use recorder::{Recorder, record};
 pub use redact::Redactor;
 use serde::{Deserialize, Serialize};
 use shared_client::Settings;
+use shared_text::t;
 use shared_time::WallTime;
 pub use writer::{Limits, Writer};
 
+use crate::clock;
+use crate::job::{DETAILS_MAX, Details};
+use crate::model::Model;
 use crate::model::history::{Chapter, Step};
 use crate::msg::Seek;
 
@@ -92,6 +96,22 @@ pub fn read(paths: &[PathBuf], seek: Seek) -> Result<Chapter, ReadError> {
         }
     }
     Err(error)
+}
+
+/// The state at the end of the recording of the same cluster.
+pub fn recorded_model(model: &Model, recordings: &[PathBuf]) -> Option<Model> {
+    let recorded = recordings.iter().find_map(|path| Recording::open(path).ok()?.last_model().ok())?;
+    (!model.raft.is_other_cluster(&recorded.raft.peers)).then_some(recorded)
+}
+
+/// The changes of these checks, newest first.
+pub fn check_history(recordings: &[PathBuf], node: &str, checks: &[String]) -> Details {
+    let Some(recording) = recordings.iter().find_map(|path| Recording::open(path).ok()) else { return Vec::new() };
+    let head = t!("status changes since {time}", time = clock::format_local(recording.start()));
+    let changes = recording.check_changes(node, checks).into_iter().rev().take(DETAILS_MAX);
+    let lines =
+        changes.map(|(at, id, status)| (String::new(), format!("{}  {status:8}  {id}", clock::format_local(at))));
+    std::iter::once((t!("recorded").to_owned(), head)).chain(lines).collect()
 }
 
 /// The files of a recording, oldest first.

@@ -15,7 +15,6 @@ use crate::model::history::{Chapter, History, Moment, Retention, Step, StepFilte
 use crate::model::{Model, Overlay, Recording, StatusMessage};
 use crate::msg::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
 use crate::polled::{InstanceEntry, Polled};
-use crate::recording::ReadError;
 
 const SPEED_MAX: u32 = 1_000;
 /// After a suspension, playing goes on where it was.
@@ -183,8 +182,8 @@ fn seek(model: &mut Model, to: SeekTo, leaders: bool) -> Vec<Effect> {
     vec![Effect::Seek(seek)]
 }
 
-/// Shows the part of the recording that was read for [`Effect::Seek`].
-pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, ReadError>) -> Vec<Effect> {
+/// Shows the part of the recording that was read for [`Effect::Seek`], or why it could not be read.
+pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, String>) -> Vec<Effect> {
     // The operator may have returned to the present meanwhile.
     if model.seeking != Some(seek) {
         return Vec::new();
@@ -195,7 +194,7 @@ pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, ReadEr
     let chapter = match (result, seek.to) {
         (Ok(chapter), _) => chapter,
         (Err(_), SeekTo::After(end)) => return leave_recording(model, end, seek.into()),
-        (Err(error), _) => return report(model, &error.to_string()),
+        (Err(reason), _) => return report(model, &reason),
     };
     if model.setup.recording == Recording::Beside && model.raft.is_other_cluster(&chapter.peers) {
         return report(model, t!("the recording on this machine is of another cluster"));

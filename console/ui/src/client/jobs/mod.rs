@@ -94,7 +94,7 @@ pub async fn run(settings: &Settings, job: Job, new_key: &NewKey) -> Outcome {
                 good(t!("the session has ended").to_owned())
             }
             Job::Datacenters { service } => {
-                datacenters::lines(&datacenters::read(&client, &service, crate::datacenters::REQUEST_LIMIT).await?)
+                datacenters::lines(&datacenters::read(&client, &service, datacenters::REQUEST_LIMIT).await?)
             }
             Job::ExplainToken { accessor, question } => explain::run(&client, &accessor, &question).await?,
         })

@@ -28,8 +28,9 @@ use shared_events::{Event, consul_server};
 use tokio::time::Instant;
 
 use self::agent::Contact;
-use super::request_error::{classify, summary};
-use super::vantage::Vantage;
+use crate::client::member_status::{ALIVE, LEFT};
+use crate::client::request_error::{classify, summary};
+use crate::client::vantage::Vantage;
 use crate::clock;
 use crate::model::discovery::Discover;
 use crate::observe::Target;
@@ -40,9 +41,6 @@ const CLIENTS_MAX: usize = 32;
 const REQUEST_LIMIT: Duration = Duration::from_millis(1_500);
 /// For all requests after the first response.
 const SURVEY_LIMIT: Duration = Duration::from_millis(2_500);
-/// Serf's status codes.
-pub(super) const ALIVE: u8 = 1;
-const LEFT: u8 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
