@@ -1,4 +1,4 @@
-//! The `console` program: the library in `console/ui`, and the bundled agent.
+//! The `console` program: the command line of `console/verbs`, and the bundled agent.
 
 #[cfg(feature = "demo")]
 mod demo;
@@ -13,8 +13,8 @@ fn main() -> ExitCode {
     #[cfg(feature = "demo")]
     match arguments.first() {
         Some(verb) if verb == "agent" => demo::run_agent(arguments),
-        _ => console_ui::cli::main(arguments, Some(demo::run)),
+        _ => console_verbs::cli::main(arguments, Some(demo::run)),
     }
     #[cfg(not(feature = "demo"))]
-    console_ui::cli::main(arguments, None)
+    console_verbs::cli::main(arguments, None)
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use agent_commands::{COMMANDS, Entry, Target};
-use console_ui::client::datacenters;
+use console_client::datacenters;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use shared_client::{Client, Settings};

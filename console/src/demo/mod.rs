@@ -21,11 +21,12 @@ use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use console_ui::configuration::Configuration;
+use console_config::configuration::Configuration;
+use console_config::options::Options;
+use console_platform::clock;
+use console_terminal::main_loop::{self, DemoControl, Launch, Next};
+use console_terminal::terminal;
 use console_ui::msg::{DemoAction, DemoFault, FaultKind};
-use console_ui::options::Options;
-use console_ui::runtime::{self, DemoControl, Launch, Next};
-use console_ui::{clock, terminal};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 use serde_json::{Value, json};
@@ -136,7 +137,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let launch = Launch::new(agents.collect(), options, &configuration).without_contexts();
         // The demo harms no cluster.
         let launch = Launch { read_only: options.read_only, fault: fault.take(), ..launch };
-        let Some(Next::Datacenter(name)) = runtime::run(launch, Some(&mut demo))?.next else { return Ok(()) };
+        let Some(Next::Datacenter(name)) = main_loop::run(launch, Some(&mut demo))?.next else { return Ok(()) };
         wanted = Some(name);
     }
 }

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use console_ui::client::QUEUE_CAPACITY;
+use console_client::QUEUE_CAPACITY;
 use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
 use console_ui::msg::{Effect, Msg, PollError, Source, StreamFrame};
 use console_ui::polled::Polled;

@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use console_ui::client::{Client, Periods, QUEUE_CAPACITY};
+use console_client::{Client, Periods, QUEUE_CAPACITY};
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState};
 use console_ui::msg::{Msg, PollError, Source};
 use console_ui::polled::Polled;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use console_client::headless::Target;
 use console_ui::connection::{AgentKind, ConnectionState, Identity};
 use console_ui::model::discovery::Discover;
 use console_ui::msg::{Action, TimeStep};
-use console_ui::observe::Target;
 use console_ui::polled::Polled;
 use serde_json::json;
 use shared_client::Settings;
@@ -299,8 +299,8 @@ fn two_servers(request: &Request) -> Reply {
 fn status_of_two_servers_that_may_lose_none_is_degraded() {
     let fake = FakeAgent::new(two_servers);
     let agent = Settings { address: fake.address.clone(), ..Settings::default() };
-    let report =
-        console_ui::status::report(&Target { agents: vec![agent], discover: Discover::Off }, false).expect("an answer");
+    let report = console_verbs::status::report(&Target { agents: vec![agent], discover: Discover::Off }, false)
+        .expect("an answer");
     assert_eq!(report.code, 2, "{}", report.text);
     assert!(report.text.starts_with("quorum  degraded: 2 of 2 voters up, needs 2, can lose 0"), "{}", report.text);
 }

@@ -5,12 +5,12 @@ use std::fs;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
+use console_recording::{Limits, Recorder, Recording, Writer};
 use console_ui::connection::{AgentId, AgentKind, ConnectionState};
 use console_ui::model::discovery::Discover;
 use console_ui::model::{Model, Recording as Kind, Setup};
 use console_ui::msg::{DiscoveredServer, Effect, Msg, Screen, Seek, SeekTo, StreamFrame};
 use console_ui::polled::{EntryNode, EntryService, InstanceEntry, Polled};
-use console_ui::recording::{self, Limits, Recorder, Recording, Writer};
 use console_ui::update::sought;
 use shared_client::Settings;
 use shared_events::*;
@@ -60,7 +60,7 @@ fn replay(path: &Path, to: SeekTo) -> Scenario {
 fn perform(scenario: &mut Scenario, paths: &[PathBuf], effects: Vec<Effect>) {
     for effect in effects {
         let Effect::Seek(seek) = effect else { continue };
-        let result = recording::read(paths, seek).map(Box::new);
+        let result = console_recording::read(paths, seek).map(Box::new);
         let more = sought(&mut scenario.model, seek, result.map_err(|error| error.to_string()));
         perform(scenario, paths, more);
     }

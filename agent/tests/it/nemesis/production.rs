@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
+use console_client::headless::Target;
 use console_ui::model::discovery::Discover;
-use console_ui::observe::Target;
 use serde_json::{Value, json};
 use shared_client::Settings;
 

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use console_ui::options::Options;
-use console_ui::{status, wait};
+use console_config::options::Options;
+use console_verbs::{status, wait};
 
 use super::production::Vantage;
 use super::verdict_judge::{Claim, Truth};

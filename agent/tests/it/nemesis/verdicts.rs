@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use console_client::headless::{Observer, Target};
 use console_ui::model::Model;
 use console_ui::model::discovery::Discover;
-use console_ui::observe::{Observer, Target};
 use rustix::process::Signal;
 use shared_cluster::quorum::Verdict;
 

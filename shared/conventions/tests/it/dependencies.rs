@@ -14,6 +14,7 @@ const PURE: &[&str] = &[
     "agent-legacy",
     "agent-store",
     "agent-swim",
+    "console-ui",
     "shared-acl",
     "shared-api",
     "shared-cluster",
@@ -55,7 +56,7 @@ fn breaches(files: &[(String, String)]) -> Vec<String> {
         found.extend(unused.map(|name| format!("{folder}Cargo.toml: no source file uses `{name}`")));
         used.extend(all);
         if PURE.contains(&folder.trim_end_matches('/').replace('/', "-").as_str()) {
-            let is_ours = |name: &str| name.starts_with("agent-") || name.starts_with("shared-");
+            let is_ours = |name: &str| ["agent-", "console-", "shared-"].iter().any(|prefix| name.starts_with(prefix));
             let is_impure = |name: &str| SIDE_EFFECTS.contains(&name) || (is_ours(name) && !PURE.contains(&name));
             let impure = names(manifest, "dependencies").into_iter().filter(|name| is_impure(name));
             found.extend(impure.map(|name| format!("{folder}Cargo.toml: a pure package depends on `{name}`")));

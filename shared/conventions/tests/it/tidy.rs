@@ -64,6 +64,7 @@ fn forbidden_lines(file: &str, text: &str) -> Vec<String> {
     let rules = [
         ("#[ignore]", "an ignored test without a reason"),
         ("pub use agent_", "a re-export of another package"),
+        ("pub use console_", "a re-export of another package"),
         ("pub use shared_", "a re-export of another package"),
     ];
     let check = |(at, line): (usize, &str)| {

@@ -1,0 +1,45 @@
+//! Decodes the response of `/v1/agent/self`: the agent's identity, some settings, and its Raft statistics.
+
+use std::collections::BTreeMap;
+
+use console_ui::connection::{Identity, RetryJoin};
+use serde_json::Value;
+use shared_go::duration;
+
+/// The agent's identity, or none if the response is not from a Consul agent.
+pub fn parse_identity(response: &Value) -> Option<Identity> {
+    let config = response.get("Config")?;
+    let text = |value: &Value, name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let datacenter = text(config, "Datacenter");
+    (!datacenter.is_empty()).then(|| Identity {
+        node: text(config, "NodeName"),
+        node_id: text(config, "NodeID"),
+        datacenter,
+        server: config.get("Server").and_then(Value::as_bool).unwrap_or(false),
+        version: text(config, "Version"),
+        address: response.get("Member").map(|member| text(member, "Addr")).unwrap_or_default(),
+    })
+}
+
+/// The Raft election timeout in milliseconds.
+pub(crate) fn parse_election_timeout(response: &Value) -> Option<u64> {
+    let timeout = response.get("DebugConfig")?.get("ConsulRaftElectionTimeout")?.as_str()?;
+    u64::try_from(duration::parse(timeout).ok()?.as_millis()).ok()
+}
+
+pub(crate) fn parse_retry_join(response: &Value) -> RetryJoin {
+    let entries = |name: &str| serde_json::from_value(response["DebugConfig"][name].clone()).unwrap_or_default();
+    RetryJoin { lan: entries("RetryJoinLAN"), wan: entries("RetryJoinWAN") }
+}
+
+/// `Stats.raft`, which only servers report, with the address of the leader that this server follows.
+pub(crate) fn parse_raft_stats(response: &Value) -> Option<BTreeMap<String, String>> {
+    let stats = response.get("Stats")?;
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let raft = stats.get("raft")?.as_object()?.iter().map(|(name, value)| (name.clone(), text(value)));
+    let leader = stats.get("consul").and_then(|consul| consul.get(LEADER_ADDRESS));
+    Some(raft.chain(leader.map(|address| (LEADER_ADDRESS.to_owned(), text(address)))).collect())
+}
+
+/// The key in `Stats.consul`. Empty without a leader.
+const LEADER_ADDRESS: &str = "leader_addr";

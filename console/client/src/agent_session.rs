@@ -1,0 +1,334 @@
+//! HTTP access to one agent, and the channel that carries its data to the main loop.
+//! All tasks of one agent share a session.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use console_platform::clock;
+use console_ui::connection::{AgentId, ConnectionError, ConnectionState, Identity, Listing, Route};
+use console_ui::msg::{CatalogPurpose, CatalogWatch, Msg, PollError, Source, StreamFrame};
+use console_ui::polled::Polled;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use shared_api::query;
+use shared_client::{Answer, Client, Error, Request};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
+
+use crate::Periods;
+use crate::agent_self::parse_identity;
+use crate::request_error::{RequestError, poll_error};
+use crate::vantage::Vantage;
+
+/// Timeout of every request that is neither a blocking query nor a stream.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Connections shared by all polls that have no connection of their own.
+const SHARED_CONNECTIONS: usize = 2;
+/// How long a task waits for space in the main loop's queue before it closes its connection.
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A decoded list.
+#[derive(Debug, Default)]
+pub(crate) struct Rows<T> {
+    pub(crate) data: T,
+    /// ACLs left rows out. Consul says so from 1.11 on, and only to a request with a token.
+    is_filtered: bool,
+}
+
+impl<T: DeserializeOwned + Send + 'static> Rows<T> {
+    pub(crate) async fn read(answer: Answer) -> Result<Self, Error> {
+        Ok(Self { is_filtered: is_filtered(&answer), data: answer.large_json().await? })
+    }
+}
+
+impl<T> From<T> for Rows<T> {
+    fn from(data: T) -> Self {
+        Self { data, is_filtered: false }
+    }
+}
+
+impl<T: Default> Rows<T> {
+    /// Status 404, which Consul also answers if ACLs hide all keys of a folder.
+    pub(crate) fn missing(answer: &Answer) -> Self {
+        Self { is_filtered: is_filtered(answer), data: T::default() }
+    }
+}
+
+fn is_filtered(answer: &Answer) -> bool {
+    answer.header(query::FILTERED_BY_ACLS) == Some("true")
+}
+
+#[derive(Debug)]
+pub(crate) struct AgentSession {
+    agent: AgentId,
+    vantage: Vantage,
+    /// The nodes that have answered on this connection. A second one ends it.
+    nodes: watch::Sender<BTreeSet<String>>,
+    messages: mpsc::Sender<Msg>,
+    refresh: watch::Receiver<u64>,
+    interest: watch::Receiver<CatalogWatch>,
+    /// Polling periods of the configuration file, which replace those of the code.
+    periods: Arc<Periods>,
+    shared_connections: Semaphore,
+    /// Log lines dropped because the queue was full, and not yet reported as [`StreamFrame::Lagged`].
+    dropped_lines: AtomicU64,
+    /// Chunks received on the event stream.
+    stream_chunks: AtomicU64,
+    /// The lists that were last reported as filtered by ACLs.
+    filtered: watch::Sender<BTreeSet<Listing>>,
+}
+
+impl AgentSession {
+    pub(crate) fn new(
+        agent: AgentId,
+        http: Client,
+        messages: mpsc::Sender<Msg>,
+        refresh: watch::Receiver<u64>,
+        interest: watch::Receiver<CatalogWatch>,
+        periods: Arc<Periods>,
+    ) -> Self {
+        Self {
+            agent,
+            vantage: Vantage::of_one_agent(http),
+            nodes: watch::Sender::default(),
+            messages,
+            refresh,
+            interest,
+            periods,
+            shared_connections: Semaphore::new(SHARED_CONNECTIONS),
+            dropped_lines: AtomicU64::new(0),
+            stream_chunks: AtomicU64::new(0),
+            filtered: watch::Sender::default(),
+        }
+    }
+
+    /// Begins a new connection.
+    pub(crate) fn set_vantage(&mut self, vantage: Vantage) {
+        self.vantage = vantage;
+        self.nodes.send_replace(BTreeSet::new());
+    }
+
+    pub(crate) fn http(&self) -> &Client {
+        &self.vantage.client
+    }
+
+    pub(crate) fn route(&self) -> &Route {
+        &self.vantage.route
+    }
+
+    /// See [`Vantage::intermediary`].
+    pub(crate) fn intermediary(&self) -> Option<&Identity> {
+        self.vantage.intermediary.as_ref()
+    }
+
+    /// The nodes behind the address, if it is a balancer.
+    pub(crate) fn balanced_nodes(&self) -> BTreeSet<String> {
+        let nodes = self.nodes.borrow();
+        match self.route() {
+            Route::Balancer(known) => known.clone(),
+            _ if nodes.len() > 1 => nodes.clone(),
+            _ => BTreeSet::new(),
+        }
+    }
+
+    /// Fails if this response of `/v1/agent/self` is from another node than the earlier ones.
+    pub(crate) fn check_node(&self, response: &Value) -> Result<(), ConnectionError> {
+        self.nodes.send_modify(|nodes| nodes.extend(parse_identity(response).map(|identity| identity.node)));
+        if self.nodes.borrow().len() > 1 {
+            return Err(ConnectionError::Other("now answers as another node".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Completes only if this endpoint's responses, which do not name their node, are all from one agent.
+    pub(crate) async fn attributable(&self, source: Source) {
+        if self.intermediary().is_some() {
+            // The other polls end the connection if the queue is full.
+            let _ = self.report_poll_error(source, PollError::NotOffered).await;
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// The configured polling period of an endpoint.
+    pub(crate) fn period(&self, source: Source) -> Option<Duration> {
+        self.periods.get(&source).copied()
+    }
+
+    pub(crate) fn agent(&self) -> AgentId {
+        self.agent
+    }
+
+    pub(crate) fn count_stream_chunk(&self) {
+        self.stream_chunks.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Grows whenever the event stream receives data.
+    pub(crate) fn stream_chunks(&self) -> u64 {
+        self.stream_chunks.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn get(&self, path: &str) -> Request<'_> {
+        self.http().get(path)
+    }
+
+    /// `host:port` of an agent that is reached without TLS.
+    pub(crate) fn plain_authority(&self) -> Option<&str> {
+        self.http().base().strip_prefix("http://")?.split('/').next()
+    }
+
+    /// Waits for one of the shared connections. Dropping the permit releases it.
+    pub(crate) async fn shared_connection(&self) -> Option<SemaphorePermit<'_>> {
+        // The semaphore is never closed.
+        self.shared_connections.acquire().await.ok()
+    }
+
+    /// Sends a request and reports the round trip up to the response head.
+    pub(crate) async fn send(&self, request: Request<'_>) -> Result<Answer, Error> {
+        let begun = clock::now();
+        let answer = request.send_any().await?;
+        let now = clock::now();
+        let rtt_us = Some(now.micros_since(begun));
+        // Dropped when the queue is full: the next round trip follows soon.
+        let _ = self.messages.try_send(Msg::Contact { agent: self.agent, at: now, rtt_us });
+        Ok(answer)
+    }
+
+    /// Decodes the response of a request that has a connection of its own.
+    pub(crate) async fn fetch<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: Request<'_>,
+    ) -> Result<T, RequestError> {
+        Ok(self.fetch_rows(request).await?.data)
+    }
+
+    /// As [`Self::fetch`], for a list of which ACLs can hide rows.
+    pub(crate) async fn fetch_rows<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: Request<'_>,
+    ) -> Result<Rows<T>, RequestError> {
+        let answer = self.send(request.within(REQUEST_TIMEOUT)).await?;
+        match answer.status() {
+            200..300 => Ok(Rows::read(answer).await?),
+            code => Err(RequestError::Endpoint(poll_error(code))),
+        }
+    }
+
+    /// As [`Self::fetch`], on a shared connection.
+    pub(crate) async fn fetch_shared<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: Request<'_>,
+    ) -> Result<T, RequestError> {
+        let _permit = self.shared_connection().await;
+        self.fetch(request).await
+    }
+
+    /// Queues a message for the main loop. Fails after [`SEND_TIMEOUT`]: a connection whose data nobody reads is
+    /// closed and starts again with a new snapshot.
+    pub(crate) async fn report(&self, msg: Msg) -> Result<(), ConnectionError> {
+        match self.messages.send_timeout(msg, SEND_TIMEOUT).await {
+            Ok(()) => Ok(()),
+            Err(mpsc::error::SendTimeoutError::Timeout(_)) => {
+                Err(ConnectionError::Other("sent data faster than this console could process it".to_owned()))
+            }
+            // The loop has ended, and this task is about to be aborted.
+            Err(mpsc::error::SendTimeoutError::Closed(_)) => std::future::pending().await,
+        }
+    }
+
+    /// Reports the state of the connection. Waits as long as necessary: this message must not be lost.
+    pub(crate) async fn report_state(&self, state: ConnectionState) {
+        let _ = self.messages.send(Msg::Connection { agent: self.agent, at: clock::now(), state }).await;
+    }
+
+    /// Reports that the agent sent something that is no event.
+    pub(crate) async fn report_contact(&self) -> Result<(), ConnectionError> {
+        self.report(Msg::Contact { agent: self.agent, at: clock::now(), rtt_us: None }).await
+    }
+
+    pub(crate) async fn report_frame(&self, frame: StreamFrame) -> Result<(), ConnectionError> {
+        self.report(Msg::Frame { agent: self.agent, at: clock::now(), frame }).await
+    }
+
+    pub(crate) async fn report_polled(&self, polled: Polled) -> Result<(), ConnectionError> {
+        self.report(Msg::Polled { agent: self.agent, at: clock::now(), polled }).await
+    }
+
+    /// Reports a list, after the news that ACLs now hide rows of it, or no longer.
+    pub(crate) async fn report_rows<T>(
+        &self,
+        rows: Rows<T>,
+        to_polled: impl FnOnce(T) -> Polled,
+    ) -> Result<(), ConnectionError> {
+        let (is_filtered, polled) = (rows.is_filtered, to_polled(rows.data));
+        let changed = polled.listing().filter(|list| self.filtered.borrow().contains(list) != is_filtered);
+        if let Some(list) = changed {
+            self.report_polled(Polled::FilteredByAcls { list: list.clone(), is_filtered }).await?;
+            self.filtered.send_if_modified(|lists| if is_filtered { lists.insert(list) } else { lists.remove(&list) });
+        }
+        self.report_polled(polled).await
+    }
+
+    pub(crate) async fn report_poll_error(&self, source: Source, error: PollError) -> Result<(), ConnectionError> {
+        self.report(Msg::PollFailed { agent: self.agent, at: clock::now(), source, error }).await
+    }
+
+    /// Queues a log line, or drops and counts it when the queue is full.
+    pub(crate) fn report_log_line(&self, line: &str) {
+        let at = clock::now();
+        let missed = self.dropped_lines.load(Ordering::Relaxed);
+        if missed > 0 {
+            let frame = StreamFrame::Lagged { missed };
+            if self.messages.try_send(Msg::Frame { agent: self.agent, at, frame }).is_ok() {
+                self.dropped_lines.fetch_sub(missed, Ordering::Relaxed);
+            }
+        }
+        let polled = Polled::MonitorLine(line.to_owned());
+        if self.messages.try_send(Msg::Polled { agent: self.agent, at, polled }).is_err() {
+            self.dropped_lines.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Completes when the operator asks for a refresh.
+    pub(crate) async fn refresh_requested(&self) {
+        let mut refresh = self.refresh.clone();
+        if refresh.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Discards refresh requests made before now: the next requests serve them.
+    pub(crate) fn clear_refresh(&mut self) {
+        self.refresh.mark_unchanged();
+    }
+
+    /// A receiver of refresh requests for one poll.
+    pub(crate) fn refresh_signal(&self) -> watch::Receiver<u64> {
+        self.refresh.clone()
+    }
+
+    /// Completes at once, or never if services and checks are not wanted.
+    pub(crate) async fn catalog_wanted(&self) -> CatalogPurpose {
+        let purpose = self.interest.borrow().purpose;
+        if purpose == CatalogPurpose::None {
+            std::future::pending::<()>().await;
+        }
+        purpose
+    }
+
+    /// The part of the catalog that is on screen.
+    pub(crate) fn interest(&self) -> watch::Receiver<CatalogWatch> {
+        self.interest.clone()
+    }
+}
+
+/// Sleeps until `wait` has passed or a refresh is requested.
+pub(crate) async fn sleep_or_refresh(wait: Duration, refresh: &mut watch::Receiver<u64>) {
+    tokio::select! {
+        () = tokio::time::sleep(wait) => {}
+        changed = refresh.changed() => if changed.is_err() {
+            // The client was dropped, and this task is about to be aborted.
+            std::future::pending::<()>().await;
+        }
+    }
+}

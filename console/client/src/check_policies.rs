@@ -1,0 +1,66 @@
+//! Reads how the checks of one node are configured (interval, timeout), which the catalog does not contain.
+//!
+//! Only the node's own agent knows that, and only Quorate agents report it: in the snapshot at the start of their
+//! event stream. The snapshot is read to its end, and again after a while.
+
+use std::time::Duration;
+
+use console_platform::clock;
+use console_ui::connection::AgentId;
+use console_ui::msg::Msg;
+use console_ui::polled::Polled;
+use shared_client::sse::{self, Item, Parser};
+use shared_client::{Client, Settings};
+use shared_events::{Body, CheckEvent, CheckState, Event, SNAPSHOT_END};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::agent_session::REQUEST_TIMEOUT;
+use crate::event_stream::{EVENT_BYTES_MAX, is_event_stream};
+
+/// Delay before the first request. Rows that the cursor only passes are not requested.
+const SELECTION_DELAY: Duration = Duration::from_millis(200);
+const PERIOD: Duration = Duration::from_secs(30);
+/// Checks kept of one node. The policies of further checks stay unknown.
+const CHECKS_MAX: usize = 5_000;
+
+/// Reports the check policies of `node` until the task is aborted.
+pub(crate) async fn follow(settings: Settings, agent: AgentId, node: String, messages: mpsc::Sender<Msg>) {
+    let Ok(client) = Client::new(&settings) else { return };
+    loop {
+        tokio::time::sleep(SELECTION_DELAY).await;
+        if let Ok(Some(checks)) = timeout(REQUEST_TIMEOUT, read_snapshot(&client, &node)).await {
+            let polled = Polled::AgentChecks { node: node.clone(), checks };
+            if messages.send(Msg::Polled { agent, at: clock::now(), polled }).await.is_err() {
+                return;
+            }
+        }
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+/// None if the agent of another node answers, or if the agent has no event stream.
+async fn read_snapshot(client: &Client, node: &str) -> Option<Vec<CheckState>> {
+    let request = client.get("/v1/agent/events").query("kind", "agent,check").header("accept", "text/event-stream");
+    let mut answer = request.streaming().send_any().await.ok().filter(is_event_stream)?;
+    let mut parser = Parser::new(EVENT_BYTES_MAX);
+    let (mut items, mut checks, mut is_expected_node) = (Vec::new(), Vec::new(), false);
+    while let Ok(Some(chunk)) = answer.chunk().await {
+        parser.feed(&chunk, &mut items);
+        for item in items.drain(..) {
+            let Item::Frame(sse::Frame { event, data, .. }) = item else { continue };
+            if event == SNAPSHOT_END {
+                return is_expected_node.then_some(checks);
+            }
+            let Ok(event) = serde_json::from_str::<Event>(&data) else { continue };
+            is_expected_node |= event.node == node;
+            if let Body::Check(CheckEvent::Present(state)) = event.body
+                && event.node == node
+                && checks.len() < CHECKS_MAX
+            {
+                checks.push(state);
+            }
+        }
+    }
+    None
+}

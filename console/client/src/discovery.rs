@@ -1,0 +1,140 @@
+//! Finds the HTTP addresses of servers that only the member list names.
+//!
+//! The list has no HTTP port, so the port of the agent in use is tried. An address of the list may be anybody's: it
+//! gets the token only if the operator agreed to that. A server that does not answer there is asked through the agent
+//! in use: Quorate's agents relay reads, and a balancer leads to each server in turn.
+
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use console_platform::clock;
+use console_ui::connection::ConnectionError;
+use console_ui::msg::{DiscoveredServer, ListedServer, Msg, RaftPort};
+use futures_util::FutureExt;
+use futures_util::future::{join_all, select_ok};
+use shared_api::address;
+use shared_api::address::at_host;
+use shared_client::{Client, Settings};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::agent_session::REQUEST_TIMEOUT;
+use crate::request_error::classify;
+use crate::route::{self, Sample};
+
+/// Servers asked at once.
+const SERVERS_MAX: usize = 32;
+/// A host that is in reach accepts or refuses within this time.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Finds a way to each server, from the agent with these settings.
+pub async fn find(agent: &Settings, servers: Vec<ListedServer>, with_token: bool) -> Vec<DiscoveredServer> {
+    join_all(servers.iter().take(SERVERS_MAX).map(|server| find_one(agent, server, with_token))).await
+}
+
+/// Prefers the server's own address, which still works when the agent in use has failed.
+async fn find_one(agent: &Settings, server: &ListedServer, with_token: bool) -> DiscoveredServer {
+    let ListedServer { node, host } = server;
+    let mut direct = pin!(ask_directly(agent, server, with_token));
+    let through = ask_through(agent, node).map(|sample| sample.map(Arc::new)).shared();
+    let (direct, is_relayed) = tokio::select! {
+        direct = &mut direct => {
+            let is_relayed = direct.is_err() && through.clone().await.is_some();
+            (direct, is_relayed)
+        }
+        Some(sample) = through.clone() => {
+            let patience = if address::is_ssh(&agent.address) {
+                REQUEST_TIMEOUT
+            } else if host.parse().is_ok_and(|ip| sample.listens_at(ip)) {
+                PROBE_TIMEOUT
+            } else {
+                Duration::ZERO
+            };
+            let direct = timeout(patience, direct).await.unwrap_or(Err(ConnectionError::TimedOut));
+            let is_relayed = direct.is_err();
+            (direct, is_relayed)
+        }
+    };
+    if is_relayed {
+        return DiscoveredServer { node: node.clone(), address: address::with_node(&agent.address, node), error: None };
+    }
+    DiscoveredServer { node: node.clone(), address: at_host(&agent.address, host), error: direct.err() }
+}
+
+/// Connects to each Raft port and closes the connection without a byte, which no server logs.
+pub(crate) async fn probe(ports: Vec<RaftPort>) -> Msg {
+    let tries = ports.into_iter().map(|RaftPort { id, address }| async move {
+        (id, timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await.map(|result| result.map(drop)))
+    });
+    let (mut open, mut closed) = (Vec::new(), Vec::new());
+    for (id, result) in join_all(tries).await {
+        match result {
+            Ok(Ok(())) => open.push(id),
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => closed.push(id),
+            _ => {}
+        }
+    }
+    Msg::RaftPorts { at: clock::now(), open, closed }
+}
+
+/// The settings of an agent for an address from the member list.
+pub(crate) fn settings_for(agent: &Settings, address: &str, with_token: bool) -> Settings {
+    let is_through_agent = address::gateway(address) == address::gateway(&agent.address);
+    if with_token || is_through_agent {
+        return agent.at(address);
+    }
+    anonymous(agent.at(address))
+}
+
+pub(crate) fn anonymous(settings: Settings) -> Settings {
+    Settings { token: None, token_file: None, basic_auth: None, ..settings }
+}
+
+/// The settings for the agent on another host. Logging in there by ssh needs the same consent as the token.
+pub fn settings_at_host(agent: &Settings, host: &str, with_token: bool) -> Result<Settings, ConnectionError> {
+    if address::is_ssh(&agent.address) && !with_token {
+        return Err(ConnectionError::Unreachable("ssh is used for other hosts only with --ssh-servers".to_owned()));
+    }
+    if host.parse::<IpAddr>().is_err() {
+        return Err(ConnectionError::Other("is no IP address".to_owned()));
+    }
+    Ok(settings_for(agent, &at_host(&agent.address, host), with_token))
+}
+
+async fn ask_directly(agent: &Settings, server: &ListedServer, with_token: bool) -> Result<(), ConnectionError> {
+    let client = Client::new(&settings_at_host(agent, &server.host, with_token)?).map_err(|error| classify(&error))?;
+    let found = route::sample(&client, REQUEST_TIMEOUT).await?.identity.node;
+    if found == server.node { Ok(()) } else { Err(ConnectionError::Other(format!("is the agent of {found}"))) }
+}
+
+async fn ask_through(agent: &Settings, node: &str) -> Option<Sample> {
+    // A node of this name in the agent's own datacenter would answer.
+    if address::datacenter(&agent.address).is_some() {
+        return None;
+    }
+    let client = Client::new(agent).ok()?.gateway();
+    let ways = [client.for_node(node), client.for_balanced_node(node)];
+    let samples = ways.iter().map(|way| route::sample(way, REQUEST_TIMEOUT).boxed());
+    match select_ok(samples).await.map(|(sample, _)| sample) {
+        Ok(sample) => Some(sample).filter(|sample| sample.identity.node == node),
+        Err(ConnectionError::Refused | ConnectionError::TimedOut) => None,
+        Err(_) => route::sample_node(&client, node).await.ok(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_token_is_sent_only_if_the_operator_agreed() {
+        let auth = Some(("user".to_owned(), "password".to_owned()));
+        let agent = Settings { token: Some("secret".to_owned()), basic_auth: auth, ..Settings::default() };
+        let settings = settings_for(&agent, "10.0.0.2:8500", false);
+        assert_eq!((settings.token, settings.token_file, settings.basic_auth), (None, None, None));
+        assert_eq!(settings_for(&agent, "10.0.0.2:8500", true).token.as_deref(), Some("secret"));
+    }
+}

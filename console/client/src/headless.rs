@@ -1,0 +1,276 @@
+//! Connects to the agents as the screen does, but without one, until the data of a screen are complete.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use color_eyre::eyre::{OptionExt, Result, WrapErr, bail};
+use console_platform::clock;
+use console_ui::connection::{ConnectionError, ConnectionState};
+use console_ui::model::discovery::Discover;
+use console_ui::model::{Agent, Model, Setup};
+use console_ui::msg::{CatalogPurpose, Msg, Screen, Source, StreamFrame};
+use console_ui::update::{refresh_derived, update};
+use shared_client::Settings;
+use shared_cluster::raft::Leader;
+use shared_cluster::server::ServerRow;
+use shared_time::WallTime;
+use tokio::runtime::Runtime;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::{Client, QUEUE_CAPACITY, REQUEST_TIMEOUT};
+
+/// This long after an agent has answered, data that are still missing are printed as unknown.
+const DEADLINE: Duration = Duration::from_secs(5);
+/// Servers that have not answered this long after the first agent are out of reach.
+const REACH_DEADLINE: Duration = Duration::from_secs(2);
+/// Attempts after a failure that may pass. Their pauses take three seconds at most.
+const ATTEMPTS_MAX: u32 = 3;
+/// Conditions of time are checked this often while nothing arrives.
+const TICK: Duration = Duration::from_millis(100);
+/// Size of the screen that the model believes in: the instances of as many services are requested.
+const SCREEN: (u16, u16) = (200, 1_000);
+
+/// The agents that a command connects to.
+#[derive(Clone, Debug)]
+pub struct Target {
+    pub agents: Vec<Settings>,
+    pub discover: Discover,
+}
+
+pub struct Observer {
+    runtime: Runtime,
+    client: Client,
+    messages: mpsc::Receiver<Msg>,
+    pub model: Model,
+    /// Endpoints that answered, or refused to.
+    seen: BTreeSet<Source>,
+}
+
+impl Observer {
+    /// Connects, and returns when the data of this screen are complete. Fails if no agent can be reached.
+    pub fn connect(target: &Target, screen: Screen) -> Result<Self> {
+        Self::start(target, screen, CatalogPurpose::Display, DEADLINE)
+    }
+
+    /// The same for servers, verdict and members, without services and checks.
+    pub fn quorum(target: &Target) -> Result<Self> {
+        Self::start(target, Screen::Raft, CatalogPurpose::None, DEADLINE)
+    }
+
+    /// The same with the data of the Overview, as far as they arrive within `patience` of the first answer.
+    pub fn within(target: &Target, patience: Duration) -> Result<Self> {
+        let mut observer = Self::start(target, Screen::Raft, CatalogPurpose::Display, patience)?;
+        observer.model.screen = Screen::Overview;
+        observer.refresh();
+        Ok(observer)
+    }
+
+    /// Begins to connect, and does not wait. The agents may be down.
+    pub fn unconnected(target: &Target) -> Result<Self> {
+        Self::new(target, Screen::Raft, CatalogPurpose::None)
+    }
+
+    fn new(Target { agents, discover }: &Target, screen: Screen, purpose: CatalogPurpose) -> Result<Self> {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+        let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
+        let client = runtime.block_on(async { Client::start(agents, purpose, &sender) })?;
+        let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
+        let setup = Setup { addresses, discover: *discover, utc_offset_s: clock::utc_offset_s(), ..Setup::default() };
+        let mut model = Model::new(setup);
+        (model.width, model.height) = SCREEN;
+        (model.screen, model.catalog_watch.purpose) = (screen, purpose);
+        Ok(Self { runtime, client, messages, model, seen: BTreeSet::new() })
+    }
+
+    fn start(target: &Target, screen: Screen, purpose: CatalogPurpose, patience: Duration) -> Result<Self> {
+        let mut observer = Self::new(target, screen, purpose)?;
+        // The other agents are tried when the first one has timed out.
+        let limit = REQUEST_TIMEOUT * if target.agents.len() > 1 { 2 } else { 1 };
+        observer.wait(Instant::now() + limit, |observer| observer.model.is_live())?;
+        let began = Instant::now();
+        if observer.model.is_live() {
+            observer.wait(began + REACH_DEADLINE, |observer| observer.is_complete() && observer.has_all_reports())?;
+            observer.wait(began + patience, Self::is_complete)?;
+        }
+        if !observer.model.has_data() {
+            bail!("{}: no answer within {} seconds", observer.addresses(), limit.as_secs());
+        }
+        Ok(observer)
+    }
+
+    fn wait(&mut self, deadline: Instant, is_done: impl Fn(&Self) -> bool) -> Result<()> {
+        while !is_done(self) && self.next(deadline) {
+            self.fail_if_unreachable()?;
+        }
+        self.refresh();
+        Ok(())
+    }
+
+    /// Applies the next messages. Returns false when the deadline has passed.
+    fn next(&mut self, deadline: Instant) -> bool {
+        let received = self.runtime.block_on(async { timeout_at(deadline, self.messages.recv()).await });
+        let Ok(Some(msg)) = received else { return false };
+        self.apply(msg);
+        while let Ok(msg) = self.messages.try_recv() {
+            self.apply(msg);
+        }
+        self.refresh();
+        true
+    }
+
+    /// Waits for more messages, for as long as it takes.
+    pub fn follow(&mut self) {
+        let tick = Instant::now() + Duration::from_secs(1);
+        if !self.next(tick) {
+            self.refresh();
+        }
+    }
+
+    /// Follows the cluster until it is done or the deadline has passed, and returns whether it is done.
+    pub fn follow_until(&mut self, deadline: WallTime, mut is_done: impl FnMut(&Self) -> bool) -> bool {
+        while !is_done(self) {
+            let left = Duration::from_micros(deadline.micros_since(clock::now()));
+            if left.is_zero() {
+                return false;
+            }
+            if !self.next(Instant::now() + left.min(TICK)) {
+                self.refresh();
+            }
+        }
+        true
+    }
+
+    /// Follows the cluster while requests of the caller run. Cancels them as soon as `is_wanted` fails.
+    pub fn follow_during<T>(
+        &mut self,
+        requests: impl Future<Output = T>,
+        is_wanted: impl Fn(&Self) -> bool,
+    ) -> Option<T> {
+        let mut requests = std::pin::pin!(requests);
+        loop {
+            let result = self.runtime.block_on(async { timeout(TICK, &mut requests).await });
+            if !self.next(Instant::now()) {
+                self.refresh();
+            }
+            if !is_wanted(self) {
+                return None;
+            }
+            if let Ok(result) = result {
+                return Some(result);
+            }
+        }
+    }
+
+    /// Whether this endpoint has answered, or refused to.
+    pub fn has_seen(&self, source: Source) -> bool {
+        self.seen.contains(&source)
+    }
+
+    /// The HTTP client of the agent in use.
+    pub fn http(&self) -> Result<shared_client::Client> {
+        self.client.http(self.model.active).ok_or_eyre("no agent is configured")
+    }
+
+    /// Runs a request of the caller.
+    pub fn block_on<T>(&self, request: impl Future<Output = T>) -> T {
+        self.runtime.block_on(request)
+    }
+
+    fn apply(&mut self, msg: Msg) {
+        match &msg {
+            Msg::Polled { polled, .. } => self.seen.extend(Source::of(polled)),
+            Msg::PollFailed { source, .. } => {
+                self.seen.insert(*source);
+            }
+            // The snapshot contains what other agents answer to polls.
+            Msg::Frame { frame: StreamFrame::SnapshotEnd, .. } => {
+                self.seen.extend([Source::Leader, Source::Members, Source::RaftConfiguration]);
+            }
+            _ => {}
+        }
+        update(&mut self.model, msg);
+    }
+
+    fn refresh(&mut self) {
+        update(&mut self.model, Msg::Tick { now: clock::now() });
+        let _guard = self.runtime.enter();
+        for effect in refresh_derived(&mut self.model) {
+            // The other effects need a screen.
+            self.client.perform(effect);
+        }
+    }
+
+    /// Every server has reported or is known to be out of reach.
+    pub fn has_all_reports(&self) -> bool {
+        let Model { agents, discovery, .. } = &self.model;
+        let is_settled = |agent: &Agent| {
+            let has_failed =
+                matches!(agent.connection, ConnectionState::Lost { .. } | ConnectionState::Unobserved { .. });
+            let is_client = agent.identity.as_ref().is_some_and(|identity| !identity.server);
+            has_failed || is_client || agent.witness.is_some()
+        };
+        agents.iter().all(is_settled) && !discovery.is_probing && discovery.attempts.values().all(|it| !it.is_running)
+    }
+
+    /// The leader is known or known to be missing, and so is its view of the followers if the agent in use can ask it.
+    fn is_raft_complete(&self) -> bool {
+        let Model { raft, servers, .. } = &self.model;
+        let is_unverified = |row: &ServerRow| row.up.is_none() && row.progress.may_be_repeated;
+        let has_health = self.seen.contains(&Source::Autopilot) && !servers.iter().any(is_unverified);
+        let is_configured = raft.peers_known || self.model.poll_errors.contains_key(&Source::RaftConfiguration);
+        let is_known = raft.leader != Leader::Unknown && is_configured;
+        servers.is_empty() && !raft.has_leader()
+            || is_known && (has_health || !raft.has_leader() || raft.is_view_partial())
+    }
+
+    fn has_all_metrics(&self) -> bool {
+        let live = self.model.agents.iter().filter(|agent| matches!(agent.connection, ConnectionState::Live { .. }));
+        self.model.poll_errors.contains_key(&Source::Metrics)
+            || self.has_all_reports() && self.model.metrics.latest().count() >= live.count()
+    }
+
+    fn is_complete(&self) -> bool {
+        let needed: &[Source] = match self.model.screen {
+            Screen::Members => &[Source::Coordinates, Source::Registrations],
+            Screen::Services => &[Source::Services, Source::Checks],
+            Screen::Metrics => &[Source::Metrics],
+            Screen::Access if self.model.has_access_control() => &[Source::Sessions, Source::Tokens, Source::Policies],
+            Screen::Access => &[Source::Sessions],
+            _ => &[],
+        };
+        let always = [Source::Leader, Source::Members, Source::RaftConfiguration];
+        let is_counting = self.model.screen == Screen::Services
+            && !self.seen.contains(&Source::Instances)
+            && self.model.services.count() > 0;
+        self.model.is_live()
+            && always.iter().chain(needed).all(|source| self.seen.contains(source))
+            && !is_counting
+            && (self.model.screen != Screen::Metrics || self.has_all_metrics())
+            && (self.model.screen != Screen::Raft || self.is_raft_complete())
+            && (self.model.screen != Screen::Services || self.model.services.services_to_count().is_empty())
+    }
+
+    /// Fails when every agent has failed.
+    fn fail_if_unreachable(&self) -> Result<()> {
+        let mut errors = Vec::new();
+        for agent in &self.model.agents {
+            match &agent.connection {
+                // A balancer answers 503 until it has noticed which of its agents are down.
+                ConnectionState::Lost { error: ConnectionError::Other(_), attempt: ..ATTEMPTS_MAX, .. } => {
+                    return Ok(());
+                }
+                ConnectionState::Lost { error, .. } if !self.model.has_data() => {
+                    errors.push(format!("{} {error}", agent.address));
+                }
+                _ => return Ok(()),
+            }
+        }
+        bail!("{}", errors.join("\n"))
+    }
+
+    fn addresses(&self) -> String {
+        self.model.setup.addresses.join(", ")
+    }
+}

@@ -1,0 +1,74 @@
+//! The steps of a rotation of the gossip key. Each is checked against the keyrings of all members.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use console_ui::job::KeyringStep;
+use rand::TryRngCore;
+use rand::rngs::OsRng;
+use serde_json::json;
+use shared_api::operator::KeyringResponse;
+use shared_client::Client;
+use shared_text::t;
+
+use super::JobError;
+use crate::secret::Secret;
+
+const PATH: &str = "/v1/operator/keyring";
+
+/// The key of the running rotation.
+#[derive(Clone, Debug, Default)]
+pub struct NewKey(Arc<Mutex<Option<Secret>>>);
+
+impl NewKey {
+    /// The key; a new one for the first step.
+    fn for_step(&self, step: KeyringStep) -> Result<Secret, JobError> {
+        let mut key = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if step == KeyringStep::Install {
+            let mut bytes = [0; 32];
+            *key = OsRng.try_fill_bytes(&mut bytes).ok().map(|()| Secret::new(&STANDARD.encode(bytes)));
+        }
+        key.clone().ok_or_else(|| JobError::Refused(t!("this system gives no random numbers for a key").to_owned()))
+    }
+}
+
+pub(super) async fn run(client: &Client, step: KeyringStep, new_key: &NewKey) -> Result<String, JobError> {
+    let key = new_key.for_step(step)?;
+    let (key, list) = (key.reveal(), || client.get(PATH).json::<Vec<KeyringResponse>>());
+    // Fails if gossip is not encrypted, or a member does not answer.
+    let before = list().await?;
+    match step {
+        KeyringStep::Install => drop(client.post(PATH).json_body(&json!({ "Key": key })).send().await?),
+        KeyringStep::Use => drop(client.put(PATH).json_body(&json!({ "Key": key })).send().await?),
+        KeyringStep::RemoveOthers => {
+            let others: std::collections::BTreeSet<_> =
+                before.iter().flat_map(|pool| pool.keys.keys()).filter(|it| *it != key).collect();
+            for other in others {
+                client.delete(PATH).json_body(&json!({ "Key": other })).send().await?;
+            }
+        }
+    }
+    let pools = list().await?;
+    let is_done = |pool: &KeyringResponse| {
+        let is_primary = pool.primary_keys.keys().all(|primary| primary == key);
+        pool.keys.get(key) == Some(&pool.num_nodes)
+            && (step == KeyringStep::Install || is_primary)
+            && (step != KeyringStep::RemoveOthers || pool.keys.len() == 1)
+    };
+    if let Some(pool) = pools.iter().find(|pool| !is_done(pool)) {
+        let pool = if pool.wan { "WAN" } else { &pool.datacenter };
+        return Err(JobError::Refused(t!(
+            "not all members of the pool {pool} have followed: `keyring -list` shows them",
+            pool
+        )));
+    }
+    let count: usize = pools.iter().filter(|pool| !pool.wan).map(|pool| pool.num_nodes).sum();
+    Ok(match step {
+        KeyringStep::Install => t!("all {count} members have the new key", count),
+        KeyringStep::Use => t!("all {count} members encrypt with it", count),
+        KeyringStep::RemoveOthers => {
+            t!("it is the only key; `keyring -list` prints it, for `encrypt` in the configuration").to_owned()
+        }
+    })
+}

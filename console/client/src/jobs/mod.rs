@@ -1,0 +1,152 @@
+//! Runs the jobs of tasks. Each ends with lines for the operator.
+
+mod exec;
+mod explain;
+mod keyring;
+mod keys;
+
+use std::fs::File;
+use std::io::{self, BufReader, Write};
+use std::time::Duration;
+
+use console_platform::secret_file;
+use console_ui::job::{InstanceAt, Job, Outcome};
+pub use keyring::NewKey;
+use serde_json::{Value, json};
+use shared_client::{Client, Settings};
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+
+use super::request_error::{classify, summary};
+use super::{datacenters, own_agent, permissions};
+use crate::roll_call::{self, Wanted};
+
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// Far above the state that a server holds in memory.
+const SNAPSHOT_BYTES_MAX: u64 = 1 << 40;
+
+#[derive(Debug, thiserror::Error)]
+enum JobError {
+    #[error("{}", describe(.0))]
+    Request(#[from] shared_client::Error),
+    #[error("{path}: {cause}")]
+    File { path: String, cause: io::Error },
+    #[error(transparent)]
+    Snapshot(#[from] shared_snapshot::Error),
+    #[error("{}", t!("cannot run the command: {cause}", cause = .0))]
+    Start(io::Error),
+    /// The job went as far as it could. The text is for the operator.
+    #[error("{0}")]
+    Refused(String),
+}
+
+fn describe(error: &shared_client::Error) -> String {
+    match error {
+        shared_client::Error::Status { code, body } => {
+            let text = body.split_whitespace().take(60).collect::<Vec<_>>().join(" ");
+            t!("refused: {status} {text}", status = code, text)
+        }
+        shared_client::Error::Request { url, .. } => format!("{url} {}", classify(error).text()),
+        _ => summary(error),
+    }
+}
+
+pub async fn run(settings: &Settings, job: Job, new_key: &NewKey) -> Outcome {
+    let good = |text| vec![(Mark::Good, text)];
+    let outcome = async {
+        let client = Client::new(settings)?;
+        Ok::<_, JobError>(match job {
+            Job::AuthorizeTransfer => {
+                if !permissions::may_write_any(&client, &[("operator", "")]).await? {
+                    let text = t!("the token lacks operator:write, which the transfer of the leadership needs");
+                    return Err(JobError::Refused(text.to_owned()));
+                }
+                Vec::new()
+            }
+            Job::RollCall => match roll_call::take(&client, Wanted::All).await {
+                Ok(()) => Vec::new(),
+                Err(unconfirmed) => vec![(Mark::Quiet, unconfirmed.to_string())],
+            },
+            Job::Transfer { to } => {
+                client.post("/v1/operator/raft/transfer-leader").query("id", to).send().await?;
+                good(t!("the leadership is transferred").to_owned())
+            }
+            Job::Exec { command, node, address, limit_us, is_attached } => {
+                good(exec::run(&command, &node, &address, Duration::from_micros(limit_us), is_attached).await?)
+            }
+            Job::Snapshot { file } => good(snapshot(&client, file).await?),
+            Job::Keyring(step) => good(keyring::run(&client, step, new_key).await?),
+            Job::Deregister(instances) => {
+                let mut outcome = Vec::new();
+                for instance in &instances {
+                    outcome.push(match deregister(settings, &client, instance).await {
+                        Ok(how) => (Mark::Good, format!("{}/{}: {how}", instance.node, instance.id)),
+                        Err(error) => (Mark::Failed, format!("{}/{}: {error}", instance.node, instance.id)),
+                    });
+                }
+                outcome
+            }
+            Job::CopyKeys { from, to, removes } => good(keys::copy(&client, &from, &to, removes).await?),
+            Job::ExportKeys { from, file } => good(keys::export(&client, &from, &file).await?),
+            Job::Undo(change) => good(keys::undo(&client, change).await?),
+            Job::EndSession { id } => {
+                client.put(&format!("/v1/session/destroy/{id}")).send().await?;
+                good(t!("the session has ended").to_owned())
+            }
+            Job::Datacenters { service } => {
+                datacenters::lines(&datacenters::read(&client, &service, datacenters::REQUEST_LIMIT).await?)
+            }
+            Job::ExplainToken { accessor, question } => explain::run(&client, &accessor, &question).await?,
+        })
+    };
+    outcome.await.unwrap_or_else(|error| vec![(Mark::Failed, error.to_string())])
+}
+
+/// Never overwrites a file.
+fn create(path: &str) -> Result<File, JobError> {
+    secret_file().write(true).create_new(true).open(path).map_err(of_file(path))
+}
+
+fn of_file(path: &str) -> impl Fn(io::Error) -> JobError {
+    move |cause| JobError::File { path: path.to_owned(), cause }
+}
+
+/// Leaves no file behind that is not a verified snapshot.
+async fn snapshot(client: &Client, path: String) -> Result<String, JobError> {
+    let mut file = create(&path)?;
+    let verified = async {
+        let mut answer = client.get("/v1/snapshot").within(SNAPSHOT_TIMEOUT).send().await?;
+        while let Some(chunk) = answer.chunk().await? {
+            file.write_all(&chunk).map_err(of_file(&path))?;
+        }
+        let saved = File::open(&path).map_err(of_file(&path))?;
+        let verify = move || {
+            let bytes = file.sync_all().and_then(|()| file.metadata())?.len();
+            let state = |state: &mut dyn io::Read| io::copy(state, &mut io::sink());
+            io::Result::Ok((bytes, shared_snapshot::read(BufReader::new(saved), SNAPSHOT_BYTES_MAX, state)))
+        };
+        let (bytes, read) =
+            tokio::task::spawn_blocking(verify).await.map_err(io::Error::from).flatten().map_err(of_file(&path))?;
+        let (metadata, state_bytes) = read?;
+        metadata.check_restorable(state_bytes)?;
+        Ok((format::count(bytes), metadata.index))
+    };
+    let (bytes, index) = verified.await.inspect_err(|_: &JobError| drop(std::fs::remove_file(&path)))?;
+    Ok(t!("saved and verified {path}: {bytes} bytes, up to index {index}", path, bytes, index))
+}
+
+/// An agent that has the instance would register it again, so the catalog is changed only if none has it.
+async fn deregister(settings: &Settings, here: &Client, instance: &InstanceAt) -> Result<&'static str, JobError> {
+    let InstanceAt { node, id, agent } = instance;
+    if let Some(address) = agent {
+        let reached = own_agent::reach(&settings.at(address), node).await;
+        let (own, _) = reached.map_err(|uncertain| JobError::Refused(uncertain.text(address, node)))?;
+        let services: Value = own.get("/v1/agent/services").within(super::REQUEST_TIMEOUT).json().await?;
+        if services.get(id).is_some() {
+            own.put(&format!("/v1/agent/service/deregister/{id}")).send().await?;
+            return Ok(t!("deregistered at its agent; if a file defines it, it returns with the next reload"));
+        }
+    }
+    here.put("/v1/catalog/deregister").json_body(&json!({ "Node": node, "ServiceID": id })).send().await?;
+    Ok(t!("deregistered in the catalog"))
+}

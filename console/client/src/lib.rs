@@ -1,0 +1,220 @@
+//! Connects to agents, and reports their data to the main loop as [`Msg`]. Each configured agent has a task, its
+//! connector.
+//!
+//! One agent is in use at a time; if it fails, the first other agent that answers replaces it. From servers that are
+//! not in use, only their Raft state and their elections are read. Every request has a timeout and every queue a limit. Knows no
+//! keys, screens or terminal.
+
+mod access;
+mod active_agent;
+pub mod agent_self;
+mod agent_session;
+mod backoff;
+mod blocking_query;
+pub mod catalog_members;
+mod check_policies;
+mod compare;
+mod connector;
+pub mod datacenters;
+mod detect;
+pub mod discovery;
+mod event_stream;
+pub mod headless;
+pub mod jobs;
+mod key_values;
+mod lookups;
+pub mod member_status;
+pub mod metrics;
+mod monitor;
+mod observer;
+mod own_agent;
+pub mod past_events;
+mod permissions;
+mod poll;
+mod poll_timer;
+mod process;
+pub mod request_error;
+mod requests;
+pub mod roll_call;
+pub mod route;
+pub mod secret;
+mod selection;
+mod services;
+pub mod vantage;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use active_agent::ActiveAgent;
+use agent_session::AgentSession;
+use connector::Connector;
+use console_ui::connection::AgentId;
+use console_ui::job::Lookup;
+use console_ui::msg::{CatalogPurpose, CatalogWatch, Effect, Msg, Source};
+use requests::RequestTasks;
+use shared_api::address;
+use shared_client::Settings;
+use shared_events::Level;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+pub use self::agent_session::REQUEST_TIMEOUT;
+use crate::secret::Secret;
+
+/// Capacity of the queue to the main loop. When it is full, the connectors wait.
+pub const QUEUE_CAPACITY: usize = 1_024;
+
+/// Polling periods by endpoint.
+pub type Periods = BTreeMap<Source, Duration>;
+
+/// Handle to the connectors of all agents. Dropping it ends them.
+#[derive(Debug)]
+pub struct Client {
+    active_agent: ActiveAgent,
+    /// One sender per agent. Each value sent is a request to refresh.
+    refresh: Vec<watch::Sender<u64>>,
+    /// One sender per agent. A new client has another token.
+    http: Vec<watch::Sender<shared_client::Client>>,
+    /// Number of agents that were given at the start. Only these get a token that the operator types.
+    configured: usize,
+    log_level: watch::Sender<Level>,
+    interest: watch::Sender<CatalogWatch>,
+    periods: Arc<Periods>,
+    agents: JoinSet<()>,
+    messages: mpsc::Sender<Msg>,
+    requests: RequestTasks,
+}
+
+impl Client {
+    /// Starts the connectors. Must be called in a tokio runtime with one thread.
+    pub fn start(
+        agents: &[Settings],
+        purpose: CatalogPurpose,
+        messages: &mpsc::Sender<Msg>,
+    ) -> Result<Self, shared_client::Error> {
+        let client = Self::start_with_periods(agents, Periods::new(), messages)?;
+        client.interest.send_modify(|interest| interest.purpose = purpose);
+        Ok(client)
+    }
+
+    /// Starts the connectors of a screen, with other polling periods for some endpoints.
+    pub fn start_with_periods(
+        agents: &[Settings],
+        periods: Periods,
+        messages: &mpsc::Sender<Msg>,
+    ) -> Result<Self, shared_client::Error> {
+        let (log_level, _) = watch::channel(Level::Info);
+        let (interest, _) = watch::channel(CatalogWatch::default());
+        let mut client = Self {
+            active_agent: ActiveAgent::new(),
+            refresh: Vec::new(),
+            http: Vec::new(),
+            configured: agents.len(),
+            log_level,
+            interest,
+            periods: Arc::new(periods),
+            agents: JoinSet::new(),
+            messages: messages.clone(),
+            requests: RequestTasks::new(agents, messages),
+        };
+        for settings in agents {
+            client.start_connector(settings)?;
+        }
+        Ok(client)
+    }
+
+    fn start_connector(&mut self, settings: &Settings) -> Result<(), shared_client::Error> {
+        let Ok(id) = u8::try_from(self.refresh.len()) else { return Ok(()) };
+        let (refresh, refresh_signal) = watch::channel(0);
+        let (new_http, http) = watch::channel(shared_client::Client::new(settings)?);
+        let interest = self.interest.subscribe();
+        let current = http.borrow().clone();
+        let messages = self.messages.clone();
+        let session = AgentSession::new(AgentId(id), current, messages, refresh_signal, interest, self.periods.clone());
+        let connector = Connector::new(session, http, self.active_agent.clone(), self.log_level.subscribe());
+        self.refresh.push(refresh);
+        self.http.push(new_http);
+        let is_relayed = usize::from(id) >= self.configured && address::node(&settings.address).is_some();
+        if is_relayed {
+            self.agents.spawn(connector.only_observe());
+        } else {
+            self.agents.spawn(connector.run());
+        }
+        Ok(())
+    }
+
+    pub fn http(&self, agent: AgentId) -> Option<shared_client::Client> {
+        Some(self.http.get(usize::from(agent.0))?.borrow().clone())
+    }
+
+    /// Uses this token for the agents that were given at the start, and connects to them again.
+    pub fn authenticate(&mut self, token: &Secret) -> Result<(), shared_client::Error> {
+        for (at, settings) in self.requests.authenticate(self.configured, token) {
+            if let Some(http) = self.http.get(at) {
+                http.send_replace(shared_client::Client::new(&settings)?);
+            }
+        }
+        // Ends the pauses after failures.
+        self.refresh.iter().for_each(|refresh| refresh.send_modify(|count| *count += 1));
+        Ok(())
+    }
+
+    /// The settings of the agent in use, then those of the agents that were given at the start.
+    pub fn agents_starting_with(&self, in_use: AgentId) -> Vec<Settings> {
+        self.requests.starting_with(in_use, self.configured)
+    }
+
+    /// Performs an effect that concerns the agents, and returns any other one. Results arrive as messages.
+    pub fn perform(&mut self, effect: Effect) -> Option<Effect> {
+        match effect {
+            Effect::PollNow(agent) => self.refresh(agent),
+            Effect::Attach(agent) => self.active_agent.prefer(agent),
+            Effect::Compare(agents) => self.requests.compare(&agents),
+            Effect::Discover { agent, servers, with_token } => self.requests.discover(agent, servers, with_token),
+            Effect::ProbeRaftPorts(ports) => self.requests.probe_raft_ports(ports),
+            Effect::Connect { agent, like, address, with_token } => self.connect(agent, like, &address, with_token),
+            Effect::LogLevel(level) => drop(self.log_level.send_replace(level)),
+            Effect::Send { id, to, node, request } => self.requests.send(id, &to, node, request),
+            Effect::Authorize { agent, node } => self.requests.authorize(agent, node),
+            Effect::WatchProcesses(agents) => self.requests.watch_processes(&agents),
+            Effect::Run { agent, job } => self.requests.run(agent, job),
+            // Only a recording has the answer.
+            Effect::Lookup { lookup: Lookup::CheckHistory { .. }, .. } => return Some(effect),
+            Effect::Lookup { agent, lookup } => self.requests.look_up(agent, lookup),
+            Effect::Probe { agent, probe } => self.requests.probe(agent, probe),
+            Effect::Watch(interest) => {
+                self.requests.follow_check_policies(interest.agent.as_ref());
+                self.interest.send_replace(interest);
+            }
+            Effect::Save { name, text } => self.requests.save(name, text),
+            other => return Some(other),
+        }
+        None
+    }
+
+    /// Connects to one more agent, with the settings of `like`. It must have the next ID.
+    fn connect(&mut self, agent: AgentId, like: AgentId, address: &str, with_token: bool) {
+        if usize::from(agent.0) != self.refresh.len() {
+            return;
+        }
+        // The address was built from valid settings.
+        if let Some(settings) = self.requests.add_agent(like, address, with_token) {
+            let _ = self.start_connector(&settings);
+        }
+    }
+
+    /// Polls all endpoints of this agent now, or reconnects at once.
+    fn refresh(&self, agent: AgentId) {
+        if let Some(refresh) = self.refresh.get(usize::from(agent.0)) {
+            refresh.send_modify(|count| *count += 1);
+        }
+    }
+
+    /// Completes when a connector ends, which only happens by a panic.
+    pub async fn connector_ended(&mut self) {
+        if self.agents.join_next().await.is_none() {
+            std::future::pending::<()>().await;
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The way for a change that concerns the agent that receives it: leave, join, maintenance, deregistration.
+//!
+//! Quorate's agents refuse a request that names another node. Others get it only at an address of their own.
+
+use console_ui::change_request::proxy_refusal;
+use console_ui::connection::{ConnectionError, Identity, Route};
+use shared_api::address;
+use shared_client::{Client, Settings};
+use shared_text::t;
+
+use crate::request_error::classify;
+use crate::route;
+
+/// Why a request might not arrive at the wanted agent.
+#[derive(Debug)]
+pub(crate) enum Uncertain {
+    OtherAgent(Box<Identity>),
+    Proxy,
+    Unreachable(ConnectionError),
+}
+
+impl Uncertain {
+    pub(crate) fn text(&self, address: &str, node: &str) -> String {
+        match self {
+            Self::OtherAgent(_) => t!("{address} is not the agent of {node}", address, node),
+            Self::Proxy => format!("{address}: {}", proxy_refusal(node)),
+            Self::Unreachable(error) => format!("{address} {}", error.text()),
+        }
+    }
+}
+
+/// A client whose requests below `/v1/agent` reach the agent of `node` or none, and that agent.
+pub(crate) async fn reach(settings: &Settings, node: &str) -> Result<(Client, Identity), Uncertain> {
+    let unusable = |error| Uncertain::Unreachable(classify(&error));
+    let mut client = Client::new(settings).map_err(unusable)?;
+    if address::node(&settings.address).is_some() {
+        // An agent relays reads only.
+        client = client.gateway();
+    }
+    let (route, first) = route::find(&client).await.map_err(Uncertain::Unreachable)?;
+    let is_balancer = matches!(route, Route::Balancer(_));
+    if !is_balancer && first.identity.node != node {
+        return Err(Uncertain::OtherAgent(Box::new(first.identity)));
+    }
+    if route::takes_node_names(&client, &first.identity.node).await.map_err(Uncertain::Unreachable)? {
+        let own = if is_balancer { route::sample_node(&client, node).await } else { Ok(first) };
+        return Ok((client.for_balanced_node(node), own.map_err(Uncertain::Unreachable)?.identity));
+    }
+    if route != Route::Direct {
+        return Err(Uncertain::Proxy);
+    }
+    // The next lookup of a name may give another host.
+    Ok((Client::pinned(settings, first.peer).map_err(unusable)?.gateway(), first.identity))
+}

@@ -1,0 +1,47 @@
+//! Reads the events that a Quorate agent has buffered from before this console connected.
+
+use console_ui::connection::ConnectionError;
+use console_ui::polled::Polled;
+use shared_client::Request;
+use shared_client::sse::{Item, Parser};
+use shared_events::{Event, KINDS, SNAPSHOT_END};
+
+use crate::agent_session::{AgentSession, REQUEST_TIMEOUT};
+use crate::event_stream::{EVENT_BYTES_MAX, is_event_stream};
+use crate::poll;
+
+/// Events that are requested.
+const COUNT: usize = 1_000;
+pub const PATH: &str = "/v1/agent/events";
+
+/// Reports them once, and then the unregistered clients. Completes only if the connection is lost.
+pub(crate) async fn report(session: &AgentSession) -> ConnectionError {
+    // The progress of replication is frequent, and has no line in the event log.
+    let kinds: Vec<&str> = KINDS.into_iter().filter(|kind| *kind != "replication").collect();
+    let permit = session.shared_connection().await;
+    let events = read(session.get(PATH).within(REQUEST_TIMEOUT), &kinds.join(",")).await;
+    drop(permit);
+    match session.report_polled(Polled::PastEvents(events)).await {
+        // A client that has just joined is not late with its registration, and only these events tell.
+        Ok(()) => poll::registrations(session).await,
+        Err(reason) => reason,
+    }
+}
+
+/// Completes a request for [`PATH`]. None if the agent does not provide them.
+pub async fn read(request: Request<'_>, kinds: &str) -> Option<Vec<Event>> {
+    let mut answer = request.query("past", COUNT).query("kind", kinds).send_any().await.ok().filter(is_event_stream)?;
+    let (mut parser, mut items, mut events) = (Parser::new(EVENT_BYTES_MAX), Vec::new(), Vec::new());
+    while let Some(chunk) = answer.chunk().await.ok()? {
+        parser.feed(&chunk, &mut items);
+        for item in items.drain(..) {
+            let Item::Frame(frame) = item else { continue };
+            // Earlier versions ignore the parameter and open a live stream.
+            if frame.event == SNAPSHOT_END || events.len() > COUNT {
+                return None;
+            }
+            events.extend(serde_json::from_str::<Event>(&frame.data).ok());
+        }
+    }
+    Some(events)
+}

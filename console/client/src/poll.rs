@@ -1,0 +1,374 @@
+//! Polls the endpoints of an agent, each at its own interval. HashiCorp agents have no event stream, so polling is the
+//! only source of their data. Some endpoints are polled on Quorate agents too.
+//!
+//! One agent gets at most eight connections: four for blocking queries and the log, one each for leader and members
+//! (they show whether the agent is alive), and two shared by all other polls.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use console_ui::connection::ConnectionError;
+use console_ui::msg::{CatalogPurpose, PollError, ServerKind, Source};
+use console_ui::polled::{CheckRow, Polled};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use shared_api::address;
+use shared_api::agent::AgentMember;
+use shared_api::registration::{UNREGISTERED, UNREGISTERED_META};
+use shared_events::consul_server::ServerTags;
+use tokio::sync::Notify;
+
+use crate::agent_self::{parse_election_timeout, parse_identity, parse_raft_stats, parse_retry_join};
+use crate::agent_session::{AgentSession, REQUEST_TIMEOUT, Rows};
+use crate::blocking_query::BlockingQuery;
+use crate::poll_timer::PollTimer;
+use crate::request_error::{RequestError, poll_error, unknown_token};
+use crate::{access, catalog_members, key_values, metrics, monitor, selection, services};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// Round trips change slowly.
+const COORDINATES_PERIOD: Duration = Duration::from_secs(15);
+/// Autopilot's configuration is polled once for this many polls of its health.
+const HEALTH_POLLS_PER_CONFIGURATION: u64 = 15;
+/// Larger member lists are polled less often.
+const LARGE_POOL: usize = 2_000;
+
+/// The first data of a HashiCorp agent.
+pub(crate) struct FirstAnswers {
+    /// `/v1/agent/self`, unless the token may not read it.
+    pub(crate) agent_self: Option<Value>,
+    /// None if they could not be read: they are polled anyway.
+    pub(crate) members: Option<Rows<Vec<AgentMember>>>,
+}
+
+/// Polls a HashiCorp agent until the connection is lost, and returns the reason.
+pub(crate) async fn follow(session: &AgentSession, first: FirstAnswers) -> ConnectionError {
+    if let Err(reason) = report_first(session, first).await {
+        return reason;
+    }
+    let servers_changed = Notify::new();
+    tokio::select! {
+        reason = leader(session) => reason,
+        reason = members(session, &servers_changed) => reason,
+        reason = coordinates(session) => reason,
+        reason = registrations(session) => reason,
+        // Quorate's agents up to 0.2.0 have only the addresses of remote servers in a stale answer.
+        reason = raft_configuration(session, &servers_changed, !is_remote(session)) => reason,
+        reason = autopilot(session) => reason,
+        reason = raft_stats(session) => reason,
+        reason = checks(session) => reason,
+        reason = services::names(session) => reason,
+        reason = services::selected_instances(session) => reason,
+        reason = services::instance_counts(session) => reason,
+        reason = key_values::names(session) => reason,
+        reason = key_values::value(session) => reason,
+        reason = key_values::holder(session) => reason,
+        reason = access::follow(session) => reason,
+        reason = metrics::follow(session) => reason,
+        reason = monitor::follow(session, monitor::Lines::All) => reason,
+    }
+}
+
+async fn report_first(session: &AgentSession, first: FirstAnswers) -> Result<(), ConnectionError> {
+    match first.agent_self {
+        _ if let Some(identity) = session.intermediary() => {
+            session.report_polled(Polled::Identity(identity.clone())).await?;
+        }
+        Some(response) => report_self(session, &response).await?,
+        None => session.report_poll_error(Source::Identity, PollError::Forbidden).await?,
+    }
+    match first.members {
+        Some(members) => session.report_rows(members, Polled::Members).await,
+        None => Ok(()),
+    }
+}
+
+/// Polls Raft through one of Quorate's clients for as long as its servers are HashiCorp's.
+pub(crate) async fn foreign_servers(session: &AgentSession) -> ConnectionError {
+    let (mut interest, never) = (session.interest(), Notify::new());
+    while interest.wait_for(|interest| interest.has_foreign_servers).await.is_ok() {
+        tokio::select! {
+            reason = leader(session) => return reason,
+            // Such a client has only the addresses of the servers in a stale answer.
+            reason = raft_configuration(session, &never, false) => return reason,
+            _ = interest.wait_for(|interest| !interest.has_foreign_servers) => {}
+        }
+    }
+    std::future::pending().await
+}
+
+async fn leader(session: &AgentSession) -> ConnectionError {
+    let mut timer = PollTimer::new(session, Source::Leader, SECOND);
+    loop {
+        let outcome = async {
+            let address: String = match session.fetch(session.get("/v1/status/leader")).await {
+                // The agent reaches no server, so its last answer no longer holds.
+                Err(RequestError::Endpoint(PollError::Failed)) if is_remote(session) => String::new(),
+                response => response?,
+            };
+            let leader = Some(address).filter(|address| !address.is_empty());
+            Ok(session.report_polled(Polled::Leader(leader)).await?)
+        };
+        if let Err(reason) = timer.finish(session, outcome.await).await {
+            return reason;
+        }
+    }
+}
+
+async fn members(session: &AgentSession, servers_changed: &Notify) -> ConnectionError {
+    let mut timer = PollTimer::new(session, Source::Members, SECOND);
+    let (mut has_wan_pool, mut servers) = (true, None);
+    loop {
+        let outcome = match read_members(session).await {
+            Ok(members) => {
+                let current = server_statuses(&members.data);
+                if servers.as_ref().is_some_and(|before| *before != current) {
+                    servers_changed.notify_one();
+                }
+                servers = Some(current);
+                let is_costly = members.data.len() > LARGE_POOL || is_remote(session);
+                timer.set_period(if is_costly { 5 * SECOND } else { SECOND });
+                session.report_rows(members, Polled::Members).await.map_err(RequestError::Connection)
+            }
+            Err(error) => Err(error),
+        };
+        // One after the other, so that both pools share a connection.
+        if outcome.is_ok() && has_wan_pool {
+            match wan_members(session).await {
+                Ok(()) => {}
+                Err(RequestError::Connection(reason)) if timer.is_fatal(&reason) => return reason,
+                Err(RequestError::Connection(_)) => {}
+                Err(RequestError::Endpoint(poll_error)) => {
+                    if let Err(reason) = session.report_poll_error(Source::WanMembers, poll_error).await {
+                        return reason;
+                    }
+                    // Client agents have no WAN pool. Tokens that may read only the LAN pool are rare.
+                    has_wan_pool = false;
+                }
+            }
+        }
+        if let Err(reason) = timer.finish(session, outcome).await {
+            return reason;
+        }
+    }
+}
+
+/// Whether the data are another datacenter's, by `?dc=`.
+fn is_remote(session: &AgentSession) -> bool {
+    address::datacenter(session.http().address()).is_some()
+}
+
+fn server_statuses(members: &[AgentMember]) -> BTreeMap<String, u8> {
+    let servers = members.iter().filter(|member| ServerTags::parse(&member.tags).is_some());
+    servers.map(|server| (server.name.clone(), server.status)).collect()
+}
+
+/// A token that was deleted meanwhile ends the connection. Other endpoints cannot decide that: the servers do not
+/// know an agent's recovery token, which may read the members.
+pub(crate) async fn read_members(session: &AgentSession) -> Result<Rows<Vec<AgentMember>>, RequestError> {
+    let refused = |error| unknown_token(&error).map_or_else(|| error.into(), RequestError::Connection);
+    if is_remote(session) {
+        return Ok(by_name(catalog_members::read(session.http(), REQUEST_TIMEOUT).await.map_err(refused)?.into()));
+    }
+    let answer = session.send(session.get("/v1/agent/members").within(REQUEST_TIMEOUT)).await?;
+    if !(200..300).contains(&answer.status()) {
+        return Err(refused(answer.into_error().await));
+    }
+    Ok(by_name(Rows::read(answer).await?))
+}
+
+/// Consul lists members in random order. Sorted, an unchanged list is recognised, and not recorded again.
+fn by_name(mut members: Rows<Vec<AgentMember>>) -> Rows<Vec<AgentMember>> {
+    members.data.sort_by(|a, b| a.name.cmp(&b.name));
+    members
+}
+
+async fn wan_members(session: &AgentSession) -> Result<(), RequestError> {
+    let members = session.fetch_rows(session.get("/v1/agent/members").query("wan", "1")).await?;
+    Ok(session.report_rows(by_name(members), Polled::WanMembers).await?)
+}
+
+/// Network coordinates, from which round trips are estimated. Polled on both kinds of agent.
+pub(crate) async fn coordinates(session: &AgentSession) -> ConnectionError {
+    let mut timer = PollTimer::new(session, Source::Coordinates, COORDINATES_PERIOD);
+    loop {
+        let outcome = async {
+            let request = session.get("/v1/coordinate/nodes").query("stale", "");
+            let rows: Option<Vec<_>> = session.fetch_shared(request).await?;
+            Ok(session.report_polled(Polled::Coordinates(rows.unwrap_or_default())).await?)
+        };
+        if let Err(reason) = timer.finish(session, outcome.await).await {
+            return reason;
+        }
+    }
+}
+
+/// Also polls when a server's status changes: one that left would count as a lost voter until the next poll.
+async fn raft_configuration(session: &AgentSession, servers_changed: &Notify, is_stale: bool) -> ConnectionError {
+    let mut timer = PollTimer::new(session, Source::RaftConfiguration, 5 * SECOND);
+    loop {
+        let outcome = async {
+            let request = session.get("/v1/operator/raft/configuration");
+            // Otherwise a server that is cut off would wait for a leader.
+            let request = if is_stale { request.query("stale", "") } else { request };
+            let configuration = session.fetch_shared(request).await?;
+            Ok(session.report_polled(Polled::RaftConfiguration(configuration)).await?)
+        };
+        let outcome = outcome.await;
+        if let Err(RequestError::Endpoint(PollError::Forbidden)) = outcome {
+            // The addresses of the peers can be read without a token.
+            if let Ok(peers) = session.fetch_shared::<Vec<String>>(session.get("/v1/status/peers")).await
+                && let Err(reason) = session.report_polled(Polled::Peers(peers)).await
+            {
+                return reason;
+            }
+        }
+        tokio::select! {
+            biased;
+            finished = timer.finish(session, outcome) => if let Err(reason) = finished {
+                return reason;
+            },
+            () = servers_changed.notified() => {}
+        }
+    }
+}
+
+/// Autopilot's view of the servers, and from time to time its configuration. Polled on both kinds of agent.
+pub(crate) async fn autopilot(session: &AgentSession) -> ConnectionError {
+    let mut timer = PollTimer::new(session, Source::Autopilot, 2 * SECOND);
+    for poll in 0_u64.. {
+        let outcome = async {
+            let _permit = session.shared_connection().await;
+            let request = session.get("/v1/operator/autopilot/health").within(REQUEST_TIMEOUT);
+            let answer = session.send(request).await?;
+            match answer.status() {
+                // Consul: 429 means that a server is unhealthy. The body is the same.
+                200 | 429 => {}
+                code => return Err(RequestError::Endpoint(poll_error(code))),
+            }
+            let health = decode(without_nulls(answer.json().await?))?;
+            Ok(session.report_polled(Polled::Autopilot(health)).await?)
+        };
+        let mut outcome = outcome.await;
+        if outcome.is_ok() && poll % HEALTH_POLLS_PER_CONFIGURATION == 0 {
+            // A failure is ignored: without the configuration only the limits on the Raft screen are missing.
+            if let Ok(rules) = session.fetch_shared(session.get("/v1/operator/autopilot/configuration")).await {
+                outcome = session
+                    .report_polled(Polled::AutopilotConfiguration(rules))
+                    .await
+                    .map_err(RequestError::Connection);
+            }
+        }
+        if let Err(reason) = timer.finish(session, outcome).await {
+            return reason;
+        }
+    }
+    ConnectionError::Ended
+}
+
+fn decode<T: DeserializeOwned>(value: Value) -> Result<T, RequestError> {
+    serde_json::from_value(value).map_err(|_| RequestError::Endpoint(PollError::Failed))
+}
+
+/// Consul: Go encodes an empty list as null.
+fn without_nulls(value: Value) -> Value {
+    match value {
+        Value::Object(map) => {
+            Value::Object(map.into_iter().filter(|(_, v)| !v.is_null()).map(|(k, v)| (k, without_nulls(v))).collect())
+        }
+        Value::Array(list) => Value::Array(list.into_iter().map(without_nulls).collect()),
+        other => other,
+    }
+}
+
+/// Term, indexes and last contact of the agent's own Raft node, from `/v1/agent/self`. The shortest election timeout is a
+/// second, so at least one response of each leaderless period has the last contact with the old leader.
+async fn raft_stats(session: &AgentSession) -> ConnectionError {
+    session.attributable(Source::Stats).await;
+    let mut timer = PollTimer::new(session, Source::Stats, SECOND);
+    loop {
+        // `follow` has just reported the first response.
+        timer.sleep().await;
+        let response = session.fetch_shared::<Value>(session.get("/v1/agent/self")).await;
+        if let Ok(response) = &response
+            && let Err(reason) = session.check_node(response)
+        {
+            return reason;
+        }
+        let outcome = async {
+            match parse_raft_stats(&response?) {
+                Some(stats) => Ok(session.report_polled(Polled::Stats(stats)).await?),
+                None => Ok(()),
+            }
+        };
+        let outcome = outcome.await;
+        if outcome.is_ok() {
+            timer.reset_backoff();
+        } else if let Err(reason) = timer.finish(session, outcome).await {
+            return reason;
+        }
+    }
+}
+
+/// Requests `/v1/agent/self` until it succeeds once. Without permission to read it only the identity is missing.
+pub(crate) async fn identity(session: &AgentSession) -> ConnectionError {
+    let mut timer = PollTimer::new(session, Source::Identity, SECOND);
+    loop {
+        let outcome = match session.fetch_shared::<Value>(session.get("/v1/agent/self")).await {
+            Ok(response) => match report_self(session, &response).await {
+                Ok(()) => return std::future::pending().await,
+                Err(reason) => return reason,
+            },
+            Err(error) => Err(error),
+        };
+        if let Err(reason) = timer.finish(session, outcome).await {
+            return reason;
+        }
+    }
+}
+
+pub(crate) async fn report_self(session: &AgentSession, response: &Value) -> Result<(), ConnectionError> {
+    session.check_node(response)?;
+    if let Some(identity) = parse_identity(response) {
+        session.report_polled(Polled::Identity(identity)).await?;
+    }
+    if let Some(ms) = parse_election_timeout(response) {
+        session.report_polled(Polled::ElectionTimeout(ms)).await?;
+    }
+    session.report_polled(Polled::RetryJoin(parse_retry_join(response))).await?;
+    match parse_raft_stats(response) {
+        Some(stats) => session.report_polled(Polled::Stats(stats)).await,
+        None => Ok(()),
+    }
+}
+
+/// Watches which nodes no agent has registered, while a screen shows it. Polled on both kinds of agent.
+pub(crate) async fn registrations(session: &AgentSession) -> ConnectionError {
+    selection::follow(
+        session,
+        BlockingQuery::new(session, Source::Registrations).with_pause(SECOND),
+        |watch| watch.registrations_at,
+        |servers| match servers {
+            ServerKind::Quorate => session.get("/v1/catalog/nodes").query("node-meta", UNREGISTERED_META),
+            ServerKind::HashiCorp => session.get("/v1/catalog/nodes").query("filter", UNREGISTERED),
+        },
+        |_, nodes| Polled::Unregistered(nodes),
+    )
+    .await
+}
+
+/// Watches all health checks. Polled on both kinds of agent.
+pub(crate) async fn checks(session: &AgentSession) -> ConnectionError {
+    let is_recorded = session.catalog_wanted().await == CatalogPurpose::Recording;
+    let mut query = BlockingQuery::new(session, Source::Checks);
+    loop {
+        let request = session.get("/v1/health/state/any");
+        let outcome = match is_recorded {
+            true => query.poll(session, request, Polled::Checks).await,
+            false => query.poll::<Vec<CheckRow>>(session, request, Polled::check_rows).await,
+        };
+        if let Err(reason) = outcome {
+            return reason;
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Decides when one endpoint is polled again: after a response, a refusal or a failure.
+
+use std::time::Duration;
+
+use console_ui::connection::ConnectionError;
+use console_ui::msg::{PollError, Source};
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+use tokio::sync::watch::Receiver;
+
+use crate::agent_session::{AgentSession, sleep_or_refresh};
+use crate::backoff::{self, Backoff};
+use crate::request_error::RequestError;
+
+/// Pause after a 403. It is retried because the policies of a token can change.
+pub(crate) const FORBIDDEN_PAUSE: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub(crate) struct PollTimer {
+    source: Source,
+    period: Duration,
+    /// The period of the configuration file.
+    configured: Option<Duration>,
+    backoff: Backoff,
+    rng: SmallRng,
+    refresh: Receiver<u64>,
+}
+
+impl PollTimer {
+    pub(crate) fn new(session: &AgentSession, source: Source, period: Duration) -> Self {
+        let (backoff, rng) = (Backoff::default(), SmallRng::from_os_rng());
+        let configured = session.period(source);
+        Self {
+            source,
+            period: configured.unwrap_or(period),
+            configured,
+            backoff,
+            rng,
+            refresh: session.refresh_signal(),
+        }
+    }
+
+    /// Sets the pause after a successful response, unless it is configured.
+    pub(crate) fn set_period(&mut self, period: Duration) {
+        self.period = self.configured.unwrap_or(period);
+    }
+
+    /// Waits one period, or less when a refresh is requested.
+    pub(crate) async fn sleep(&mut self) {
+        sleep_or_refresh(self.period, &mut self.refresh).await;
+    }
+
+    pub(crate) fn reset_backoff(&mut self) {
+        self.backoff.succeeded();
+    }
+
+    /// Reports a refusal or failure and waits until the next poll. Fails when the connection to the agent is lost.
+    pub(crate) async fn finish(
+        &mut self,
+        session: &AgentSession,
+        outcome: Result<(), RequestError>,
+    ) -> Result<(), ConnectionError> {
+        let wait = match outcome {
+            Ok(()) => {
+                self.reset_backoff();
+                self.period
+            }
+            Err(RequestError::Connection(reason)) if self.is_fatal(&reason) => return Err(reason),
+            Err(RequestError::Connection(_)) => self.pause_after(session, PollError::Failed).await?,
+            Err(RequestError::Endpoint(poll_error)) => self.pause_after(session, poll_error).await?,
+        };
+        sleep_or_refresh(wait, &mut self.refresh).await;
+        Ok(())
+    }
+
+    /// Whether this failure means that the agent itself is lost.
+    ///
+    /// Only two endpoints decide that. The agent lists members by itself, so a timeout there means that it hangs.
+    /// For the leader it asks a server, so a timeout there can be the server's.
+    pub(crate) fn is_fatal(&self, reason: &ConnectionError) -> bool {
+        match self.source {
+            Source::Members => true,
+            Source::Leader => *reason != ConnectionError::TimedOut,
+            _ => false,
+        }
+    }
+
+    async fn pause_after(
+        &mut self,
+        session: &AgentSession,
+        poll_error: PollError,
+    ) -> Result<Duration, ConnectionError> {
+        session.report_poll_error(self.source, poll_error).await?;
+        Ok(match poll_error {
+            // Only a new connection can reach another version of the agent.
+            PollError::NotOffered => std::future::pending().await,
+            PollError::Forbidden => FORBIDDEN_PAUSE,
+            PollError::Failed => self.backoff.failed(&mut self.rng, backoff::LONGEST_PAUSE).max(self.period),
+        })
+    }
+}

@@ -1,0 +1,358 @@
+//! Single requests, each in a task of its own: change requests, probes of an address for a dialog, and files to save.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use console_platform::clock;
+use console_ui::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
+use console_ui::connection::{AgentId, ConnectionError, Destination};
+use console_ui::job::{Job, Lookup};
+use console_ui::msg::{ListedServer, Msg, NodeAgent, RaftPort};
+use futures_util::future::join_all;
+use shared_api::address;
+use shared_api::query;
+use shared_client::{Client, Error, Settings};
+use shared_cluster::change_request::{ChangeRequest, JOIN_ADDRESSES_MAX, Method};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::timeout;
+
+use crate::agent_session::REQUEST_TIMEOUT;
+use crate::own_agent::{self, Uncertain};
+use crate::request_error::classify;
+use crate::secret::Secret;
+use crate::{check_policies, compare, discovery, jobs, lookups, permissions, process};
+
+/// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Tasks that may run when a change request starts. Further ones fail at once.
+const TASKS_MAX: usize = 16 + JOIN_ADDRESSES_MAX;
+/// Delay before an address is probed, so that it is not probed after each letter typed.
+const TYPING_PAUSE: Duration = Duration::from_millis(250);
+/// A login by ssh may take longer than one request.
+const PROBE_ATTEMPTS_MAX: usize = 3;
+/// Files with the same name, told apart by a number.
+const FILES_MAX: u32 = 100;
+/// Characters kept of a response.
+const TEXT_MAX: usize = 1_000;
+
+#[derive(Debug)]
+pub(crate) struct RequestTasks {
+    agents: Vec<Settings>,
+    messages: mpsc::Sender<Msg>,
+    tasks: JoinSet<()>,
+    /// Searches for servers, and probes of their ports. The model starts one of each at a time.
+    searches: JoinSet<()>,
+    probe: Option<AbortHandle>,
+    lookup: Option<AbortHandle>,
+    new_key: jobs::NewKey,
+    /// Tasks that poll the compared agents.
+    compared: Vec<AbortHandle>,
+    /// Tasks that watch the processes of servers.
+    processes: JoinSet<()>,
+    /// The agent whose check policies are read, and the task that reads them.
+    check_policies: Option<(NodeAgent, AbortHandle)>,
+}
+
+impl RequestTasks {
+    pub(crate) fn new(agents: &[Settings], messages: &mpsc::Sender<Msg>) -> Self {
+        Self {
+            agents: agents.to_vec(),
+            messages: messages.clone(),
+            tasks: JoinSet::new(),
+            searches: JoinSet::new(),
+            probe: None,
+            lookup: None,
+            new_key: jobs::NewKey::default(),
+            compared: Vec::new(),
+            processes: JoinSet::new(),
+            check_policies: None,
+        }
+    }
+
+    /// The settings of a configured agent, with another address if one is given.
+    fn settings(&self, agent: AgentId, address: Option<&str>) -> Option<Settings> {
+        let settings = self.agents.get(usize::from(agent.0))?.clone();
+        Some(match address {
+            Some(address) => Settings { address: address.to_owned(), ..settings },
+            None => settings,
+        })
+    }
+
+    /// Gives another token to the first `count` agents and to those that are reached through them. Returns their
+    /// positions and settings.
+    pub(crate) fn authenticate(&mut self, count: usize, token: &Secret) -> Vec<(usize, Settings)> {
+        let gateway = |agent: &Settings| address::gateway(&agent.address).to_owned();
+        let given: Vec<String> = self.agents.iter().take(count).map(gateway).collect();
+        let mut changed = Vec::new();
+        for (at, agent) in self.agents.iter_mut().enumerate().filter(|(_, agent)| given.contains(&gateway(agent))) {
+            agent.token = Some(token.reveal().to_owned());
+            agent.token_file = None;
+            changed.push((at, agent.clone()));
+        }
+        changed
+    }
+
+    /// Adds an agent with the settings of another one, and returns its settings.
+    pub(crate) fn add_agent(&mut self, like: AgentId, address: &str, with_token: bool) -> Option<Settings> {
+        let settings = discovery::settings_for(self.agents.get(usize::from(like.0))?, address, with_token);
+        self.agents.push(settings.clone());
+        Some(settings)
+    }
+
+    pub(crate) fn compare(&mut self, agents: &[AgentId]) {
+        self.compared.drain(..).for_each(|task| task.abort());
+        self.reap();
+        for agent in agents {
+            if let Some(settings) = self.settings(*agent, None) {
+                let task = compare::follow(settings, *agent, self.messages.clone());
+                self.compared.push(self.tasks.spawn(task));
+            }
+        }
+    }
+
+    pub(crate) fn watch_processes(&mut self, agents: &[AgentId]) {
+        self.processes = JoinSet::new();
+        for agent in agents {
+            if let Some(settings) = self.settings(*agent, None) {
+                self.processes.spawn(process::follow(settings, *agent, self.messages.clone()));
+            }
+        }
+    }
+
+    /// Without a response, the last result stands.
+    pub(crate) fn authorize(&mut self, agent: AgentId, node: String) {
+        self.reap();
+        let Some(Ok(client)) = self.settings(agent, None).as_ref().map(Client::new) else { return };
+        let messages = self.messages.clone();
+        self.tasks.spawn(async move {
+            if let Ok(can_write) = permissions::may_write(&client, &node).await {
+                let _ = messages.send(Msg::Authorized { agent, can_write }).await;
+            }
+        });
+    }
+
+    pub(crate) fn discover(&mut self, agent: AgentId, servers: Vec<ListedServer>, with_token: bool) {
+        let Some(settings) = self.settings(agent, None) else { return };
+        self.search(async move {
+            let servers = discovery::find(&settings, servers, with_token).await;
+            Msg::Discovered { at: clock::now(), with_token, servers }
+        });
+    }
+
+    pub(crate) fn probe_raft_ports(&mut self, ports: Vec<RaftPort>) {
+        self.search(discovery::probe(ports));
+    }
+
+    fn search(&mut self, result: impl Future<Output = Msg> + Send + 'static) {
+        while self.searches.try_join_next().is_some() {}
+        let messages = self.messages.clone();
+        self.searches.spawn(async move { drop(messages.send(result.await).await) });
+    }
+
+    pub(crate) fn send(&mut self, id: u64, to: &Destination, node: Option<String>, request: ChangeRequest) {
+        self.reap();
+        let (settings, messages) = (self.settings(to.agent, to.address.as_deref()), self.messages.clone());
+        let is_full = self.tasks.len() >= TASKS_MAX;
+        self.tasks.spawn(async move {
+            let begun = clock::now();
+            let response = match settings {
+                _ if is_full => Response::NotSent(format!("{TASKS_MAX} requests are already waiting")),
+                Some(settings) => send_change(&settings, node.as_deref(), &request).await,
+                None => Response::NotSent("no agent is configured".to_owned()),
+            };
+            let at = clock::now();
+            let _ = messages.send(Msg::Answered { id, at, took_us: at.micros_since(begun), response }).await;
+        });
+    }
+
+    /// The model runs one job at a time.
+    pub(crate) fn run(&mut self, agent: AgentId, job: Job) {
+        self.reap();
+        let Some(settings) = self.settings(agent, None) else { return };
+        let (new_key, messages) = (self.new_key.clone(), self.messages.clone());
+        self.tasks.spawn(async move {
+            let outcome = jobs::run(&settings, job, &new_key).await;
+            let _ = messages.send(Msg::JobDone { at: clock::now(), outcome }).await;
+        });
+    }
+
+    /// The settings of the agent in use, then those of the first `given` ones.
+    pub(crate) fn starting_with(&self, in_use: AgentId, given: usize) -> Vec<Settings> {
+        let in_use = usize::from(in_use.0);
+        let order = std::iter::once(in_use).chain((0..given).filter(|at| *at != in_use));
+        order.filter_map(|at| self.agents.get(at).cloned()).collect()
+    }
+
+    pub(crate) fn look_up(&mut self, agent: AgentId, lookup: Lookup) {
+        self.lookup.take().inspect(AbortHandle::abort);
+        self.reap();
+        let (settings, messages) = (self.settings(agent, None), self.messages.clone());
+        self.lookup = Some(self.tasks.spawn(async move {
+            let details = lookups::find(settings.as_ref(), lookup.clone()).await;
+            let _ = messages.send(Msg::LookedUp { lookup, details }).await;
+        }));
+    }
+
+    pub(crate) fn save(&mut self, name: String, text: String) {
+        self.reap();
+        let messages = self.messages.clone();
+        self.tasks.spawn(async move {
+            let written = tokio::task::spawn_blocking(move || write_new_file(&name, &text)).await;
+            let result = written.unwrap_or_else(|error| Err(error.into()));
+            let result = result.map(|path| path.display().to_string()).map_err(|error| error.to_string());
+            let _ = messages.send(Msg::Saved { at: clock::now(), result }).await;
+        });
+    }
+
+    pub(crate) fn probe(&mut self, agent: AgentId, probe: AddressProbe) {
+        if let Some(previous) = self.probe.take() {
+            previous.abort();
+        }
+        self.reap();
+        let address = match &probe {
+            AddressProbe::Gossip { .. } => None,
+            AddressProbe::Agent { address, .. } => Some(address.clone()),
+        };
+        let (settings, messages) = (self.settings(agent, address.as_deref()), self.messages.clone());
+        self.probe = Some(self.tasks.spawn(async move {
+            tokio::time::sleep(TYPING_PAUSE).await;
+            let result = match &probe {
+                AddressProbe::Gossip { addresses } => {
+                    ProbeResult::Ports(join_all(addresses.iter().map(|address| probe_port(address))).await)
+                }
+                AddressProbe::Agent { node, .. } => probe_agent(settings, node).await,
+            };
+            let _ = messages.send(Msg::Probed { at: clock::now(), probe, result }).await;
+        }));
+    }
+
+    /// Reads the check policies of this agent from now on, and of no other.
+    pub(crate) fn follow_check_policies(&mut self, agent: Option<&NodeAgent>) {
+        if self.check_policies.as_ref().map(|(agent, _)| agent) == agent {
+            return;
+        }
+        if let Some((_, task)) = self.check_policies.take() {
+            task.abort();
+        }
+        self.reap();
+        let Some(agent) = agent else { return };
+        let Some(like) = self.agents.get(usize::from(agent.destination.agent.0)) else { return };
+        let address = agent.destination.address.as_deref().unwrap_or(&like.address);
+        let settings = match self.agents.iter().find(|known| known.address == address) {
+            Some(known) => known.clone(),
+            // Moving the cursor is no request to log in to a host.
+            None if address::is_ssh(address) => return,
+            None => discovery::settings_for(like, address, false),
+        };
+        let task = check_policies::follow(settings, agent.destination.agent, agent.node.clone(), self.messages.clone());
+        self.check_policies = Some((agent.clone(), self.tasks.spawn(task)));
+    }
+
+    /// Removes finished tasks.
+    fn reap(&mut self) {
+        while self.tasks.try_join_next().is_some() {}
+    }
+}
+
+/// Why a file was not saved.
+#[derive(Debug, thiserror::Error)]
+enum SaveError {
+    #[error("{path}: {}", shared_go::os::error_text(.cause))]
+    Write { path: PathBuf, cause: std::io::Error },
+    #[error("{directory} already contains {FILES_MAX} files named {name}; remove some")]
+    TooMany { directory: PathBuf, name: String },
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+}
+
+/// Never overwrites a file: appends a number to the name if it exists.
+fn write_new_file(name: &str, text: &str) -> Result<PathBuf, SaveError> {
+    let directory = std::env::current_dir().unwrap_or_default();
+    for number in 0..FILES_MAX {
+        let name = if number == 0 { name.to_owned() } else { format!("{name}.{number}") };
+        let path = directory.join(&name);
+        let created = File::options().write(true).create_new(true).open(&path);
+        match created.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all())) {
+            Ok(()) => return Ok(path),
+            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
+            Err(cause) => return Err(SaveError::Write { path, cause }),
+        }
+    }
+    Err(SaveError::TooMany { directory, name: name.to_owned() })
+}
+
+async fn send_change(settings: &Settings, node: Option<&str>, change: &ChangeRequest) -> Response {
+    let client = match node {
+        Some(node) => match own_agent::reach(settings, node).await {
+            Ok((client, _)) => client,
+            Err(uncertain) => return Response::NotSent(uncertain.text(&settings.address, node)),
+        },
+        None => match Client::new(settings) {
+            Ok(client) => client,
+            Err(error) => return Response::NotSent(error.to_string()),
+        },
+    };
+    let (path, parameters) = change.request();
+    let request = match change.method() {
+        Method::Put => client.put(&path),
+        Method::Post => client.post(&path),
+        Method::Delete => client.delete(&path),
+    };
+    let mut request = request.body(change.body().to_owned()).within(CHANGE_TIMEOUT);
+    for (name, value) in parameters {
+        request = request.query(name, value);
+    }
+    match request.send_any().await {
+        Ok(answer) => {
+            let status = answer.status();
+            let warning = answer.header(query::WARNING).map(str::to_owned);
+            let text: String = answer.text().await.unwrap_or_default().chars().take(TEXT_MAX).collect();
+            Response::Answered { status, text, warning }
+        }
+        Err(error @ Error::NotForwarded { .. }) => Response::NotSent(error.to_string()),
+        Err(error) => Response::NoAnswer(classify(&error)),
+    }
+}
+
+/// Whether a TCP connection to this address succeeds from here.
+async fn probe_port(address: &str) -> Result<OpenPort, ConnectionError> {
+    let begun = clock::now();
+    match timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await {
+        Ok(Ok(stream)) => {
+            let took_us = clock::now().micros_since(begun);
+            let address = stream.peer_addr().map_or_else(|_| address.to_owned(), |peer| peer.to_string());
+            Ok(OpenPort { address, took_us })
+        }
+        Ok(Err(error)) => Err(match error.kind() {
+            std::io::ErrorKind::ConnectionRefused => ConnectionError::Refused,
+            std::io::ErrorKind::InvalidInput => {
+                ConnectionError::Other("is not a valid address: use host or host:port".into())
+            }
+            _ if error.raw_os_error().is_none() => ConnectionError::Unresolved,
+            _ => ConnectionError::Unreachable(shared_go::os::error_text(&error)),
+        }),
+        Err(_) => Err(ConnectionError::TimedOut),
+    }
+}
+
+async fn probe_agent(settings: Option<Settings>, node: &str) -> ProbeResult {
+    let Some(settings) = settings else {
+        return ProbeResult::Unreachable(ConnectionError::Other("is not a configured agent".to_owned()));
+    };
+    let mut reached = own_agent::reach(&settings, node).await;
+    for _ in 1..PROBE_ATTEMPTS_MAX {
+        if matches!(reached, Err(Uncertain::Unreachable(ConnectionError::TimedOut))) {
+            reached = own_agent::reach(&settings, node).await;
+        }
+    }
+    match reached {
+        Ok((_, identity)) => ProbeResult::Agent(identity),
+        Err(Uncertain::OtherAgent(identity)) => ProbeResult::Agent(*identity),
+        Err(Uncertain::Proxy) => ProbeResult::Proxy,
+        Err(Uncertain::Unreachable(error)) => ProbeResult::Unreachable(error),
+    }
+}

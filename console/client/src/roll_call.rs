@@ -1,0 +1,152 @@
+//! Evidence about the servers that is newer than the question, for `console wait` and a rolling restart.
+//!
+//! A consistent read shows that the leader has a quorum now. Autopilot's health is older than its response, and
+//! Consul from 1.9 on repeats the figures of a server that it cannot ask. So a follower counts only with a contact that
+//! was measured, and took place, after the roll call began.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use shared_api::operator::{OperatorHealth, ServerHealth};
+use shared_client::{Client, Error};
+use shared_text::t;
+use tokio::time::{Instant, sleep};
+
+use crate::REQUEST_TIMEOUT;
+
+/// Autopilot measures every two seconds, and the evidence takes two or three measurements.
+const LIMIT: Duration = Duration::from_secs(10);
+const PERIOD: Duration = Duration::from_millis(200);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wanted {
+    /// A quorum, and this many more voters.
+    Spare(usize),
+    /// Every server, and one voter more than a quorum.
+    All,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Unconfirmed {
+    #[error("{}", t!("the leader does not confirm its quorum: {cause}", cause = .0))]
+    Leader(#[from] Error),
+    #[error("{}", t!("no new sign of life from {names}", names = .0.join(", ")))]
+    Silent(Vec<String>),
+    #[error("{}", t!("there are too few voters"))]
+    TooFewVoters,
+}
+
+/// Returns as soon as there is the wanted evidence, and fails if there is none within [`LIMIT`].
+pub async fn take(client: &Client, wanted: Wanted) -> Result<(), Unconfirmed> {
+    let began = Instant::now();
+    let mut roll = Roll::default();
+    loop {
+        let asked = began.elapsed();
+        let attempt = async {
+            if wanted != Wanted::Spare(0) {
+                roll.call(&health(client).await?, asked, wanted)?;
+            }
+            // Any token may ask for this short list.
+            client.get("/v1/catalog/service/consul").query("consistent", "").within(REQUEST_TIMEOUT).send().await?;
+            Ok(())
+        };
+        let result = attempt.await;
+        if result.is_ok() || began.elapsed() >= LIMIT {
+            return result;
+        }
+        sleep(PERIOD).await;
+    }
+}
+
+async fn health(client: &Client) -> Result<OperatorHealth, Error> {
+    let answer = client.get("/v1/operator/autopilot/health").within(REQUEST_TIMEOUT).send_any().await?;
+    // Consul: 429 means that a server is unhealthy.
+    if matches!(answer.status(), 200 | 429) { answer.json().await } else { Err(answer.into_error().await) }
+}
+
+/// Autopilot's figures under one leader. Times count from the beginning of the roll call.
+#[derive(Debug, Default)]
+struct Roll {
+    leader: Option<String>,
+    followers: BTreeMap<String, Contact>,
+}
+
+#[derive(Debug)]
+struct Contact {
+    /// Two real measurements never have the same nanoseconds.
+    text: String,
+    /// The start of the last request that returned `text`.
+    asked: Duration,
+    /// `text` was published after this time, and so the next one is measured after it.
+    published_after: Option<Duration>,
+    is_new: bool,
+}
+
+impl Roll {
+    /// Takes the response to a request that began at `asked`.
+    fn call(&mut self, health: &OperatorHealth, asked: Duration, wanted: Wanted) -> Result<(), Unconfirmed> {
+        let leader = health.servers.iter().find(|server| server.leader).map(|server| server.id.clone());
+        if self.leader != leader {
+            *self = Self { leader, ..Self::default() };
+        }
+        let silent: Vec<_> = health.servers.iter().filter(|server| !self.answers(server, asked)).collect();
+        let voters = health.servers.iter().filter(|server| server.voter).count();
+        let present = voters - silent.iter().filter(|server| server.voter).count();
+        let quorum = voters / 2 + 1;
+        match wanted {
+            Wanted::Spare(spare) if present >= quorum.saturating_add(spare) => Ok(()),
+            Wanted::All if silent.is_empty() && present > quorum => Ok(()),
+            _ if silent.is_empty() => Err(Unconfirmed::TooFewVoters),
+            _ => Err(Unconfirmed::Silent(silent.iter().map(|server| server.name.clone()).collect())),
+        }
+    }
+
+    fn answers(&mut self, server: &ServerHealth, asked: Duration) -> bool {
+        let text = &server.last_contact;
+        let first = || Contact { text: text.clone(), asked, published_after: None, is_new: false };
+        let contact = self.followers.entry(server.id.clone()).or_insert_with(first);
+        if contact.text != *text {
+            let measured_after = contact.published_after.replace(contact.asked);
+            let age = shared_go::duration::parse(text).ok();
+            contact.is_new = measured_after.zip(age).is_some_and(|(measured_after, age)| age <= measured_after);
+            contact.text.clone_from(text);
+        }
+        contact.asked = asked;
+        server.healthy && (server.leader || contact.is_new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Polls once a second. `contacts` are those of one follower, which autopilot calls healthy; the other one answers.
+    /// Returns the first poll with evidence.
+    fn first_success(contacts: &str) -> Option<usize> {
+        let server = |name: &str, last_contact: String| ServerHealth {
+            id: name.to_owned(),
+            leader: name == "a",
+            healthy: true,
+            voter: true,
+            last_contact,
+            ..ServerHealth::default()
+        };
+        let mut roll = Roll::default();
+        (1..).zip(contacts.split(' ')).position(|(second, contact)| {
+            let servers =
+                vec![server("a", "0s".into()), server("b", format!("{second}ms")), server("c", contact.into())];
+            let health = OperatorHealth { servers, ..OperatorHealth::default() };
+            roll.call(&health, Duration::from_secs(second), Wanted::Spare(1)).is_ok()
+        })
+    }
+
+    #[test]
+    fn a_follower_counts_only_with_a_contact_after_the_question() {
+        assert_eq!(first_success("5ms 6ms 7ms"), Some(2));
+        assert_eq!(first_success("5ms 5ms 6ms 6ms 7ms"), Some(4));
+        assert_eq!(first_success("5ms 5ms 5ms 5ms 5ms 5ms"), None, "repeated figures");
+        assert_eq!(first_success("5ms 6ms 6ms 6ms 6ms 6ms"), None, "measured before the question, published after it");
+        assert_eq!(first_success("5ms 6ms -1ns -1ns"), None);
+        assert_eq!(first_success("1.1s 2.1s 3.1s 4.1s 5.1s"), None, "a contact from before the question grows older");
+    }
+}

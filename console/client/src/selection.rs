@@ -1,0 +1,53 @@
+//! Watches the data of the row that is selected on screen, and starts again when another row is selected.
+
+use std::time::Duration;
+
+use console_ui::connection::ConnectionError;
+use console_ui::msg::CatalogWatch;
+use console_ui::polled::Polled;
+use serde::de::DeserializeOwned;
+use shared_client::Request;
+
+use crate::agent_session::AgentSession;
+use crate::blocking_query::BlockingQuery;
+
+/// Delay before the first request for a row. Rows that the cursor only passes are not requested.
+const SELECTION_DELAY: Duration = Duration::from_millis(80);
+
+/// `select` returns what is selected, `request` the request for it.
+pub(crate) async fn follow<'s, K: PartialEq, T: DeserializeOwned + Default + Send + 'static>(
+    session: &'s AgentSession,
+    mut query: BlockingQuery,
+    select: impl Fn(&CatalogWatch) -> Option<K>,
+    request: impl Fn(&K) -> Request<'s>,
+    to_polled: impl Fn(&K, T) -> Polled,
+) -> ConnectionError {
+    let mut interest = session.interest();
+    let mut current: Option<K> = None;
+    loop {
+        let selected = select(&interest.borrow_and_update());
+        if selected != current {
+            current = selected;
+            query.reset();
+        }
+        let has_changed = |watch: &CatalogWatch| select(watch) != current;
+        let Some(key) = &current else {
+            if interest.wait_for(has_changed).await.is_err() {
+                return std::future::pending().await;
+            }
+            continue;
+        };
+        let poll = async {
+            if query.has_no_index() {
+                tokio::time::sleep(SELECTION_DELAY).await;
+            }
+            query.poll(session, request(key), |data| to_polled(key, data)).await
+        };
+        tokio::select! {
+            outcome = poll => if let Err(reason) = outcome {
+                return reason;
+            },
+            Ok(_) = interest.wait_for(has_changed) => {}
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! `console.toml`: keys, colours, polling periods and contexts. A bad file is reported with its line, and the defaults
+//! are used.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use color_eyre::eyre::{Result, bail, eyre};
+use console_client::secret::Secret;
+use console_ui::keymap::{commands, key_name};
+use console_ui::model::mark_colors::MarkColors;
+use console_ui::model::panes::Pane;
+use console_ui::model::{Model, Preferences, lists};
+use console_ui::msg::Source;
+use serde::Deserialize;
+use shared_client::Settings;
+use shared_cluster::mark::Mark;
+use shared_text::encoding;
+use toml::Spanned;
+
+/// Printed by `console config`.
+pub const DEFAULTS: &str = include_str!("defaults.toml");
+/// Endpoints with a period, by their names in the file.
+const POLLED: [(&str, Source); 7] = [
+    ("leader", Source::Leader),
+    ("members", Source::Members),
+    ("autopilot", Source::Autopilot),
+    ("stats", Source::Stats),
+    ("raft-configuration", Source::RaftConfiguration),
+    ("metrics", Source::Metrics),
+    ("coordinates", Source::Coordinates),
+];
+/// Lists, by their names in the file.
+const LISTS: [(&str, Pane); 14] = [
+    ("members", Pane::Members),
+    ("servers", Pane::Servers),
+    ("elections", Pane::Elections),
+    ("services", Pane::Services),
+    ("instances", Pane::Instances),
+    ("events", Pane::Events),
+    ("keys", Pane::Keys),
+    ("attention", Pane::Attention),
+    ("checks", Pane::Checks),
+    ("findings", Pane::Findings),
+    ("sessions", Pane::Sessions),
+    ("tokens", Pane::Tokens),
+    ("policies", Pane::Policies),
+    ("auth-methods", Pane::AuthMethods),
+];
+/// Marks, by their names in the file.
+const MARKS: [(&str, Mark); 8] = [
+    ("good", Mark::Good),
+    ("leader", Mark::Leader),
+    ("candidate", Mark::Candidate),
+    ("suspect", Mark::Suspect),
+    ("warning", Mark::Warning),
+    ("failed", Mark::Failed),
+    ("left", Mark::Quiet),
+    ("unknown", Mark::Unknown),
+];
+/// Shortest and longest polling period in seconds.
+const PERIODS: Range<f64> = 0.5..3_600.0;
+
+/// The content of the file, checked.
+#[derive(Clone, Debug, Default)]
+pub struct Configuration {
+    pub read_only: bool,
+    pub preferences: Preferences,
+    pub colors: MarkColors,
+    pub periods: BTreeMap<Source, Duration>,
+    contexts: BTreeMap<String, Context>,
+    /// Why the file was not used.
+    pub fault: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct File {
+    read_only: bool,
+    mouse: bool,
+    context: Option<Spanned<String>>,
+    keys: BTreeMap<String, Spanned<String>>,
+    colors: BTreeMap<String, Spanned<u8>>,
+    periods: BTreeMap<String, Spanned<f64>>,
+    columns: BTreeMap<String, Spanned<Vec<String>>>,
+    contexts: BTreeMap<String, Context>,
+}
+
+/// A cluster by name.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Context {
+    pub addresses: Vec<String>,
+    pub token: Option<Secret>,
+    /// Counts before `token`.
+    pub token_file: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
+    /// A directory of certificates.
+    pub ca_path: Option<PathBuf>,
+    pub client_cert: Option<PathBuf>,
+    pub client_key: Option<PathBuf>,
+    pub tls_server_name: Option<String>,
+    pub read_only: bool,
+}
+
+impl Context {
+    /// The settings of its agents. Nothing comes from the environment: a token there may belong to another cluster.
+    pub fn settings(&self) -> Settings {
+        Settings {
+            token: self.token.as_ref().map(|token| token.reveal().to_owned()),
+            token_file: self.token_file.as_deref().map(expand_home),
+            ca_file: self.ca_file.as_deref().map(expand_home),
+            ca_path: self.ca_path.as_deref().map(expand_home),
+            client_cert: self.client_cert.as_deref().map(expand_home),
+            client_key: self.client_key.as_deref().map(expand_home),
+            tls_server_name: self.tls_server_name.clone(),
+            ..Settings::default()
+        }
+    }
+}
+
+/// Replaces a leading `~`, which only a shell would do otherwise.
+fn expand_home(path: &Path) -> PathBuf {
+    match (path.strip_prefix("~"), directories::BaseDirs::new()) {
+        (Ok(rest), Some(dirs)) => dirs.home_dir().join(rest),
+        _ => path.to_owned(),
+    }
+}
+
+/// Why the file is not used.
+#[derive(Debug, thiserror::Error)]
+pub enum FileError {
+    #[error(transparent)]
+    Read(std::io::Error),
+    #[error(transparent)]
+    Encoding(encoding::Error),
+    #[error("line {line}: {fault}")]
+    At { line: usize, fault: Fault },
+    #[error(transparent)]
+    Whole(Fault),
+}
+
+/// A mistake in the file.
+#[derive(Debug, thiserror::Error)]
+pub enum Fault {
+    #[error("{}", .0.message().lines().next().unwrap_or_default())]
+    Toml(Box<toml::de::Error>),
+    #[error("key \"C-c\": C-c always quits")]
+    ReservedKey,
+    #[error("key {0:?}: a key is written like F5, C-f, space or x")]
+    InvalidKey(String),
+    #[error("{0:?} is no command of the palette; `none` turns a key off")]
+    UnknownCommand(String),
+    #[error("unknown name {name:?}; there are {}", .known.join(", "))]
+    UnknownName { name: String, known: Vec<&'static str> },
+    #[error("a period has {} to {} seconds", PERIODS.start, PERIODS.end)]
+    Period,
+    #[error("{list} has no column {column:?}")]
+    UnknownColumn { list: String, column: String },
+    #[error("context {0:?} needs addresses = [\"HOST:8500\"]")]
+    ContextWithoutAddresses(String),
+    #[error("there is no context {0:?}")]
+    UnknownContext(String),
+}
+
+impl Configuration {
+    /// Reads the file at `path`, or the user's. Only a file that was named must exist.
+    pub fn load(path: Option<&Path>) -> Result<Self> {
+        let Some(place) = path.map(Path::to_owned).or_else(default_path) else { return Ok(Self::default()) };
+        let text = match std::fs::read(&place) {
+            Ok(bytes) => encoding::decode(bytes).map_err(FileError::Encoding),
+            Err(error) if error.kind() == ErrorKind::NotFound && path.is_none() => return Ok(Self::default()),
+            Err(error) if path.is_some() => return Err(eyre!("read {}: {error}", place.display())),
+            Err(error) => Err(FileError::Read(error)),
+        };
+        Ok(text.and_then(|text| Self::parse(&text)).unwrap_or_else(|why| Self {
+            // The file may have asked for it.
+            read_only: true,
+            fault: Some(format!("{}: {why}; the defaults are used, read-only", place.display())),
+            ..Self::default()
+        }))
+    }
+
+    pub fn parse(text: &str) -> Result<Self, FileError> {
+        let at = |span: Range<usize>, fault| FileError::At { line: line(text, span.start), fault };
+        let file: File = toml::from_str(text).map_err(|error| match error.span() {
+            Some(span) => at(span, Fault::Toml(Box::new(error))),
+            None => FileError::Whole(Fault::Toml(Box::new(error))),
+        })?;
+        let mut keys = Vec::new();
+        for (key, command) in &file.keys {
+            if key == "C-c" {
+                return Err(at(command.span(), Fault::ReservedKey));
+            }
+            if !key_name::is_name(key) {
+                return Err(at(command.span(), Fault::InvalidKey(key.clone())));
+            }
+            let action = match command.get_ref().as_str() {
+                "none" => None,
+                name => Some(
+                    commands::action_named(name)
+                        .ok_or_else(|| at(command.span(), Fault::UnknownCommand(name.to_owned())))?,
+                ),
+            };
+            keys.push((key.clone(), action));
+        }
+        let mut periods = BTreeMap::new();
+        for (name, seconds) in &file.periods {
+            let source = find(&POLLED, name).map_err(|why| at(seconds.span(), why))?;
+            if !PERIODS.contains(seconds.get_ref()) {
+                return Err(at(seconds.span(), Fault::Period));
+            }
+            periods.insert(source, Duration::from_secs_f64(*seconds.get_ref()));
+        }
+        let mut columns = Vec::new();
+        for (name, names) in &file.columns {
+            let pane = find(&LISTS, name).map_err(|why| at(names.span(), why))?;
+            lists::choose_columns(&mut Model::default(), pane, names.get_ref()).map_err(|column| {
+                at(names.span(), Fault::UnknownColumn { list: name.clone(), column: column.to_owned() })
+            })?;
+            columns.push((pane, names.get_ref().clone()));
+        }
+        let mut colors = MarkColors::default();
+        for (name, color) in &file.colors {
+            colors.set(find(&MARKS, name).map_err(|why| at(color.span(), why))?, *color.get_ref());
+        }
+        if let Some((name, _)) = file.contexts.iter().find(|(_, context)| context.addresses.is_empty()) {
+            let start = text.find(&format!("contexts.{name}")).unwrap_or(0);
+            return Err(at(start..start, Fault::ContextWithoutAddresses(name.clone())));
+        }
+        if let Some(name) = file.context.as_ref().filter(|name| !file.contexts.contains_key(name.get_ref())) {
+            return Err(at(name.span(), Fault::UnknownContext(name.get_ref().clone())));
+        }
+        let contexts = file.contexts.keys().cloned().collect();
+        let context = file.context.map(Spanned::into_inner);
+        let preferences = Preferences { mouse: file.mouse, keys, columns, contexts, context, ..Preferences::default() };
+        let (read_only, contexts) = (file.read_only, file.contexts);
+        Ok(Self { read_only, preferences, colors, periods, contexts, fault: None })
+    }
+
+    pub fn context(&self, name: &str) -> Result<&Context> {
+        let Some(context) = self.contexts.get(name) else {
+            let known: Vec<&str> = self.contexts.keys().map(String::as_str).collect();
+            match (&self.fault, known.as_slice()) {
+                (Some(fault), _) => bail!("{fault}"),
+                (None, []) => bail!("there is no context {name:?}: console.toml has none; see `console config`"),
+                (None, known) => bail!("there is no context {name:?}; there are {}", known.join(", ")),
+            }
+        };
+        Ok(context)
+    }
+}
+
+fn default_path() -> Option<PathBuf> {
+    Some(directories::ProjectDirs::from("", "", "quorate")?.config_dir().join("console.toml"))
+}
+
+fn line(text: &str, at: usize) -> usize {
+    text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1
+}
+
+fn find<T: Copy>(table: &[(&'static str, T)], name: &str) -> Result<T, Fault> {
+    let found = table.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
+    found.ok_or_else(|| Fault::UnknownName {
+        name: name.to_owned(),
+        known: table.iter().map(|(known, _)| *known).collect(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use console_ui::msg::{Action, Screen};
+
+    #[track_caller]
+    fn check_fault(text: &str, expected: &str) {
+        let fault = Configuration::parse(text).err().map(|error| error.to_string()).unwrap_or_default();
+        assert!(fault.starts_with(expected), "{text}: {fault}");
+    }
+
+    #[test]
+    fn faults_name_their_line() {
+        check_fault("read_only = true\nmouse = maybe\n", "line 2: ");
+        check_fault("\n\ncolour = 3", "line 3: unknown field `colour`");
+        check_fault("[keys]\r\nF5 = \"refresh\"\r\nF6 = \"fly\"\r\n", "line 3: \"fly\" is no command of the palette");
+        check_fault("[keys]\nctrl-x = \"quit\"", "line 2: key \"ctrl-x\": a key is written like F5");
+        check_fault("[periods]\nmembers = 0.0", "line 2: a period has 0.5 to 3600 seconds");
+        check_fault("[periods]\nweather = 3", "line 2: unknown name \"weather\"; there are leader, members");
+        check_fault("[columns]\nmembers = [\"node\", \"age\"]", "line 2: members has no column \"age\"");
+        check_fault("[colors]\ngood = 300", "line 2: ");
+        check_fault("[contexts.prod]\nread_only = true", "line 1: context \"prod\" needs addresses");
+        check_fault("context = \"x\"", "line 1: there is no context \"x\"");
+    }
+
+    #[test]
+    fn file_sets_keys_colours_periods_and_contexts() {
+        let text = "context = \"prod\"\n[keys]\nF2 = \"members\"\nX = \"none\"\n[colors]\ngood = 2\n[periods]\nmembers = 2.5\n\
+                    [contexts.prod]\naddresses = [\"10.0.0.1\"]\ntoken = \"secret\"\ntoken_file = \"/run/token\"\nca_path = \"/run/ca\"\nread_only = true\n";
+        let configuration = Configuration::parse(text).expect("a good file");
+        let keys = [("F2".to_owned(), Some(Action::Show(Screen::Members))), ("X".to_owned(), None)];
+        assert_eq!(configuration.preferences.keys, keys);
+        assert_eq!(configuration.periods[&Source::Members], Duration::from_millis(2_500));
+        assert_eq!(configuration.colors.get(Mark::Good), Some(2));
+        let context = configuration.context("prod").expect("it is there");
+        let settings = context.settings();
+        assert_eq!(settings.token_file.as_deref(), Some(Path::new("/run/token")));
+        assert_eq!(
+            (settings.token.as_deref(), settings.ca_path.as_deref()),
+            (Some("secret"), Some(Path::new("/run/ca")))
+        );
+        assert!(!format!("{configuration:?}").contains("secret"));
+        let error = configuration.context("x").expect_err("it is not there");
+        assert_eq!(error.to_string(), "there is no context \"x\"; there are prod");
+    }
+
+    /// In the printed file, settings are commented out with one `#` and texts with two.
+    #[test]
+    fn printed_defaults_are_a_good_file() {
+        assert!(Configuration::parse(DEFAULTS).is_ok());
+        let settings: String =
+            DEFAULTS.lines().map(|line| format!("{}\n", line.strip_prefix("# ").unwrap_or(line))).collect();
+        let configuration = Configuration::parse(&settings).unwrap_or_else(|why| panic!("{why}\n{settings}"));
+        assert!(MARKS.iter().all(|(_, mark)| configuration.colors.get(*mark).is_some()), "every mark is listed");
+        assert_eq!(configuration.periods.len(), POLLED.len(), "every period is listed");
+    }
+
+    #[test]
+    fn bad_file_makes_the_console_read_only() {
+        let path = std::env::temp_dir().join(format!("console-{}.toml", std::process::id()));
+        let load = |content: &[u8]| {
+            std::fs::write(&path, content).expect("write it");
+            Configuration::load(Some(&path)).expect("it is there")
+        };
+        let wide: Vec<u8> = "\u{feff}mouse = true".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let refused = load(&wide);
+        let marked = load("\u{feff}mouse = true\r\n".as_bytes());
+        std::fs::remove_file(&path).expect("remove it");
+        assert!(refused.read_only);
+        let fault = refused.fault.unwrap_or_default();
+        assert!(fault.contains("it is UTF-16 text: save it as UTF-8; the defaults are used, read-only"), "{fault}");
+        assert!(marked.preferences.mouse && !marked.read_only, "{:?}", marked.fault);
+        assert!(Configuration::load(Some(&path)).is_err(), "a file that was named must exist");
+    }
+}

@@ -1,0 +1,4 @@
+//! The console's settings: the flags of the command line, and `console.toml`.
+
+pub mod configuration;
+pub mod options;

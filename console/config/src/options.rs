@@ -1,0 +1,516 @@
+//! Parses the command line's flags, in the notation of Consul's programs: `-x v`, `-x=v`, `--x`.
+
+use std::path::PathBuf;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use color_eyre::eyre::{Report, Result, bail, eyre};
+use console_client::secret::Secret;
+use console_ui::model::Colors;
+use console_ui::model::discovery::Discover;
+use console_ui::model::rollout::RestartOptions;
+use shared_api::address::ADDRESS_DEFAULT;
+use shared_client::Settings;
+use shared_go::flags;
+use shared_text::Language;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Options {
+    pub addresses: Vec<String>,
+    pub token: Option<Secret>,
+    pub token_file: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
+    /// A directory of certificates.
+    pub ca_path: Option<PathBuf>,
+    pub client_cert: Option<PathBuf>,
+    pub client_key: Option<PathBuf>,
+    pub tls_server_name: Option<String>,
+    pub colors: Option<Colors>,
+    pub ascii: bool,
+    pub language: Option<Language>,
+    pub read_only: bool,
+    pub mouse: bool,
+    pub json: bool,
+    /// Print new events as they arrive.
+    pub follow: bool,
+    /// The token may go to servers that the member list names.
+    pub send_token: bool,
+    pub no_discover: bool,
+    /// The console may log in to those servers, as it does to the given host.
+    pub ssh_servers: bool,
+    /// The datacenter to show instead of that of the given agents.
+    pub datacenter: Option<String>,
+    /// The number of datacenters in the demo.
+    pub datacenters: Option<u8>,
+    /// Directory of the recording to write, or to step into.
+    pub recording: Option<String>,
+    pub keep: Option<String>,
+    pub size: Option<String>,
+    /// Where a replay starts.
+    pub at: Option<String>,
+    /// The conditions of `console wait`.
+    pub can_lose: Option<usize>,
+    pub leader: bool,
+    pub service: Option<String>,
+    pub instances: Option<usize>,
+    pub timeout: Option<Duration>,
+    /// The command that restarts a server.
+    pub exec: Option<String>,
+    pub trust_command: bool,
+    /// How far a report reaches back.
+    pub since: Option<Duration>,
+    /// The given flags that only some verbs obey, each with these verbs.
+    pub restricted: Vec<(&'static str, &'static [&'static str])>,
+    /// The configuration file.
+    pub config: Option<PathBuf>,
+    /// Name of a cluster in the configuration.
+    pub context: Option<String>,
+    /// Arguments without a flag, such as the nodes of `console impact`.
+    pub arguments: Vec<String>,
+    pub help: bool,
+    pub version: bool,
+}
+
+/// A row of [`FLAGS`].
+#[derive(Clone, Copy, Debug)]
+pub struct Flag {
+    pub name: &'static str,
+    /// Placeholder of the value; `None` for a switch.
+    pub value: Option<&'static str>,
+    pub help: &'static str,
+    /// The verbs that obey it; empty for a flag that all accept.
+    verbs: &'static [&'static str],
+    /// Stores a value. Switches get one of Go's booleans.
+    set: fn(&mut Options, &str) -> Result<()>,
+}
+
+const fn flag(
+    name: &'static str,
+    value: &'static str,
+    help: &'static str,
+    set: fn(&mut Options, &str) -> Result<()>,
+) -> Flag {
+    Flag { name, value: Some(value), help, verbs: &[], set }
+}
+
+const fn switch(name: &'static str, help: &'static str, set: fn(&mut Options, &str) -> Result<()>) -> Flag {
+    Flag { name, value: None, help, verbs: &[], set }
+}
+
+impl Flag {
+    const fn only(self, verbs: &'static [&'static str]) -> Self {
+        Self { verbs, ..self }
+    }
+}
+
+/// Stores the value of a switch.
+macro_rules! sets {
+    ($field:ident) => {
+        |options, value| {
+            options.$field = shared_go::strconv::to_bool(value) == Some(true);
+            Ok(())
+        }
+    };
+}
+
+/// All flags, in the order of the help. Help, completions and the parser use this table.
+pub const FLAGS: &[Flag] = &[
+    flag(
+        "addr",
+        "HOST:PORT",
+        "HTTP address of an agent  [$CONSUL_HTTP_ADDR, 127.0.0.1:8500]\n\
+         also https://HOST/PATH, unix://PATH, or ssh://USER@HOST[/https][/PORT]\n\
+         repeat it to name more agents, which take over if the first one fails",
+        |options, value| {
+            options.addresses.push(parse_address(value)?);
+            Ok(())
+        },
+    ),
+    flag("token", "TOKEN", "ACL token  [$CONSUL_HTTP_TOKEN]", |options, value| {
+        options.token = Some(Secret::new(value));
+        Ok(())
+    }),
+    flag(
+        "token-file",
+        "FILE",
+        "file with the token, which other users cannot see  [$CONSUL_HTTP_TOKEN_FILE]",
+        |options, value| {
+            options.token_file = Some(value.into());
+            Ok(())
+        },
+    ),
+    flag(
+        "ca-file",
+        "FILE",
+        "certificates that sign those of the agents, for https://  [$CONSUL_CACERT]",
+        |options, value| {
+            options.ca_file = Some(value.into());
+            Ok(())
+        },
+    ),
+    flag("ca-path", "DIR", "directory of such certificates  [$CONSUL_CAPATH]", |options, value| {
+        options.ca_path = Some(value.into());
+        Ok(())
+    }),
+    flag("client-cert", "FILE", "certificate of this console  [$CONSUL_CLIENT_CERT]", |options, value| {
+        options.client_cert = Some(value.into());
+        Ok(())
+    }),
+    flag("client-key", "FILE", "its key  [$CONSUL_CLIENT_KEY]", |options, value| {
+        options.client_key = Some(value.into());
+        Ok(())
+    }),
+    flag(
+        "tls-server-name",
+        "NAME",
+        "name in the agent certificate, if it is not the address  [$CONSUL_TLS_SERVER_NAME]",
+        |options, value| {
+            options.tls_server_name = Some(value.to_owned());
+            Ok(())
+        },
+    ),
+    flag("context", "NAME", "a cluster of console.toml, with its addresses and token", |options, value| {
+        options.context = Some(value.to_owned());
+        Ok(())
+    }),
+    flag("config", "FILE", "the configuration file  [~/.config/quorate/console.toml]", |options, value| {
+        options.config = Some(value.into());
+        Ok(())
+    }),
+    flag("datacenter", "NAME", "show this datacenter, at its servers or through the agent", |options, value| {
+        options.datacenter = Some(value.to_owned());
+        Ok(())
+    }),
+    flag("datacenters", "N", "demo: run this many federated datacenters, 1 to 5  [1]", |options, value| {
+        let count = value.parse().ok().filter(|count| (1..=5).contains(count));
+        options.datacenters = Some(count.ok_or_else(|| eyre!("must be a number from 1 to 5, not {value:?}"))?);
+        Ok(())
+    })
+    .only(&["demo"]),
+    switch("send-token", "also send the token to the servers that the member list names", sets!(send_token)),
+    switch("ssh-servers", "with ssh://, log in to the other servers too, and send them the token", sets!(ssh_servers)),
+    switch("no-discover", "connect to the given addresses only, not to the other servers", sets!(no_discover)),
+    flag("color", "WHEN", "auto, always, never, 16 or 256  [auto]", |options, value| {
+        options.colors = parse_colors(value)?;
+        Ok(())
+    }),
+    switch("read-only", "disable all keys that change the cluster", sets!(read_only)),
+    switch("mouse", "select and scroll with the mouse; shift selects text", sets!(mouse)),
+    switch("ascii", "draw with ASCII characters only", sets!(ascii)),
+    flag("language", "LANG", "en or zh  [$LC_ALL, $LC_MESSAGES, $LANG]", |options, value| {
+        options.language = Some(match value {
+            "en" => Language::English,
+            "zh" => Language::Chinese,
+            _ => bail!("must be en or zh, not {value:?}"),
+        });
+        Ok(())
+    }),
+    switch("json", "print as JSON", sets!(json)),
+    switch("follow", "events: go on with new ones, one a line", sets!(follow)),
+    flag("recording", "DIR", "directory of the recording, to write or to step into with [", |options, value| {
+        options.recording = Some(value.to_owned());
+        Ok(())
+    }),
+    flag("keep", "AGE", "record: remove what is older, such as 12h or 7d  [7d]", |options, value| {
+        options.keep = Some(value.to_owned());
+        Ok(())
+    }),
+    flag(
+        "size",
+        "SIZE",
+        "record: remove the oldest files above this size, such as 500M or 2G  [512M]",
+        |options, value| {
+            options.size = Some(value.to_owned());
+            Ok(())
+        },
+    ),
+    flag(
+        "at",
+        "TIME",
+        "replay: start at 02:25, 2026-12-24T02:25, or 30m before the end  [the end]",
+        |options, value| {
+            options.at = Some(value.to_owned());
+            Ok(())
+        },
+    ),
+    flag("can-lose", "N", "wait: until this many servers may fail", |options, value| {
+        options.can_lose = Some(parse_count(value)?);
+        Ok(())
+    })
+    .only(&["wait"]),
+    switch("leader", "wait: until there is a leader", sets!(leader)).only(&["wait"]),
+    flag("service", "NAME", "wait: until this service has a passing instance", |options, value| {
+        options.service = Some(value.to_owned());
+        Ok(())
+    })
+    .only(&["wait"]),
+    flag("instances", "N", "wait: the number of passing instances  [1]", |options, value| {
+        options.instances = Some(parse_count(value)?);
+        Ok(())
+    })
+    .only(&["wait"]),
+    flag(
+        "timeout",
+        "AGE",
+        "wait: give up after this time, such as 90s or 10m  [5m]\nrestart: stop when one step takes this long  [5m]",
+        |options, value| {
+            options.timeout = Some(parse_duration(value)?);
+            Ok(())
+        },
+    )
+    .only(&["wait", "restart", ""]),
+    flag(
+        "exec",
+        "COMMAND",
+        "restart: the shell command that restarts the server {node} at {address}",
+        |options, value| {
+            if value.trim().is_empty() {
+                bail!("needs a command, such as \"ssh {{node}} sudo systemctl restart consul\"");
+            }
+            options.exec = Some(value.to_owned());
+            Ok(())
+        },
+    )
+    .only(&["restart", ""]),
+    switch(
+        "trust-command",
+        "restart: where a restart cannot be seen, take the end of the command for it",
+        sets!(trust_command),
+    )
+    .only(&["restart", ""]),
+    flag("since", "AGE", "report: begin this long ago, such as 30m or 2d  [1h]", |options, value| {
+        options.since = Some(parse_duration(value)?);
+        Ok(())
+    })
+    .only(&["report"]),
+    switch("version", "print the version", sets!(version)),
+    switch("help", "print this help", sets!(help)),
+];
+
+/// Other names of flags, from Consul.
+const SYNONYMS: [(&str, &str); 2] = [("http-addr", "addr"), ("h", "help")];
+
+/// [`FLAGS`] and [`SYNONYMS`] for the parser.
+static GO_FLAGS: LazyLock<Vec<flags::Flag>> = LazyLock::new(|| {
+    let rows = FLAGS.iter().flat_map(|flag| {
+        let kind = if flag.value.is_some() { flags::Kind::String } else { flags::Kind::Bool };
+        let synonyms = SYNONYMS.iter().filter(|(_, known)| *known == flag.name).map(|(synonym, _)| *synonym);
+        synonyms.chain([flag.name]).map(move |name| flags::Flag::new(name, kind, flag.help))
+    });
+    rows.collect()
+});
+
+/// The console's texts, with the next step, for those of Go.
+fn reword(error: flags::Error) -> Report {
+    match error {
+        flags::Error::Undefined(name) => eyre!("unknown flag --{name}; see console --help"),
+        flags::Error::NeedsArgument(name) => eyre!("--{name} needs a value"),
+        flags::Error::BadBool { name, value, .. } => eyre!("--{name} must be true or false, not {value:?}"),
+        other => eyre!("{other}; see console --help"),
+    }
+}
+
+impl Options {
+    pub fn parse(arguments: &[String]) -> Result<Self> {
+        let mut options = Self::default();
+        let mut rest = arguments.to_vec();
+        // Unlike Go's, these flags may follow the arguments.
+        while !rest.is_empty() {
+            let parsed = flags::parse(&[&GO_FLAGS], &rest).map_err(reword)?;
+            for (name, value) in parsed.in_order() {
+                let known = SYNONYMS.iter().find(|(synonym, _)| *synonym == name).map_or(name, |(_, known)| known);
+                let flag =
+                    FLAGS.iter().find(|flag| flag.name == known).expect("the parser's table is made from this one");
+                (flag.set)(&mut options, value).map_err(|why| eyre!("--{name} {why}"))?;
+                options.restricted.extend(Some((flag.name, flag.verbs)).filter(|_| !flag.verbs.is_empty()));
+            }
+            options.arguments.extend(parsed.rest().first().cloned());
+            rest = parsed.rest().iter().skip(1).cloned().collect();
+        }
+        if options.no_discover && (options.send_token || options.ssh_servers) {
+            let flag = if options.send_token { "--send-token" } else { "--ssh-servers" };
+            bail!("{flag} is for the servers that --no-discover leaves out; remove one of the two");
+        }
+        Ok(options)
+    }
+
+    /// Fails if the verb would ignore a flag.
+    pub fn check_verb(&self, verb: &str) -> Result<()> {
+        match self.restricted.iter().find(|(_, verbs)| !verbs.contains(&verb)) {
+            Some((flag, verbs)) => bail!("--{flag} is for console {}; see console --help", verbs[0]),
+            None => Ok(()),
+        }
+    }
+
+    /// The limit of a wait, or of a step of a restart.
+    pub fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(Duration::from_secs(300))
+    }
+
+    pub fn restart(&self) -> RestartOptions {
+        let limit_us = u64::try_from(self.timeout().as_micros()).unwrap_or(u64::MAX);
+        RestartOptions { command: self.exec.clone(), limit_us, trusts_command: self.trust_command }
+    }
+
+    pub fn discover(&self) -> Discover {
+        match (self.no_discover, self.send_token || self.ssh_servers) {
+            (true, _) => Discover::Off,
+            (false, false) => Discover::WithoutToken,
+            (false, true) => Discover::WithToken,
+        }
+    }
+
+    /// The agents to connect to: one for each `--addr`, or the one that `environment` names. Flags win over the
+    /// environment.
+    pub fn agents(&self, environment: Settings) -> Vec<Settings> {
+        // A token of the flags also wins over a file of the environment, and the other way round.
+        let (token, token_file) = match (&self.token, &self.token_file) {
+            (None, None) => (environment.token.clone(), environment.token_file.clone()),
+            (token, file) => (token.as_ref().map(|token| token.reveal().to_owned()), file.clone()),
+        };
+        let (ca_file, ca_path) = match (&self.ca_file, &self.ca_path) {
+            (None, None) => (environment.ca_file.clone(), environment.ca_path.clone()),
+            (file, path) => (file.clone(), path.clone()),
+        };
+        let settings = Settings {
+            token,
+            token_file,
+            ca_file,
+            ca_path,
+            client_cert: self.client_cert.clone().or(environment.client_cert.clone()),
+            client_key: self.client_key.clone().or(environment.client_key.clone()),
+            tls_server_name: self.tls_server_name.clone().or(environment.tls_server_name.clone()),
+            ..environment
+        };
+        let agent = |address: &String| Settings { address: with_port(address), ..settings.clone() };
+        match self.addresses.as_slice() {
+            [] => vec![agent(&settings.address)],
+            addresses => addresses.iter().take(usize::from(u8::MAX)).map(agent).collect(),
+        }
+    }
+}
+
+/// Adds Consul's HTTP port to an address without a port. With a scheme, the scheme's port applies.
+fn with_port(address: &str) -> String {
+    let (scheme, host) = match address.split_once("://") {
+        Some(("ssh", _)) => return address.to_owned(),
+        Some((scheme, host)) => (format!("{scheme}://"), host),
+        None => (String::new(), address),
+    };
+    let (host, rest) = host.split_at(host.find(['/', '?', '#']).unwrap_or(host.len()));
+    let is_bare_v6 = host.matches(':').count() > 1 && !host.contains(['[', '@']);
+    let has_no_port = if host.starts_with('[') { host.ends_with(']') } else { !host.contains(':') };
+    match () {
+        () if is_bare_v6 => format!("{scheme}[{host}]:8500{rest}"),
+        () if has_no_port && scheme.is_empty() => format!("{host}:8500{rest}"),
+        () => address.to_owned(),
+    }
+}
+
+fn parse_address(value: &str) -> Result<String> {
+    let is_empty = value.trim().is_empty() || value.ends_with("://");
+    if is_empty {
+        bail!("needs the HTTP address of an agent, such as {ADDRESS_DEFAULT}, not {value:?}");
+    }
+    Ok(value.to_owned())
+}
+
+fn parse_count(value: &str) -> Result<usize> {
+    value.parse().map_err(|_| eyre!("must be a number from 0 on, not {value:?}"))
+}
+
+/// Go's notation, and days.
+fn parse_duration(value: &str) -> Result<Duration> {
+    let parsed = shared_go::duration::parse(value).ok().or_else(|| console_recording::parse_age(value).ok());
+    parsed.ok_or_else(|| eyre!("must be a time with its unit, such as 90s, 10m or 2d, not {value:?}"))
+}
+
+fn parse_colors(value: &str) -> Result<Option<Colors>> {
+    Ok(match value {
+        "auto" => None,
+        "never" => Some(Colors::None),
+        "16" => Some(Colors::Sixteen),
+        "always" | "256" => Some(Colors::Indexed),
+        _ => bail!("must be auto, always, never, 16 or 256, not {value:?}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(line: &str, expected: std::result::Result<Options, &str>) {
+        let arguments: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+        let parsed = Options::parse(&arguments).map_err(|error| error.to_string());
+        match (parsed, expected) {
+            (Ok(parsed), Ok(expected)) => assert_eq!(parsed, expected, "{line}"),
+            (Err(error), Err(part)) => assert!(error.contains(part), "{line}: {error}"),
+            (parsed, expected) => panic!("{line}: {parsed:?} is not {expected:?}"),
+        }
+    }
+
+    #[test]
+    fn flags_are_parsed_in_the_notation_of_consul() {
+        let none = Options::default;
+        check("", Ok(none()));
+        let addresses = vec!["a:1".to_owned(), "b:2".to_owned()];
+        check("-addr a:1 --addr=b:2", Ok(Options { addresses, ..none() }));
+        check("--ascii", Ok(Options { ascii: true, ..none() }));
+        check("--color never", Ok(Options { colors: Some(Colors::None), ..none() }));
+        check("--color pink", Err("--color must be auto"));
+        check("--addr", Err("--addr needs a value"));
+        check("--addr=", Err("--addr needs the HTTP address of an agent, such as 127.0.0.1:8500, not \"\""));
+        check("--addr=http://", Err("not \"http://\""));
+        check("--timeout 30", Err("--timeout must be a time with its unit"));
+        check("--can-lose -1", Err("--can-lose must be a number"));
+        check("--colour x", Err("unknown flag --colour"));
+        check(
+            "srv-1 --json srv-2",
+            Ok(Options { json: true, arguments: vec!["srv-1".into(), "srv-2".into()], ..none() }),
+        );
+    }
+
+    #[test]
+    fn flags_of_token_and_certificates_win_over_the_environment() {
+        let arguments = ["--token-file=t", "--ca-path=d", "--client-key=k", "--addr=https://h:8501"].map(str::to_owned);
+        let options = Options::parse(&arguments).expect("good flags");
+        let path = |text: &str| Some(PathBuf::from(text));
+        let environment = Settings {
+            token: Some("secret".into()),
+            ca_file: path("ca"),
+            client_cert: path("c"),
+            client_key: path("other"),
+            ..Settings::default()
+        };
+        let expected = Settings {
+            address: "https://h:8501".into(),
+            token_file: path("t"),
+            ca_path: path("d"),
+            client_cert: path("c"),
+            client_key: path("k"),
+            ..Settings::default()
+        };
+        assert_eq!(options.agents(environment), [expected]);
+        let options = Options::parse(&["--token=secret".to_owned()]).expect("a token");
+        assert!(!format!("{options:?}").contains("secret"));
+    }
+
+    #[test]
+    fn address_without_a_port_gets_the_default_port() {
+        for (address, expected) in [
+            ("h", "h:8500"),
+            ("h:1", "h:1"),
+            ("::1", "[::1]:8500"),
+            ("[::1]", "[::1]:8500"),
+            ("[::1]:2", "[::1]:2"),
+            ("https://h", "https://h"),
+            ("h/consul", "h:8500/consul"),
+            ("h#srv-2", "h:8500#srv-2"),
+            ("https://me:secret@h:1/a:b", "https://me:secret@h:1/a:b"),
+            ("ssh://me@fd00::2", "ssh://me@fd00::2"),
+        ] {
+            assert_eq!(with_port(address), expected);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Adds the recent past to the model: from the buffered events of our agents, and from a recording of this machine.
+
+use std::path::PathBuf;
+
+use console_recording::recorded_model;
+use console_ui::model::Model;
+use shared_cluster::diagnosis::{NameConflict, Symptoms};
+use shared_cluster::health::Health;
+use shared_events::{Body, CheckEvent, CheckStatus, Event, MemberEvent, Pool};
+use shared_go::addr::host_port;
+
+use crate::survey::Surveyed;
+
+/// A recording that ended longer ago does not continue into the present.
+const RECORDING_GAP_US: u64 = 120_000_000;
+/// A claimant that still runs repeats its claim within this time.
+const CONFLICT_US: u64 = 100_000_000;
+/// Older suspicions are over.
+const RECENT_US: u64 = 1_800_000_000;
+
+pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[PathBuf]) {
+    for Event { time, origin, body, .. } in surveyed.events.iter().flatten() {
+        match body {
+            Body::Check(event @ (CheckEvent::Registered(state) | CheckEvent::StatusChanged { state, .. })) => {
+                let is_change = matches!(event, CheckEvent::StatusChanged { .. });
+                let health = match state.status {
+                    CheckStatus::Passing => Health::Passing,
+                    CheckStatus::Warning => Health::Warning,
+                    CheckStatus::Critical => Health::Critical,
+                };
+                model.checks.backdate(&origin.node, &state.check_id, *time, health, is_change);
+            }
+            Body::Member(event) if event.state().pool == Pool::Lan && model.now.micros_since(*time) < RECENT_US => {
+                let (state, provenance) = (event.state(), &event.report().provenance);
+                model.network.observe(*time, state, provenance, matches!(event, MemberEvent::Refuted(_)));
+                if matches!(event, MemberEvent::Joined(_) | MemberEvent::Rejoined(_)) {
+                    surveyed.survey.joins.extend([(state.name.clone(), *time), (state.address.clone(), *time)]);
+                }
+                let holder = provenance.held_by.iter().filter(|_| model.now.micros_since(*time) < CONFLICT_US);
+                surveyed.survey.conflicts.extend(holder.map(|holder| NameConflict {
+                    name: state.name.clone(),
+                    claimant: host_port(&state.address, state.port),
+                    holder: holder.address.clone(),
+                }));
+            }
+            _ => {}
+        }
+    }
+    if surveyed.events.is_some() || !model.has_data() || model.is_refused() {
+        return;
+    }
+    match recorded_model(model, recordings).filter(|past| model.now.micros_since(past.now) < RECORDING_GAP_US) {
+        Some(past) => {
+            add_recorded_lines(&past, surveyed);
+            model.checks.backdate_from(&past.checks);
+            (model.raft.elections, model.network) = (past.raft.elections, past.network);
+        }
+        None => surveyed.gaps.add(
+            "past elections, suspicions, log lines and changes of checks",
+            "this agent keeps no history",
+            "",
+            "keep `console record` running on this machine",
+        ),
+    }
+}
+
+/// A joiner retries every 30 seconds, so the few seconds of the survey often miss its line.
+fn add_recorded_lines(past: &Model, surveyed: &mut Surveyed) {
+    let entries: Vec<_> = past.event_log.newest().collect();
+    for agent in &mut surveyed.survey.agents {
+        let mut recorded = Symptoms::default();
+        for entry in entries.iter().rev().filter(|entry| *entry.node == *agent.node) {
+            recorded.read_line(entry.at, &entry.text);
+        }
+        agent.symptoms.add_missing(recorded);
+    }
+}

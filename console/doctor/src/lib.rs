@@ -1,0 +1,196 @@
+//! The doctor: observes the cluster as the screen does, surveys its agents, and returns the findings of the rules.
+
+mod history;
+pub mod survey;
+
+use std::path::PathBuf;
+use std::thread;
+use std::time::Duration;
+
+use color_eyre::eyre::{Result, eyre};
+use console_client::headless::{Observer, Target};
+use console_platform::clock;
+use console_ui::model::panes::Pane;
+use console_ui::model::{Model, Setup, attention};
+use console_ui::msg::Source;
+use shared_cluster::diagnosis::{FINDINGS_MAX, Finding, Trouble, diagnose, is_transient, merge_effects, well};
+use shared_cluster::health::SERF_HEALTH;
+use shared_cluster::server::ServerRole;
+use shared_time::WallTime;
+
+use crate::survey::{Depth, Gaps, Surveyed};
+
+/// The first look uses what has arrived after this time.
+const FIRST_LOOK: Duration = Duration::from_millis(2_500);
+/// The second look begins this long after the start: autopilot renews its figures every two seconds.
+const SECOND_LOOK: Duration = Duration::from_millis(2_200);
+
+pub struct Examination {
+    /// Worst first, with what could not be checked.
+    pub findings: Vec<Finding>,
+    /// A few lines about what was checked and found well.
+    pub well: Vec<String>,
+    /// The number of agents that answered.
+    pub agents: usize,
+    pub model: Model,
+}
+
+pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
+    let second_look = clock::after(SECOND_LOOK);
+    let (observer, first) = thread::scope(|scope| {
+        let survey = scope.spawn(|| survey::take(target, Depth::Whole));
+        let mut observer = observe(target);
+        let surveyed = finish(survey, observer.as_mut().ok());
+        (observer, surveyed)
+    });
+    let mut first = first?;
+    let mut unobserved = Model::new(Setup::default());
+    unobserved.now = clock::now();
+    let in_use = first.survey.agents.first();
+    let is_at_limit = in_use.is_some_and(|agent| agent.symptoms.of(Trouble::ConnectionLimit).count() > 0);
+    let mut observer = match observer {
+        Ok(observer) => Some(observer),
+        Err(_) if is_at_limit => {
+            first.gaps.add(
+                "members and servers",
+                "the agent takes no further connection",
+                "",
+                "fix the findings first",
+            );
+            None
+        }
+        Err(error) if first.survey.agents.iter().any(|agent| agent.named_leader().is_some()) => return Err(error),
+        // Without a leader, no token may be known yet.
+        Err(error) => {
+            first.gaps.add_serious("members and servers", format!("{error:#}"), "fix the findings first");
+            None
+        }
+    };
+    let model = observer.as_mut().map_or(&mut unobserved, |observer| &mut observer.model);
+    history::add(model, &mut first, recordings);
+    add_gaps(model, &mut first.gaps);
+    let mut findings = findings_of(model, &mut first);
+    if findings.iter().any(is_transient) {
+        let mut second = look_again(target, observer.as_mut(), second_look)?;
+        let model = observer.as_ref().map_or(&unobserved, |observer| &observer.model);
+        findings = confirmed(findings, findings_of(model, &mut second));
+    }
+    if findings.chunk_by(|a, b| a.id == b.id).any(|of_rule| of_rule.len() >= FINDINGS_MAX) {
+        let why = format!("a rule lists at most {} findings", FINDINGS_MAX);
+        first.gaps.add("further findings", why, "", "run it again when these are fixed");
+    }
+    let model = observer.map_or(unobserved, |observer| observer.model);
+    let facts = attention::facts(&model, &first.survey);
+    let mut findings = merge_effects(&facts, findings);
+    let well = well(&facts, &findings);
+    findings.extend(first.gaps.into_findings());
+    findings.sort_by_key(|finding| finding.severity);
+    Ok(Examination { findings, well, agents: first.survey.agents.len(), model })
+}
+
+fn observe(target: &Target) -> Result<Observer> {
+    let deadline = clock::after(FIRST_LOOK);
+    let mut observer = Observer::within(target, FIRST_LOOK)?;
+    observer.follow_until(deadline, |observer| {
+        let is_unknown = observer.model.servers.iter().any(|row| row.role == ServerRole::Unknown);
+        observer.has_seen(Source::Checks) && observer.has_seen(Source::Registrations) && !is_unknown
+    });
+    Ok(observer)
+}
+
+fn look_again(target: &Target, observer: Option<&mut Observer>, earliest: WallTime) -> Result<Surveyed> {
+    let pause = Duration::from_micros(earliest.micros_since(clock::now()));
+    thread::scope(|scope| {
+        let survey = scope.spawn(|| {
+            thread::sleep(pause);
+            survey::take(target, Depth::Transient)
+        });
+        finish(survey, observer)
+    })
+}
+
+/// Waits for a survey, and keeps the model current meanwhile.
+fn finish(
+    survey: thread::ScopedJoinHandle<'_, Result<Surveyed>>,
+    mut observer: Option<&mut Observer>,
+) -> Result<Surveyed> {
+    while let Some(observer) = observer.as_mut().filter(|_| !survey.is_finished()) {
+        observer.follow_until(clock::after(Duration::from_millis(20)), |_| false);
+    }
+    survey.join().map_err(|_| eyre!("an internal task failed"))?
+}
+
+fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Finding> {
+    // The catalog is compared with members and checks.
+    survey.catalog = survey.catalog.take().filter(|_| model.checks.known && model.members.known);
+    for node in survey.catalog.iter_mut().flatten() {
+        node.serf_health = model.checks.find(&node.name, SERF_HEALTH).map(|check| check.health);
+    }
+    survey.checks = model.checks.known.then(|| model.checks.rows().len());
+    // Our agents name the files.
+    let own = survey.agents.iter_mut().find(|agent| agent.node == model.agent_node());
+    if let Some((agent, reported)) = own.zip(model.agent().filter(|agent| !agent.certificates.is_empty())) {
+        agent.certificates.clone_from(&reported.certificates);
+    }
+    diagnose(&attention::facts(model, survey))
+}
+
+/// The lasting findings of the first look, and the transient ones that both have.
+fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
+    let newer = |old: Finding| match is_transient(&old) {
+        true => second.iter().find(|new| (new.id, &new.subject) == (old.id, &old.subject)).cloned(),
+        false => Some(old),
+    };
+    first.into_iter().filter_map(newer).collect()
+}
+
+/// Adds what the observer could not see.
+fn add_gaps(model: &Model, gaps: &mut Gaps) {
+    let lacks = |permission: &str| format!("the token lacks {permission}");
+    let other_token = "give a token with read permissions for agents, nodes, services and operators";
+    if !model.has_data() {
+        return;
+    }
+    if model.sees_no_members() {
+        gaps.add_serious("members and catalog", lacks("node:read"), other_token);
+    } else if model.is_filtered_by_acls(Pane::Members) || model.is_filtered_by_acls(Pane::Checks) {
+        gaps.add("some members or checks", "ACLs hide them", "", other_token);
+    } else if !model.checks.known {
+        gaps.add("checks and catalog", "no answer", "", "run it again with a leader");
+    }
+    let unseen = model.servers.iter().filter(|row| row.in_raft && row.up.is_none());
+    if !model.are_votes_known() {
+        gaps.add("quorum and replication", lacks("operator:read"), "", other_token);
+    } else {
+        for row in unseen {
+            gaps.add("quorum and replication", "nothing is known of", row.name(), "add `--addr` for each");
+        }
+    }
+    if model.raft.is_view_partial() {
+        let fix = "ask an agent that has contact with the leader";
+        gaps.add("members and catalog", "no contact with the leader at", model.agent_node(), fix);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shared_cluster::diagnosis::Severity;
+
+    use super::*;
+
+    #[test]
+    fn a_transient_finding_counts_only_if_both_looks_have_it() {
+        let finding =
+            |id, subject, evidence: &str| Finding { id, ..Finding::new(Severity::Warning, subject, evidence, "") };
+        let first = vec![
+            finding("service-not-synced", "a", "old"),
+            finding("service-not-synced", "b", "old"),
+            finding("clock-skew", "a", "old"),
+        ];
+        let second = vec![finding("service-not-synced", "b", "new"), finding("service-not-synced", "c", "new")];
+        assert_eq!(
+            confirmed(first, second),
+            [finding("service-not-synced", "b", "new"), finding("clock-skew", "a", "old")]
+        );
+    }
+}

@@ -1,0 +1,167 @@
+//! The requests about the whole cluster, through the agent in use: services, gossip, tokens and values.
+
+use std::collections::BTreeSet;
+
+use console_client::datacenters;
+use console_ui::model::discovery::Discover;
+use futures_util::future::join_all;
+use serde_json::Value;
+use shared_api::acl::{Link, Token};
+use shared_api::address;
+use shared_api::login::BindingRule;
+use shared_api::operator::KeyringResponse;
+use shared_client::Settings;
+use shared_cluster::diagnosis::{Binding, Datacenter, ExpiringToken, Keyring, Logins, Survey};
+use shared_time::WallTime;
+
+use super::agent::Contact;
+use super::{Depth, REQUEST_LIMIT, outages, values};
+
+/// The built-in policies that read everything.
+const READ_ALL: [&str; 2] = ["global-management", "builtin/global-read-only"];
+
+pub(super) async fn examine(here: &Contact<'_>, settings: &Settings, discover: Discover, survey: &mut Survey) {
+    let whole = async {
+        if here.asked.run.depth != Depth::Whole {
+            return;
+        }
+        (survey.keyring, survey.tokens, survey.logins, survey.datacenters, survey.values, survey.unmeasured, ()) = tokio::join!(
+            keyring(here),
+            tokens(here),
+            logins(here),
+            federation(here, settings, discover),
+            values::sizes(&here.asked),
+            unmeasured(here),
+            hidden_rows(here)
+        );
+    };
+    (survey.outages, ()) = tokio::join!(outages::find(&here.asked), whole);
+}
+
+/// A coordinate leaves the origin with the first answer to a UDP probe. An agent sends it 15 s after its start at the
+/// earliest, over RPC.
+async fn unmeasured(Contact { asked, .. }: &Contact<'_>) -> BTreeSet<String> {
+    let nodes = match asked.get("/v1/coordinate/nodes").query("stale", "").json::<Vec<Value>>().await {
+        // Consul: coordinates are disabled.
+        Err(error) if error.status() == Some(401) => None,
+        response => asked.or_gap("round trips of gossip", "node:read", response),
+    };
+    let is_origin = |it: &&Value| it["Coord"]["Vec"].as_array().is_some_and(|all| all.iter().all(|part| *part == 0.0));
+    nodes.iter().flatten().filter(is_origin).filter_map(|it| Some(it["Node"].as_str()?.to_owned())).collect()
+}
+
+/// Lists leave out what the token may not read, and most versions do not say so.
+async fn hidden_rows(Contact { asked, itself, .. }: &Contact<'_>) {
+    if itself["DebugConfig"]["ACLsEnabled"] == false {
+        return;
+    }
+    let reads_all = |token: &Token| token.policies.iter().any(|it| READ_ALL.contains(&it.name.as_str()));
+    match asked.get("/v1/acl/token/self").json::<Token>().await {
+        Ok(token) if reads_all(&token) => {}
+        Err(error) if error.status() == Some(401) => {}
+        _ => {
+            let fix = "only a token with `global-management` or `builtin/global-read-only` is known to see all";
+            asked.run.gaps.borrow_mut().add(
+                "services, checks and keys that the token may not read",
+                "ACLs hide them",
+                "",
+                fix,
+            );
+        }
+    }
+}
+
+async fn keyring(Contact { asked, itself, .. }: &Contact<'_>) -> Option<Keyring> {
+    if itself["Stats"]["serf_lan"]["encrypted"] == "false" {
+        return None;
+    }
+    let pools = asked.get("/v1/operator/keyring").query("local-only", true).json::<Vec<KeyringResponse>>().await;
+    if matches!(&pools, Err(shared_client::Error::Status { body, .. }) if body.contains("against a server")) {
+        asked.run.gaps.borrow_mut().add(
+            "gossip keys",
+            "only servers list them",
+            "",
+            "the doctor checks them at a server",
+        );
+        return None;
+    }
+    let lan = asked.or_gap("gossip keys", "keyring:read", pools)?.into_iter().find(|pool| !pool.wan)?;
+    let (installed, primary) = (lan.keys.into_values().collect(), lan.primary_keys.into_values().collect());
+    Some(Keyring { members: lan.num_nodes, installed, primary })
+}
+
+async fn tokens(Contact { asked, itself, .. }: &Contact<'_>) -> Vec<ExpiringToken> {
+    if itself["DebugConfig"]["ACLsEnabled"] == false {
+        return Vec::new();
+    }
+    let tokens = asked.get("/v1/acl/tokens").query("stale", "").json::<Vec<Token>>().await;
+    let tokens = asked.or_gap("tokens", "acl:read", tokens).unwrap_or_default();
+    // Programs that log in renew their tokens themselves.
+    let expiring = tokens.into_iter().filter(|token| token.auth_method.is_empty()).filter_map(|token| {
+        let until = WallTime::from_micros(token.expiration_time?.micros()?);
+        Some(ExpiringToken { accessor: token.accessor_id, description: token.description, until })
+    });
+    expiring.collect()
+}
+
+async fn logins(Contact { asked, itself, .. }: &Contact<'_>) -> Logins {
+    if itself["DebugConfig"]["ACLsEnabled"] == false {
+        return Logins::default();
+    }
+    let names = async |path| {
+        let links: Vec<Link> = asked.get(path).query("stale", "").json().await?;
+        Ok::<_, shared_client::Error>(links.into_iter().map(|link| link.name).collect())
+    };
+    let all = async {
+        let rules: Vec<BindingRule> = asked.get("/v1/acl/binding-rules").query("stale", "").json().await?;
+        if rules.is_empty() {
+            return Ok(Logins::default());
+        }
+        let binding = |BindingRule { id, auth_method, bind_type, bind_name, .. }| Binding {
+            id,
+            auth_method,
+            bind_type,
+            bind_name,
+        };
+        let rules = rules.into_iter().map(binding).collect();
+        Ok::<_, shared_client::Error>(Logins {
+            rules,
+            roles: names("/v1/acl/roles").await?,
+            policies: names("/v1/acl/policies").await?,
+        })
+    };
+    asked.or_gap("binding rules", "acl:read", all.await).unwrap_or_default()
+}
+
+/// The own datacenter has rules of its own, so alone it is left out.
+async fn federation(Contact { asked, .. }: &Contact<'_>, settings: &Settings, discover: Discover) -> Vec<Datacenter> {
+    let names = asked.get("/v1/catalog/datacenters").json::<Vec<String>>().await.unwrap_or_default();
+    let [home, others @ ..] = &names[..] else { return Vec::new() };
+    if others.is_empty() {
+        return Vec::new();
+    }
+    let may_connect = discover != Discover::Off && !address::is_ssh(&settings.address);
+    let look = async || {
+        let reverse = others.iter().filter(|_| may_connect).map(async |name| {
+            let servers = datacenters::servers(settings, name, REQUEST_LIMIT).await.unwrap_or_default();
+            (name, datacenters::reverse_error(&servers, name, home, REQUEST_LIMIT).await)
+        });
+        let (all, reverse) = tokio::join!(datacenters::read(&asked.client, "", REQUEST_LIMIT), join_all(reverse));
+        let mut all = all?;
+        for it in &mut all {
+            it.reverse_error = reverse.iter().find(|(name, _)| **name == it.name).and_then(|(_, error)| error.clone());
+        }
+        Ok::<_, shared_client::Error>(all)
+    };
+    let all = match look().await {
+        // One server may hang. The next request goes to another.
+        Ok(all) if all.iter().any(Datacenter::is_one_way) => look().await,
+        all => all,
+    };
+    let all = asked.or_gap("datacenters", "no permission", all).unwrap_or_default();
+    for it in all.iter().filter(|it| it.name != *home && it.reverse_error.is_none() && it.error.is_empty()) {
+        let (what, fix) = ("requests from other datacenters", "run the doctor there too");
+        asked.run.gaps.borrow_mut().add(what, "no server's HTTP API was reached in", &it.name, fix);
+    }
+    all
+}

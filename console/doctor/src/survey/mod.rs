@@ -1,0 +1,263 @@
+//! The requests of `console doctor`: reads from the given agents, from all servers and from a sample of the clients.
+//!
+//! Addresses of the member list get the token only if the operator agreed. What cannot be read becomes a gap.
+
+mod agent;
+mod cluster;
+mod connection_limit;
+mod dns;
+mod gaps;
+mod logs;
+mod outages;
+mod reach;
+mod values;
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::time::Duration;
+
+use color_eyre::eyre::{Result, WrapErr, bail};
+use console_client::headless::Target;
+use console_client::member_status::{ALIVE, LEFT};
+use console_client::request_error::{classify, summary};
+use console_client::vantage::Vantage;
+use console_platform::clock;
+use console_ui::model::discovery::Discover;
+use futures_util::future::{join_all, try_join_all};
+pub use gaps::{Gaps, NOT_CHECKED};
+use shared_api::agent::AgentMember;
+use shared_api::catalog::Node;
+use shared_api::registration::AGENT_METADATA;
+use shared_client::{Client, Error, Request};
+use shared_cluster::diagnosis::{AgentFacts, CatalogNode, Survey, Trouble};
+use shared_events::{Event, consul_server};
+use tokio::time::Instant;
+
+use self::agent::Contact;
+
+const SERVERS_MAX: usize = 32;
+const CLIENTS_MAX: usize = 32;
+/// For each request. An agent that is slower than this is a finding or a gap.
+const REQUEST_LIMIT: Duration = Duration::from_millis(1_500);
+/// For all requests after the first response.
+const SURVEY_LIMIT: Duration = Duration::from_millis(2_500);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Depth {
+    Whole,
+    /// Only the facts of the rules that need a second look.
+    Transient,
+}
+
+#[derive(Debug, Default)]
+pub struct Surveyed {
+    pub survey: Survey,
+    /// Buffered events of checks and members; `None` if the agent in use keeps none.
+    pub events: Option<Vec<Event>>,
+    pub gaps: Gaps,
+}
+
+/// What all requests of a survey share.
+struct Run {
+    depth: Depth,
+    deadline: Instant,
+    gaps: RefCell<Gaps>,
+    /// The agent of each request that may have failed at a connection limit.
+    refused_by: RefCell<Vec<String>>,
+}
+
+/// An agent that is asked.
+struct Asked<'a> {
+    run: &'a Run,
+    client: Client,
+    /// Its name in the member list, or its address until it has named itself.
+    node: String,
+    /// It is from the member list, and gets no token.
+    is_anonymous: bool,
+}
+
+impl Asked<'_> {
+    fn get(&self, path: &str) -> Request<'_> {
+        self.client.get(path).within(REQUEST_LIMIT.min(self.run.deadline.saturating_duration_since(Instant::now())))
+    }
+
+    /// The response, or else a gap in `what`, which needs this permission.
+    fn or_gap<T>(&self, what: &'static str, permission: &str, response: Result<T, Error>) -> Option<T> {
+        let error = match response {
+            Ok(value) => return Some(value),
+            Err(error) => error,
+        };
+        if connection_limit::is_refusal(&error) || connection_limit::may_be_refusal(&error) {
+            self.run.refused_by.borrow_mut().push(self.node.clone());
+        }
+        // Consul: the keyring's refusal has status 500.
+        let is_denied = matches!(&error, Error::Status { body, .. } if body.contains("denied by ACLs"));
+        let (why, fix) = match error.status().map(|code| if is_denied { 403 } else { code }) {
+            _ if matches!(error, Error::NotForwarded { .. }) => {
+                ("`?dc=` does not reach them from".to_owned(), "the doctor checks them in that datacenter")
+            }
+            Some(401 | 403) if self.is_anonymous => ("no token was sent to".to_owned(), "add `--send-token`"),
+            Some(401 | 403) => (format!("the token lacks {permission} at"), "give a token that has it"),
+            Some(500) => (format!("the request failed ({}) at", summary(&error)), "fix the findings first"),
+            Some(429) => ("a limit of connections or requests is reached at".to_owned(), "raise it in `limits`"),
+            Some(400..=499 | 501) => (format!("not offered ({}) by", summary(&error)), "ask that agent directly"),
+            _ => (format!("no usable answer ({}) from", classify(&error)), "run it again"),
+        };
+        self.run.gaps.borrow_mut().add(what, why, &self.node, fix);
+        None
+    }
+}
+
+/// Fails if none of the given agents answers.
+pub fn take(target: &Target, depth: Depth) -> Result<Surveyed> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+    runtime.block_on(async {
+        let vantages = try_join_all(target.agents.iter().map(reach::given)).await?;
+        let run = Run {
+            depth,
+            deadline: Instant::now() + SURVEY_LIMIT,
+            gaps: RefCell::default(),
+            refused_by: RefCell::default(),
+        };
+        let (survey, events) = survey(&run, target, &vantages).await?;
+        Ok(Surveyed { survey, events, gaps: run.gaps.into_inner() })
+    })
+}
+
+async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<(Survey, Option<Vec<Event>>)> {
+    let given = target.agents.iter().zip(vantages).map(|(settings, vantage)| async move {
+        let asked = Asked { run, client: vantage.client.clone(), node: settings.address.clone(), is_anonymous: false };
+        let contact = match &vantage.intermediary {
+            Some(intermediary) => agent::contact_intermediary(asked, &intermediary.node).await?,
+            None => agent::contact(asked).await?,
+        };
+        Ok::<_, Error>(((settings, vantage), contact))
+    });
+    let (mut contacts, mut errors) = (Vec::new(), Vec::new());
+    let mut survey = Survey::default();
+    for (settings, result) in target.agents.iter().zip(join_all(given).await) {
+        match result {
+            Ok(contact) => contacts.push(contact),
+            Err(error) => match connection_limit::evidence(&settings.address, &error).await {
+                Some(evidence) => {
+                    let mut facts = AgentFacts { node: settings.address.clone(), ..AgentFacts::default() };
+                    facts.symptoms.add(Trouble::ConnectionLimit, clock::now(), &evidence);
+                    survey.agents.push(facts);
+                }
+                None => errors.push((&settings.address, error)),
+            },
+        }
+    }
+    let Some(((settings, vantage), here)) = contacts.first() else {
+        if !survey.agents.is_empty() {
+            return Ok((survey, None));
+        }
+        bail!("{}", errors.iter().map(|(address, error)| no_answer(address, error)).collect::<Vec<_>>().join("\n"));
+    };
+    errors.iter().for_each(|(address, error)| run.gaps.borrow_mut().add_unreachable(address, &classify(error)));
+    let at_limit = std::mem::take(&mut survey.agents);
+    let nodes: Option<Vec<Node>> = here.asked.get("/v1/catalog/nodes").query("stale", "").json().await.ok();
+    let known: HashSet<&str> = contacts.iter().map(|(_, contact)| contact.asked.node.as_str()).collect();
+    let chosen = choose(run, target.discover, here, &known, nodes.as_deref().unwrap_or_default());
+    let others = chosen.into_iter().map(|member| async move {
+        let with_token = target.discover == Discover::WithToken;
+        let asked = reach::member(run, settings, vantage, member, with_token).await;
+        let contact = agent::contact_member(run, asked, member).await?;
+        Some(agent::examine(&contact, here).await)
+    });
+    let given = contacts.iter().map(|(_, contact)| agent::examine(contact, here));
+    survey.catalog = nodes.as_ref().map(|all| all.iter().map(catalog_node).collect());
+    let (given, others, ()) =
+        tokio::join!(join_all(given), join_all(others), cluster::examine(here, settings, target.discover, &mut survey));
+    let mut events = given.first().and_then(|(_, events)| events.as_ref()).map(|_| Vec::new());
+    for (facts, own) in given.into_iter().chain(others.into_iter().flatten()) {
+        survey.agents.push(facts);
+        events.iter_mut().zip(own).for_each(|(all, own)| all.extend(own));
+    }
+    if let Some((evidence, facts)) =
+        connection_limit::partial_evidence(&here.asked).await.zip(survey.agents.first_mut())
+    {
+        facts.symptoms.add(Trouble::ConnectionLimit, clock::now(), &evidence);
+    }
+    survey.agents.extend(at_limit);
+    Ok((survey, events))
+}
+
+fn no_answer(address: &str, error: &Error) -> String {
+    let is_closed = connection_limit::may_be_refusal(error);
+    let hint = if is_closed { "; one cause is an agent at its `limits.http_max_conns_per_client`" } else { "" };
+    format!("{address} {}{hint}", classify(error))
+}
+
+fn catalog_node(node: &Node) -> CatalogNode {
+    let is_external = node.meta.as_ref().and_then(|meta| meta.get("external-node")).is_some_and(|it| it == "true");
+    let is_of_agent = node.meta.as_ref().is_some_and(|meta| meta.contains_key(AGENT_METADATA));
+    CatalogNode { name: node.node.clone(), id: node.id.clone(), is_external, is_of_agent, serf_health: None }
+}
+
+/// The members to ask besides the `known` agents: the servers, and a sample of the clients.
+fn choose<'a>(
+    run: &Run,
+    discover: Discover,
+    here: &'a Contact<'_>,
+    known: &HashSet<&str>,
+    nodes: &[Node],
+) -> Vec<&'a AgentMember> {
+    let others = here.members.iter().flatten().filter(|member| !known.contains(member.name.as_str()));
+    // Autopilot turns a server that is cut off into one that left.
+    let (mut servers, clients): (Vec<_>, Vec<_>) =
+        others.partition(|it| it.tags.get("role").is_some_and(|role| role == "consul"));
+    servers.sort_by_key(|server| server.status == LEFT);
+    let clients = clients.into_iter().filter(|it| it.status == ALIVE && consul_server::is_client(&it.tags)).collect();
+    let registered: HashSet<&str> = nodes
+        .iter()
+        .filter(|it| it.meta.as_ref().is_some_and(|meta| !meta.is_empty()))
+        .map(|it| it.node.as_str())
+        .collect();
+    let (sample, rest) = sample(clients, |client| !registered.contains(client.name.as_str()));
+    let mut gaps = run.gaps.borrow_mut();
+    if discover == Discover::Off {
+        for member in servers.iter().chain(&sample).chain(&rest).filter(|member| member.status != LEFT) {
+            gaps.add("other agents", "`--no-discover` leaves out", &member.name, "add `--addr` for each");
+        }
+        return Vec::new();
+    }
+    for client in rest {
+        gaps.add("other agents", "the sample leaves out", &client.name, "add `--addr` for each");
+    }
+    servers.into_iter().take(SERVERS_MAX).chain(sample).collect()
+}
+
+/// Up to [`CLIENTS_MAX`] clients, and the others. Suspect ones come first; the rest is spread evenly over the names.
+fn sample(
+    mut clients: Vec<&AgentMember>,
+    is_suspect: impl Fn(&AgentMember) -> bool,
+) -> (Vec<&AgentMember>, Vec<&AgentMember>) {
+    clients.sort_by_key(|client| &client.name);
+    let stride = clients.len().div_ceil(CLIENTS_MAX).max(1);
+    let mut ranked: Vec<_> = clients.into_iter().enumerate().collect();
+    ranked.sort_by_key(|(at, client)| (!is_suspect(client), at % stride));
+    let mut sample: Vec<&AgentMember> = ranked.into_iter().map(|(_, client)| client).collect();
+    let rest = sample.split_off(CLIENTS_MAX.min(sample.len()));
+    (sample, rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_sample_is_bounded_and_has_the_suspect_clients() {
+        let member = |at: usize| {
+            let member = json!({"Name": format!("web-{at:03}"), "Addr": "", "Port": 0, "Tags": {}, "Status": 1,
+                "ProtocolMin": 0, "ProtocolMax": 0, "ProtocolCur": 0, "DelegateMin": 0, "DelegateMax": 0, "DelegateCur": 0});
+            serde_json::from_value(member).expect("a member")
+        };
+        let members: Vec<AgentMember> = (0..128).map(member).collect();
+        let (sample, rest) = sample(members.iter().collect(), |client| client.name == "web-077");
+        let names: Vec<&str> = sample.iter().map(|client| client.name.as_str()).collect();
+        assert_eq!((&names[..3], names[31], rest.len()), (&["web-077", "web-000", "web-004"][..], "web-120", 96));
+    }
+}

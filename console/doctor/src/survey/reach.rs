@@ -1,0 +1,57 @@
+//! Chooses the way to each agent of a survey, so that every response is attributed to the node that gave it.
+
+use std::collections::BTreeSet;
+
+use console_client::discovery::settings_at_host;
+use console_client::route;
+use console_client::vantage::Vantage;
+use console_ui::connection::Route;
+use futures_util::FutureExt;
+use futures_util::future::select_ok;
+use shared_api::address;
+use shared_api::agent::AgentMember;
+use shared_client::{Client, Error, Settings};
+use shared_events::consul_server::ServerTags;
+use tokio::time::timeout;
+
+use super::{Asked, REQUEST_LIMIT, Run, SURVEY_LIMIT};
+
+/// The vantage of a given address. If that does not answer, the requests of the survey find the reason.
+pub(super) async fn given(settings: &Settings) -> Result<Vantage, Error> {
+    let client = Client::new(settings)?;
+    let found = timeout(SURVEY_LIMIT, Vantage::find(&client, &BTreeSet::new())).await;
+    Ok(found.ok().and_then(Result::ok).unwrap_or_else(|| Vantage::of_one_agent(client)))
+}
+
+/// The agent of a member: at its own address or, one of our servers, through the agent in use. `None` without a way.
+pub(super) async fn member<'a>(
+    run: &'a Run,
+    settings: &Settings,
+    vantage: &Vantage,
+    member: &AgentMember,
+    with_token: bool,
+) -> Option<Asked<'a>> {
+    if address::datacenter(&settings.address).is_some() {
+        return None;
+    }
+    let node = &member.name;
+    let asked = |client, is_anonymous| Asked { run, client, node: node.clone(), is_anonymous };
+    let is_server = ServerTags::parse(&member.tags).is_some();
+    // `--ssh-servers` is no consent for the hosts of clients.
+    let may_connect = is_server || !address::is_ssh(&settings.address);
+    let own = settings_at_host(settings, &member.addr, with_token).ok().filter(|_| may_connect);
+    let direct = own.and_then(|own| Client::new(&own).ok());
+    if is_server {
+        let relay = match vantage.route {
+            Route::Balancer(_) => vantage.client.for_balanced_node(node),
+            Route::Direct | Route::Proxy => vantage.client.for_node(node),
+        };
+        let ways = std::iter::once(asked(relay, false)).chain(direct.clone().map(|client| asked(client, !with_token)));
+        let answers =
+            |way: Asked<'a>| async { route::sample(&way.client, REQUEST_LIMIT).await.map(|_| way) }.boxed_local();
+        if let Ok((first, _)) = select_ok(ways.map(answers)).await {
+            return Some(first);
+        }
+    }
+    direct.map(|client| asked(client, !with_token))
+}

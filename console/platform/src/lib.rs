@@ -1,0 +1,22 @@
+//! The console's access to the operating system, on Unix and Windows: the clock, signals, job control, terminal input,
+//! the editor and file permissions.
+
+pub mod clock;
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
+#[cfg(unix)]
+pub use unix::*;
+#[cfg(windows)]
+pub use windows::*;
+
+pub enum SignalAction {
+    End,
+    #[cfg(unix)]
+    Suspend,
+    /// Windows reports a resize as input.
+    #[cfg(unix)]
+    Resize,
+}

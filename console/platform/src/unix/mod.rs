@@ -1,0 +1,209 @@
+//! Linux and macOS: signals, job control, terminal input, the editor and file modes.
+
+mod star_report;
+
+use std::fs::{DirBuilder, OpenOptions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command};
+
+use crossterm::style::Print;
+use nix::unistd::{Pid, getpgid, getpgrp, getppid, getsid};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{self, Signal, WaitOptions, kill_process, waitpid};
+use rustix::termios::{
+    OptionalActions, QueueSelector, Winsize, tcflush, tcgetattr, tcgetwinsize, tcsetattr, tcsetwinsize,
+};
+pub use star_report::StarReport;
+use tokio::signal::unix::{self, SignalKind, signal};
+
+use super::SignalAction;
+
+pub const EDITOR_DEFAULT: &str = "vi";
+/// Reports clicks and the wheel, but no motion, which would wake the console for nothing.
+pub const MOUSE_ON: Print<&str> = Print("\x1b[?1000h\x1b[?1006h");
+pub const MOUSE_OFF: Print<&str> = Print("\x1b[?1006l\x1b[?1000l");
+
+/// Receives SIGINT and SIGTERM.
+pub struct Termination {
+    interrupt: unix::Signal,
+    terminate: unix::Signal,
+}
+
+impl Termination {
+    pub fn new() -> io::Result<Self> {
+        Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
+    }
+
+    /// Cancel-safe.
+    pub async fn requested(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+        }
+    }
+}
+
+/// Receives the signals that concern the screen.
+pub struct Signals {
+    termination: Termination,
+    hangup: unix::Signal,
+    quit: unix::Signal,
+    stop: unix::Signal,
+    /// `crossterm` reports a resize too, but misses it when a key arrives at the same moment.
+    size: unix::Signal,
+}
+
+impl Signals {
+    pub fn new() -> io::Result<Self> {
+        Ok(Self {
+            termination: Termination::new()?,
+            hangup: signal(SignalKind::hangup())?,
+            quit: signal(SignalKind::quit())?,
+            // `kill -TSTP` sends SIGTSTP, for which tokio has no name.
+            stop: signal(SignalKind::from_raw(Signal::TSTP.as_raw()))?,
+            size: signal(SignalKind::window_change())?,
+        })
+    }
+
+    /// Cancel-safe.
+    pub async fn next(&mut self) -> SignalAction {
+        tokio::select! {
+            () = self.termination.requested() => SignalAction::End,
+            _ = self.hangup.recv() => SignalAction::End,
+            _ = self.quit.recv() => SignalAction::End,
+            _ = self.stop.recv() => SignalAction::Suspend,
+            _ = self.size.recv() => SignalAction::Resize,
+        }
+    }
+}
+
+/// The type of the terminal if `TERM` is not set. Nothing else tells it here.
+pub fn implied_terminal_type() -> Option<&'static str> {
+    None
+}
+
+/// Stops the whole process group until the shell continues it, as the terminal does for Control-Z. The shell waits for
+/// the job's first process, which may be `cargo run` or `sudo`. The agents of a demo have their own groups and keep
+/// running.
+pub fn stop_process_group() -> io::Result<()> {
+    Ok(process::kill_current_process_group(Signal::STOP)?)
+}
+
+/// Whether this is an orphaned process group as POSIX defines it: no process of the same session but another group is
+/// a parent of one in it, as a shell with job control would be. That is the case after `ssh -t host console` and in
+/// containers, where the kernel ignores Control-Z too.
+pub fn is_orphaned() -> bool {
+    // `rustix` panics where a group or session has the ID 0: its leader is outside this container.
+    let (group, session) = (getpgrp(), getsid(None));
+    let mut parent = Some(getppid());
+    while let Some(pid) = parent.filter(|pid| pid.as_raw() > 0) {
+        if getsid(Some(pid)) != session {
+            return true;
+        }
+        if getpgid(Some(pid)) != Ok(group) {
+            return false;
+        }
+        parent = parent_of(pid);
+    }
+    true
+}
+
+/// Known on Linux only.
+fn parent_of(pid: Pid) -> Option<Pid> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    Some(Pid::from_raw(status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?))
+}
+
+/// Sets the size to 80x24 if the terminal reports none, as serial lines do.
+pub fn set_missing_size() {
+    let out = io::stdout();
+    if let Ok(size) = tcgetwinsize(&out)
+        && (size.ws_col == 0 || size.ws_row == 0)
+    {
+        // If this fails, the screen stays empty.
+        let _ = tcsetwinsize(&out, Winsize { ws_col: 80, ws_row: 24, ..size });
+    }
+}
+
+/// Whether the terminal has input that `crossterm` has not read. It reads one buffer, then waits for new input.
+/// Setting the terminal's modes to their current values wakes it.
+pub fn has_unread_input() -> bool {
+    let stdin = io::stdin();
+    let is_ready = has_input(&stdin);
+    if is_ready && let Ok(modes) = tcgetattr(&stdin) {
+        // If this fails, the next key wakes it.
+        let _ = tcsetattr(&stdin, OptionalActions::Now, &modes);
+    }
+    is_ready
+}
+
+fn has_input(input: &io::Stdin) -> bool {
+    let mut polled = [PollFd::new(input, PollFlags::IN)];
+    // macOS cannot poll `/dev/tty`, and reports that as an event.
+    poll(&mut polled, Some(&Timespec::default())).is_ok_and(|count| count > 0) && polled[0].revents() != PollFlags::NVAL
+}
+
+/// Drops the keys that were typed and not read.
+pub fn discard_input() {
+    let _ = tcflush(io::stdin(), QueueSelector::IFlush);
+}
+
+/// The shell with this script. `C-c` does not reach it. Unless it is attached, it cannot read from the terminal.
+pub fn shell(script: &str, is_attached: bool) -> Command {
+    let mut command = Command::new("/bin/sh");
+    match is_attached {
+        // Its children inherit this, so that `C-c` does not cut an upgrade short.
+        true => command.args(["-c", &format!("trap '' INT\n{script}")]),
+        false => command.args(["-c", script]).process_group(0),
+    };
+    command
+}
+
+/// Options for a file that only its owner may read.
+pub fn secret_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o600);
+    options
+}
+
+/// Runs the editor as Git does: the variable may contain arguments. Returns its exit code.
+pub fn run_editor(editor: &str, file: &Path) -> io::Result<i32> {
+    let script = format!("{editor} \"$@\"");
+    let child = Command::new("/bin/sh").args(["-c", &script, editor]).arg(file).spawn()?;
+    wait_for_editor(&child)
+}
+
+/// Waits for the editor. If it is suspended, this process is suspended too, so that the shell takes over.
+fn wait_for_editor(child: &Child) -> io::Result<i32> {
+    let pid = process::Pid::from_child(child);
+    loop {
+        let status = match waitpid(Some(pid), WaitOptions::UNTRACED) {
+            Ok(Some((_, status))) => status,
+            Ok(None) | Err(rustix::io::Errno::INTR) => continue,
+            Err(error) => return Err(error.into()),
+        };
+        if !status.stopped() {
+            return Ok(status.exit_status().unwrap_or(1));
+        }
+        match is_orphaned() {
+            // No shell could continue this process.
+            true => kill_process(pid, Signal::CONT)?,
+            false => stop_process_group()?,
+        }
+    }
+}
+
+/// Creates a directory, and its parents, that only the owner and the group can read.
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o750).create(path)
+}
+
+/// Options for a file that only the owner and the group can read.
+pub fn private_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o640);
+    options
+}

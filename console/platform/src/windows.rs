@@ -1,0 +1,121 @@
+//! Windows: control events, console input and the editor. There is no job control, and files inherit their ACL.
+
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::os::windows::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use crossterm::cursor::{self, MoveTo};
+use crossterm::event::{self, DisableMouseCapture, EnableMouseCapture, KeyEvent};
+use crossterm::execute;
+use crossterm::style::Print;
+use crossterm::terminal::{Clear, ClearType};
+use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
+
+use crate::SignalAction;
+
+pub const EDITOR_DEFAULT: &str = "notepad";
+pub const MOUSE_ON: EnableMouseCapture = EnableMouseCapture;
+pub const MOUSE_OFF: DisableMouseCapture = DisableMouseCapture;
+
+/// Receives Control-C, Control-Break and the closing of the window.
+pub struct Termination {
+    interrupt: CtrlC,
+    quit: CtrlBreak,
+    close: CtrlClose,
+}
+
+impl Termination {
+    pub fn new() -> io::Result<Self> {
+        Ok(Self { interrupt: ctrl_c()?, quit: ctrl_break()?, close: ctrl_close()? })
+    }
+
+    /// Cancel-safe.
+    pub async fn requested(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.quit.recv() => {}
+            _ = self.close.recv() => {}
+        }
+    }
+}
+
+/// Receives the control events that concern the screen.
+pub struct Signals(Termination);
+
+impl Signals {
+    pub fn new() -> io::Result<Self> {
+        Termination::new().map(Self)
+    }
+
+    /// Cancel-safe.
+    pub async fn next(&mut self) -> SignalAction {
+        self.0.requested().await;
+        SignalAction::End
+    }
+}
+
+/// The width of ★. The console's API reports the cursor position at once, so no key arrives meanwhile.
+pub struct StarReport {
+    columns: u16,
+}
+
+impl StarReport {
+    /// `None` if the console cannot be asked.
+    pub fn request() -> Option<Self> {
+        execute!(io::stdout(), MoveTo(0, 0), Print("★")).ok()?;
+        let position = cursor::position();
+        execute!(io::stdout(), Clear(ClearType::All), MoveTo(0, 0)).ok()?;
+        Some(Self { columns: position.ok()?.0 })
+    }
+
+    /// Returns whether ★ takes two columns, and no keys.
+    pub async fn receive(&mut self) -> (bool, Vec<KeyEvent>) {
+        (self.columns > 1, Vec::new())
+    }
+}
+
+/// Switches escape sequences on, and returns the type of the terminal if `TERM` is not set.
+pub fn implied_terminal_type() -> Option<&'static str> {
+    Some(if crossterm::ansi_support::supports_ansi() { "xterm-256color" } else { "dumb" })
+}
+
+/// Never: `crossterm` takes events from the console's queue until that is empty.
+pub fn has_unread_input() -> bool {
+    false
+}
+
+/// Drops the keys that were typed and not read.
+pub fn discard_input() {
+    while event::poll(Duration::ZERO).is_ok_and(|is_ready| is_ready) && event::read().is_ok() {}
+}
+
+/// Runs the editor with `cmd`, so that the variable may contain arguments. Returns its exit code.
+pub fn run_editor(editor: &str, file: &Path) -> io::Result<i32> {
+    Ok(shell(&format!(r#"{editor} "{}""#, file.display()), true).status()?.code().unwrap_or(1))
+}
+
+/// `cmd` with this script.
+pub fn shell(script: &str, _is_attached: bool) -> Command {
+    let mut command = Command::new("cmd");
+    // `/s` removes the outer quotes and keeps all others.
+    command.raw_arg(format!(r#"/d /s /c "{script}""#));
+    command
+}
+
+/// The same as [`private_file`].
+pub fn secret_file() -> OpenOptions {
+    private_file()
+}
+
+/// Creates a directory and its parents. They inherit their permissions.
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
+    fs::create_dir_all(path)
+}
+
+/// Options for a file that inherits the permissions of its directory.
+pub fn private_file() -> OpenOptions {
+    OpenOptions::new()
+}

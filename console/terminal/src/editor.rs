@@ -1,0 +1,71 @@
+//! Runs the operator's editor on a temporary file, while the console's screen is put away.
+
+use std::io;
+
+use shared_text::encoding;
+
+/// Why nothing was edited.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EditError {
+    #[error("create a file: {0}")]
+    Create(io::Error),
+    #[error("write a file: {0}")]
+    Write(io::Error),
+    #[error("start the editor: {0}")]
+    Start(io::Error),
+    #[error("there is no editor {0:?}: set EDITOR to yours")]
+    NoEditor(String),
+    #[error("{editor} ended with status {code}: nothing was changed")]
+    Failed { editor: String, code: i32 },
+    #[error("read the edited file: {0}")]
+    Read(io::Error),
+    #[error("the edited text was not accepted: {0}")]
+    Encoding(encoding::Error),
+    #[error("the edited text was not accepted: it is not UTF-8")]
+    NotUtf8,
+}
+
+/// Returns the new text, or `None` if it is unchanged. Blocks until the editor ends.
+///
+/// `name` is the name of the temporary file: editors recognise the syntax by it.
+pub(crate) fn edit(name: &str, text: &str) -> Result<Option<String>, EditError> {
+    // Only the owner can read the directory, because the text may be a secret.
+    let directory = tempfile::Builder::new().prefix("console-").tempdir().map_err(EditError::Create)?;
+    let path = directory.path().join(file_name(name));
+    std::fs::write(&path, text).map_err(EditError::Write)?;
+    let editor =
+        ["VISUAL", "EDITOR"].iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
+    let editor = editor.unwrap_or_else(|| console_platform::EDITOR_DEFAULT.to_owned());
+    match console_platform::run_editor(&editor, &path).map_err(EditError::Start)? {
+        0 => {}
+        127 => return Err(EditError::NoEditor(editor)),
+        code => return Err(EditError::Failed { editor, code }),
+    }
+    let edited = String::from_utf8(std::fs::read(&path).map_err(EditError::Read)?).map_err(|fault| {
+        encoding::decode(fault.into_bytes()).map_or_else(EditError::Encoding, |_| EditError::NotUtf8)
+    })?;
+    Ok(Some(edited).filter(|edited| edited != text))
+}
+
+/// Replaces what is special in a file name, and limits its length.
+fn file_name(name: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "-_.".contains(c);
+    let name: String = name.chars().rev().take(60).map(|c| if is_plain(c) { c } else { '_' }).collect();
+    let name: String = name.chars().rev().collect();
+    // Not `.` or `..`, nor a hidden file.
+    format!("{}{name}", if name.starts_with('.') || name.is_empty() { "key" } else { "" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::file_name;
+
+    #[test]
+    fn file_names_keep_their_end_and_stay_in_the_directory() {
+        assert_eq!(file_name("app.json"), "app.json");
+        assert_eq!(file_name("a b\n"), "a_b_");
+        assert_eq!(file_name(".."), "key..");
+        assert_eq!(file_name(""), "key");
+        assert_eq!(file_name(&"x".repeat(300)).len(), 60);
+    }
+}

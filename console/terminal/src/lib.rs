@@ -1,0 +1,6 @@
+//! Runs the screens of `console/ui` in a terminal: reads keys, performs effects and draws. Start at [`main_loop`].
+
+mod editor;
+pub mod main_loop;
+pub mod terminal;
+mod token_prompt;

@@ -1,0 +1,569 @@
+//! The main loop: take a message, update the model, perform the effects, and draw if anything changed.
+//!
+//! One thread reads keys, updates the model and draws. Another does all network I/O, so that neither waits for the
+//! other. One bounded queue connects them.
+
+use std::future::poll_fn;
+use std::path::PathBuf;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use color_eyre::eyre::{Result, WrapErr, bail};
+use console_client::headless::Target;
+use console_client::{Client, Periods, QUEUE_CAPACITY};
+use console_config::configuration::Configuration;
+use console_config::options::Options;
+use console_doctor::{Examination, examine};
+use console_platform::clock;
+use console_platform::{SignalAction, Signals, StarReport};
+use console_ui::connection::{AgentId, ConnectionState};
+use console_ui::job::Lookup;
+use console_ui::model::discovery::Discover;
+use console_ui::model::doctor::Diagnosis;
+use console_ui::model::history::Chapter;
+use console_ui::model::{Model, Preferences, Recording, Setup, TerminalCapabilities};
+use console_ui::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
+use console_ui::{keymap, update, view};
+use crossterm::event::{Event as Input, EventStream, KeyEvent, KeyEventKind, MouseButton, MouseEventKind};
+use futures_util::StreamExt;
+use shared_client::Settings;
+use shared_text::Language;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use crate::terminal::{self, Guard};
+use crate::{editor, token_prompt};
+
+/// Shortest time between two frames while the operator presses keys, and otherwise.
+const FRAME_TIME_TYPING: Duration = Duration::from_millis(16);
+const FRAME_TIME: Duration = Duration::from_millis(33);
+/// How long after a key the shorter frame time applies.
+const TYPING_PAUSE: Duration = Duration::from_millis(250);
+const SECOND: Duration = Duration::from_secs(1);
+const COUNTDOWN_TICK: Duration = Duration::from_millis(250);
+/// Messages from the client processed before keys are read again.
+const BATCH_MAX: usize = 256;
+/// This many keys that arrive at once are pasted text, in a terminal without bracketed paste. Fast typing over a slow
+/// line can deliver fewer.
+const BURST_MIN: usize = 4;
+/// Keys processed before the next frame.
+const INPUTS_MAX: usize = 4_096;
+
+#[derive(Clone, Debug)]
+pub struct Launch {
+    /// The configured agents; at least one.
+    pub agents: Vec<Settings>,
+    pub look: TerminalCapabilities,
+    pub read_only: bool,
+    pub discover: Discover,
+    pub preferences: Preferences,
+    pub periods: Periods,
+    /// Why the configuration file was not used, or a datacenter was not opened.
+    pub fault: Option<String>,
+    pub recording: RecordingSource,
+}
+
+impl Launch {
+    pub fn new(agents: Vec<Settings>, options: &Options, configuration: &Configuration) -> Self {
+        let mut look = terminal::look(options.colors, options.ascii);
+        shared_text::set_language(match options.language {
+            _ if look.ascii => Language::English,
+            Some(language) => language,
+            None => terminal::language(),
+        });
+        look.mark_colors = configuration.colors;
+        let mut preferences = configuration.preferences.clone();
+        preferences.mouse |= options.mouse;
+        preferences.restart = options.restart();
+        Self {
+            agents,
+            look,
+            read_only: options.read_only || configuration.read_only,
+            discover: options.discover(),
+            preferences,
+            periods: configuration.periods.clone(),
+            fault: configuration.fault.clone(),
+            recording: RecordingSource::None,
+        }
+    }
+
+    /// For a screen that cannot change to another cluster.
+    #[must_use]
+    pub fn without_contexts(mut self) -> Self {
+        (self.preferences.contexts, self.preferences.context) = (Vec::new(), None);
+        self
+    }
+}
+
+/// The recording that the console can step into.
+#[derive(Clone, Debug, Default)]
+pub enum RecordingSource {
+    #[default]
+    None,
+    /// Directories of recorders on this machine. The first one that holds a recording is used.
+    Beside(Vec<PathBuf>),
+    /// A recording that is shown instead of agents, and its first part.
+    Replay { path: PathBuf, seek: Seek, chapter: Box<Chapter> },
+}
+
+impl RecordingSource {
+    fn kind(&self) -> Recording {
+        match self {
+            Self::None => Recording::None,
+            Self::Beside(_) => Recording::Beside,
+            Self::Replay { .. } => Recording::Replay,
+        }
+    }
+
+    fn directories(&self) -> Vec<PathBuf> {
+        match self {
+            Self::None => Vec::new(),
+            Self::Beside(directories) => directories.clone(),
+            Self::Replay { path, .. } => vec![path.clone()],
+        }
+    }
+}
+
+/// Controls the processes of a demo. Called on the main thread, so it must not block.
+pub trait DemoControl {
+    /// Returns what was done, or why it failed, as the rest of a sentence that begins with the node's name.
+    fn apply(&mut self, node: &str, action: DemoAction) -> std::result::Result<String, String>;
+
+    /// The faults that the nodes have now.
+    fn faults(&mut self) -> Vec<DemoFault>;
+}
+
+/// The state when the screen was closed.
+#[derive(Clone, Debug)]
+pub struct Closed {
+    /// Address of the agent in use.
+    pub address: String,
+    pub was_live: bool,
+    pub next: Option<Next>,
+}
+
+/// The cluster to open after this one.
+#[derive(Clone, Debug)]
+pub enum Next {
+    Context(String),
+    Datacenter(String),
+}
+
+/// Runs the screen until it is closed. Must be called on the main thread, outside of any tokio runtime.
+pub fn run(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
+    terminal::check()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .thread_name("console-client")
+        .enable_all()
+        .build()
+        .wrap_err("start the runtime")?;
+    let closed = runtime.block_on(run_screen(launch, demo));
+    // A pending DNS lookup would block the shutdown.
+    runtime.shutdown_timeout(Duration::from_millis(100));
+    closed
+}
+
+struct Console<'s> {
+    demo: Option<&'s mut dyn DemoControl>,
+    guard: Guard,
+    model: Model,
+    client: Client,
+    /// Where to look for recordings.
+    recordings: Vec<PathBuf>,
+    seeks: JoinSet<(Seek, std::result::Result<Box<Chapter>, console_recording::ReadError>)>,
+    /// The doctor, and lookups in the recording.
+    blocking_tasks: JoinSet<Msg>,
+    messages: mpsc::Receiver<Msg>,
+    /// `None` while an editor runs, and until the terminal has reported.
+    keys: Option<EventStream>,
+    /// The terminal's report, until it is there.
+    star: Option<StarReport>,
+    /// A token is asked for once the terminal has reported.
+    is_token_due: bool,
+    signals: Signals,
+    has_drawn_data: bool,
+    drawn_at: Instant,
+    key_at: Instant,
+    /// The next keys belong to the same burst: the terminal had more input than was read at once.
+    is_burst: bool,
+    /// A key of this burst was refused. The remaining ones are dropped.
+    is_refused: bool,
+    is_closed: bool,
+    next: Option<Next>,
+}
+
+async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
+    let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
+    let client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?;
+    let signals = Signals::new().wrap_err("listen for signals")?;
+    let guard = Guard::take(launch.preferences.mouse)?;
+    let look = launch.look;
+    // ASCII needs no star.
+    let star = if look.ascii { None } else { StarReport::request() };
+    let addresses = launch.agents.iter().map(|agent| agent.address.clone()).collect();
+    let mut model = Model::new(Setup {
+        addresses,
+        utc_offset_s: clock::utc_offset_s(),
+        look,
+        read_only: launch.read_only,
+        demo: demo.is_some(),
+        discover: launch.discover,
+        recording: launch.recording.kind(),
+        preferences: launch.preferences,
+    });
+    model.demo_faults = demo.as_mut().map(|demo| demo.faults()).unwrap_or_default();
+    let size = guard.screen.size().wrap_err("ask the terminal for its size")?;
+    update::update(&mut model, Msg::Tick { now: clock::now() });
+    update::update(&mut model, Msg::Resize { width: size.width, height: size.height });
+    if let Some(text) = launch.fault {
+        update::update(&mut model, Msg::ConfigurationFault { at: clock::now(), text });
+    }
+    let recordings = launch.recording.directories();
+    if let RecordingSource::Replay { seek, chapter, .. } = launch.recording {
+        model.seeking = Some(seek);
+        update::sought(&mut model, seek, Ok(chapter));
+    }
+    let now = Instant::now();
+    let mut console = Console {
+        demo,
+        guard,
+        model,
+        client,
+        recordings,
+        seeks: JoinSet::new(),
+        blocking_tasks: JoinSet::new(),
+        messages,
+        keys: star.is_none().then(EventStream::new),
+        star,
+        is_token_due: false,
+        signals,
+        has_drawn_data: false,
+        drawn_at: now - FRAME_TIME,
+        key_at: now - TYPING_PAUSE,
+        is_burst: false,
+        is_refused: false,
+        is_closed: false,
+        next: None,
+    };
+    console.run().await?;
+    let agent = console.model.agent();
+    Ok(Closed {
+        address: agent.map(|agent| agent.address.clone()).unwrap_or_default(),
+        was_live: agent.is_some_and(|agent| matches!(agent.connection, ConnectionState::Live { .. })),
+        next: console.next.take(),
+    })
+}
+
+impl Console<'_> {
+    async fn run(&mut self) -> Result<()> {
+        let mut tick = Instant::now() + to_next_second();
+        while !self.is_closed {
+            if terminal::has_panicked() {
+                bail!("an internal task failed");
+            }
+            let draw_at = self.drawn_at + self.frame_time();
+            if self.model.dirty && Instant::now() >= draw_at {
+                self.draw()?;
+            }
+            tokio::select! {
+                // Keys come first: they must not wait for network data.
+                biased;
+                input = poll_fn(|context| poll_input(&mut self.keys, context)) => self.inputs(input).await?,
+                (is_wide, keys) = reported(&mut self.star) => self.use_report(is_wide, keys)?,
+                asked = self.signals.next() => match asked {
+                    SignalAction::End => self.is_closed = true,
+                    #[cfg(unix)]
+                    SignalAction::Suspend => self.suspend()?,
+                    #[cfg(unix)]
+                    SignalAction::Resize => self.resize()?,
+                },
+                () = self.client.connector_ended() => bail!("an internal task failed"),
+                () = sleep_until(draw_at), if self.model.dirty => {}
+                Some(found) = self.seeks.join_next() => {
+                    let (seek, result) = found.wrap_err("read the recording")?;
+                    let effects = update::sought(&mut self.model, seek, result.map_err(|error| error.to_string()));
+                    self.perform(effects)?;
+                }
+                Some(msg) = self.blocking_tasks.join_next() => self.handle(msg.wrap_err("an internal task failed")?)?,
+                Some(msg) = self.messages.recv() => self.handle_batch(msg)?,
+                () = sleep_until(tick) => {
+                    self.handle(Msg::Tick { now: clock::now() })?;
+                    tick = Instant::now() + if self.has_countdown() { COUNTDOWN_TICK } else { to_next_second() };
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens the key stream, which has to wait for the terminal's report.
+    fn use_report(&mut self, has_wide_star: bool, keys: Vec<KeyEvent>) -> Result<()> {
+        self.star = None;
+        self.keys = Some(EventStream::new());
+        if has_wide_star {
+            self.model.setup.look.ascii = true;
+            self.model.shown_mut().setup.look.ascii = true;
+            self.resize()?;
+        }
+        let is_burst = keys.len() >= BURST_MIN;
+        for key in keys {
+            if self.input(Input::Key(key), is_burst)? {
+                break;
+            }
+        }
+        if std::mem::take(&mut self.is_token_due) { self.ask_token() } else { Ok(()) }
+    }
+
+    fn frame_time(&self) -> Duration {
+        if self.model.has_data() && !self.has_drawn_data {
+            // The first data do not wait for the next frame.
+            return Duration::ZERO;
+        }
+        if self.key_at.elapsed() < TYPING_PAUSE { FRAME_TIME_TYPING } else { FRAME_TIME }
+    }
+
+    /// Whether the screen needs more than one frame per second: it shows the time until the next connection attempt,
+    /// or plays a recording.
+    fn has_countdown(&self) -> bool {
+        !self.model.is_live() || self.model.shown().moment.is_some_and(|moment| moment.speed > 0)
+    }
+
+    fn draw(&mut self) -> Result<()> {
+        self.model.dirty = false;
+        self.has_drawn_data |= self.model.has_data();
+        let mut effects = update::refresh_derived(&mut self.model);
+        effects.extend(update::permissions::request(&mut self.model));
+        self.perform(effects)?;
+        let model = &self.model;
+        let mut hidden_lines = 0;
+        self.guard.draw(|frame| hidden_lines = view::draw(model, frame)).wrap_err("draw the screen")?;
+        self.model.limit_scroll(hidden_lines);
+        self.drawn_at = Instant::now();
+        if cfg!(debug_assertions) && std::env::var_os("QUORATE_CONSOLE_PANIC").is_some() {
+            panic!("asked for by QUORATE_CONSOLE_PANIC");
+        }
+        Ok(())
+    }
+
+    /// Processes all input that the terminal has ready.
+    async fn inputs(&mut self, first: Option<std::io::Result<Input>>) -> Result<()> {
+        let mut inputs = Vec::new();
+        let mut next = first;
+        loop {
+            match next {
+                None => self.is_closed = true,
+                Some(input) => inputs.push(input.wrap_err("read from the terminal")?),
+            }
+            if self.is_closed || inputs.len() >= INPUTS_MAX {
+                break;
+            }
+            // Polled with this task's waker: the stream keeps the first waker it gets.
+            match poll_fn(|context| Poll::Ready(poll_input(&mut self.keys, context))).await {
+                Poll::Ready(more) => next = more,
+                Poll::Pending => break,
+            }
+        }
+        let is_more = console_platform::has_unread_input() || inputs.len() >= INPUTS_MAX;
+        let is_press = |input: &&Input| matches!(input, Input::Key(key) if key.kind != KeyEventKind::Release);
+        let is_burst = self.is_burst || inputs.iter().filter(is_press).count() >= BURST_MIN;
+        for input in inputs {
+            // The rest of the text could open a dialog that hides the error message.
+            if !self.is_refused || !matches!(input, Input::Key(_)) {
+                self.is_refused |= self.input(input, is_burst)?;
+            }
+        }
+        self.is_burst = is_burst && is_more;
+        self.is_refused &= is_more;
+        Ok(())
+    }
+
+    /// Returns whether the input was a key that is refused in a burst.
+    fn input(&mut self, input: Input, is_burst: bool) -> Result<bool> {
+        match input {
+            // Keys after the one that closed the console are ignored.
+            _ if self.is_closed => {}
+            #[cfg(windows)]
+            Input::Resize(..) => self.resize()?,
+            Input::Paste(text) => self.handle_key(Msg::Paste(text))?,
+            Input::Mouse(event) => {
+                let action = match event.kind {
+                    MouseEventKind::Down(MouseButton::Left) => {
+                        view::click::action(&self.model, (event.column, event.row))
+                    }
+                    // Dialogs and text fields have other keys.
+                    _ if self.model.shown().is_typing() => None,
+                    MouseEventKind::ScrollDown => Some(Action::Move(Motion::Down)),
+                    MouseEventKind::ScrollUp => Some(Action::Move(Motion::Up)),
+                    _ => None,
+                };
+                if let Some(action) = action {
+                    self.handle_key(Msg::Action(action))?;
+                }
+            }
+            Input::Key(key) => {
+                if let Some(action) = keymap::action(&self.model, key) {
+                    self.handle_key(if is_burst { Msg::Burst(action) } else { Msg::Action(action) })?;
+                    return Ok(is_burst && action.is_refused_in_burst());
+                }
+                // In a burst, the first refusal stays on screen.
+                if !is_burst && let Some(text) = keymap::unbound(&self.model, key) {
+                    self.handle_key(Msg::Unbound { text })?;
+                }
+            }
+            _ => {}
+        }
+        Ok(false)
+    }
+
+    /// Updates the model's time first: the time of a key starts operations and deadlines.
+    fn handle_key(&mut self, msg: Msg) -> Result<()> {
+        self.key_at = Instant::now();
+        self.handle(Msg::Tick { now: clock::now() })?;
+        self.handle(msg)
+    }
+
+    /// Processes the messages in the queue, up to a limit, before the next frame.
+    fn handle_batch(&mut self, first: Msg) -> Result<()> {
+        self.handle(first)?;
+        for _ in 1..BATCH_MAX {
+            match self.messages.try_recv() {
+                Ok(msg) => self.handle(msg)?,
+                Err(_) => break,
+            }
+        }
+        Ok(())
+    }
+
+    fn handle(&mut self, msg: Msg) -> Result<()> {
+        let effects = update::update(&mut self.model, msg);
+        self.perform(effects)
+    }
+
+    fn perform(&mut self, effects: Vec<Effect>) -> Result<()> {
+        for effect in effects {
+            match self.client.perform(effect) {
+                Some(Effect::Quit) => self.is_closed = true,
+                Some(Effect::OpenContext(name)) => (self.next, self.is_closed) = (Some(Next::Context(name)), true),
+                Some(Effect::OpenDatacenter(name)) if self.model.datacenter.as_ref() == Some(&name) => {}
+                Some(Effect::OpenDatacenter(name)) => {
+                    (self.next, self.is_closed) = (Some(Next::Datacenter(name)), true)
+                }
+                Some(Effect::Suspend) => self.suspend()?,
+                Some(Effect::Redraw) => self.guard.clear().wrap_err("clear the screen")?,
+                Some(Effect::AskToken) => self.ask_token()?,
+                Some(Effect::Demo { node, action }) => self.apply_to_demo(node, action)?,
+                Some(Effect::Copy(text)) => terminal::copy(&text).wrap_err("copy a text to the clipboard")?,
+                Some(Effect::Edit { name, text }) => self.edit(&name, &text)?,
+                Some(Effect::Seek(seek)) => self.seek(seek),
+                Some(Effect::Examine { agent, discover }) => self.examine(agent, discover),
+                Some(Effect::Lookup { lookup: Lookup::CheckHistory { node, checks }, .. }) => {
+                    self.read_check_history(node, checks);
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a part of the recording on another thread.
+    fn seek(&mut self, seek: Seek) {
+        let recordings = self.recordings.clone();
+        self.seeks.spawn_blocking(move || (seek, console_recording::read(&recordings, seek).map(Box::new)));
+    }
+
+    /// Runs the doctor on another thread. The model starts one examination at a time.
+    fn examine(&mut self, in_use: AgentId, discover: Discover) {
+        let target = Target { agents: self.client.agents_starting_with(in_use), discover };
+        let recordings = self.recordings.clone();
+        self.blocking_tasks.spawn_blocking(move || {
+            let diagnosis = match examine(&target, &recordings) {
+                Ok(Examination { findings, well, .. }) => Diagnosis::Made { findings, well },
+                Err(error) => Diagnosis::Failed(format!("{error:#}")),
+            };
+            Msg::Examined { at: clock::now(), diagnosis }
+        });
+    }
+
+    fn read_check_history(&mut self, node: String, checks: Vec<String>) {
+        let recordings = self.recordings.clone();
+        self.blocking_tasks.spawn_blocking(move || {
+            let details = console_recording::check_history(&recordings, &node, &checks);
+            Msg::LookedUp { lookup: Lookup::CheckHistory { node, checks }, details }
+        });
+    }
+
+    fn apply_to_demo(&mut self, node: String, action: DemoAction) -> Result<()> {
+        let Some(demo) = &mut self.demo else { return Ok(()) };
+        let (result, faults) = (demo.apply(&node, action), demo.faults());
+        self.handle(Msg::DemoDone { at: clock::now(), node, result, faults })
+    }
+
+    /// Lets the operator edit a text. Meanwhile nothing is drawn, and messages wait in the queue.
+    fn edit(&mut self, name: &str, text: &str) -> Result<()> {
+        // Ends the stream's thread, which would take keys from the editor.
+        self.keys = None;
+        let result = self.guard.outside(|| editor::edit(name, text)).map_err(|error| error.to_string());
+        self.keys = Some(EventStream::new());
+        // Signals for the editor reached this process too.
+        self.signals = Signals::new().wrap_err("listen for signals")?;
+        self.handle(Msg::Tick { now: clock::now() })?;
+        self.handle(Msg::Edited { at: clock::now(), result })?;
+        self.resize()
+    }
+
+    /// Lets the operator type a token. Meanwhile nothing is drawn, and messages wait in the queue.
+    fn ask_token(&mut self) -> Result<()> {
+        if self.star.is_some() {
+            // The prompt would take the report for a part of the token.
+            self.is_token_due = true;
+            return Ok(());
+        }
+        // Ends the stream's thread, which would take keys from the prompt.
+        self.keys = None;
+        let agent = self.model.agent().cloned().unwrap_or_default();
+        let token = self.guard.outside(|| token_prompt::ask(&agent));
+        self.keys = Some(EventStream::new());
+        self.handle(Msg::Tick { now: clock::now() })?;
+        if let Some(Err(error)) = token.map(|token| self.client.authenticate(&token)) {
+            self.handle(Msg::Unbound { text: error.to_string() })?;
+        }
+        self.resize()
+    }
+
+    /// Stops the process until the shell continues it, then redraws the screen.
+    fn suspend(&mut self) -> Result<()> {
+        if !self.guard.suspend()? {
+            return self.handle(Msg::NotSuspended { at: clock::now() });
+        }
+        self.handle(Msg::Tick { now: clock::now() })?;
+        self.resize()
+    }
+
+    /// Redraws the whole screen for the terminal's current size. A terminal may lose its content when its size
+    /// changes, even if the size changes back.
+    fn resize(&mut self) -> Result<()> {
+        self.guard.clear().wrap_err("clear the screen")?;
+        let size = self.guard.screen.size().wrap_err("ask the terminal for its size")?;
+        self.handle(Msg::Resize { width: size.width, height: size.height })
+    }
+}
+
+fn poll_input(keys: &mut Option<EventStream>, context: &mut Context<'_>) -> Poll<Option<std::io::Result<Input>>> {
+    keys.as_mut().map_or(Poll::Pending, |keys| keys.poll_next_unpin(context))
+}
+
+/// Never returns once there is no report to wait for.
+async fn reported(star: &mut Option<StarReport>) -> (bool, Vec<KeyEvent>) {
+    match star {
+        Some(star) => star.receive().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Time until the clock on screen changes.
+fn to_next_second() -> Duration {
+    let second = i64::try_from(SECOND.as_micros()).unwrap_or(i64::MAX);
+    let left = second - clock::now().micros().rem_euclid(second);
+    Duration::from_micros(u64::try_from(left).unwrap_or(0))
+}

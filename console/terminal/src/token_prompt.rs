@@ -1,0 +1,97 @@
+//! Asks for a token at the terminal, while the console's screen is put away. The token is not shown.
+
+use std::io::{self, BufRead, Write};
+
+use console_client::secret::Secret;
+use console_ui::connection::{ConnectionError, ConnectionState};
+use console_ui::model::Agent;
+use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
+use shared_text::{format, t};
+
+/// Longer input is no token.
+const BYTES_MAX: usize = 4_096;
+
+/// None if the operator gives none. Blocks until then.
+pub(crate) fn ask(agent: &Agent) -> Option<Secret> {
+    let (mut stdin, mut out) = (io::stdin().lock(), io::stdout());
+    // Keys that were meant for the screen are no part of the token.
+    console_platform::discard_input();
+    let address = &agent.address;
+    let reason = match &agent.connection {
+        ConnectionState::Lost { error: error @ ConnectionError::UnknownToken(_), .. } => error.text(),
+        _ => t!("refuses this console").to_owned(),
+    };
+    let text = t!("{address} {reason}. Token (not shown; enter alone: as before): ", address, reason);
+    let text = format::clean(&text);
+    // Before the question, so that no key of the answer is shown. Without a terminal there is nobody to answer.
+    enable_raw_mode().ok()?;
+    let _ = write!(out, "{text}").and_then(|()| out.flush());
+    let mut line = Line::default();
+    while !line.is_complete {
+        let Ok(bytes @ [_, ..]) = stdin.fill_buf() else { break };
+        bytes.iter().for_each(|byte| line.press(*byte));
+        // All of it, or the rest would begin the next token.
+        let count = bytes.len();
+        stdin.consume(count);
+    }
+    let _ = disable_raw_mode();
+    let _ = writeln!(out);
+    line.token()
+}
+
+/// The typed bytes of a terminal in raw mode.
+#[derive(Default)]
+struct Line {
+    bytes: Vec<u8>,
+    is_complete: bool,
+    is_cancelled: bool,
+}
+
+impl Line {
+    fn press(&mut self, byte: u8) {
+        const CONTROL_C: u8 = 0x03;
+        const CONTROL_U: u8 = 0x15;
+        const ESCAPE: u8 = 0x1b;
+        match byte {
+            // The rest of pasted lines.
+            _ if self.is_complete => {}
+            b'\r' | b'\n' => self.is_complete = true,
+            CONTROL_C | ESCAPE => (self.is_complete, self.is_cancelled) = (true, true),
+            CONTROL_U => self.bytes.clear(),
+            0x08 | 0x7f => {
+                self.bytes.pop();
+            }
+            0x20..=0x7e if self.bytes.len() < BYTES_MAX => self.bytes.push(byte),
+            _ => {}
+        }
+    }
+
+    fn token(self) -> Option<Secret> {
+        let text = String::from_utf8(self.bytes).unwrap_or_default();
+        let is_given = self.is_complete && !self.is_cancelled && !text.trim().is_empty();
+        is_given.then(|| Secret::new(text.trim()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(typed: &str, expected: Option<&str>) {
+        let mut line = Line::default();
+        typed.bytes().for_each(|byte| line.press(byte));
+        assert_eq!(line.token().as_ref().map(Secret::reveal), expected, "{typed:?}");
+    }
+
+    #[test]
+    fn typed_and_corrected_token_is_taken_at_the_end_of_the_line() {
+        check("abd\x7fc\r", Some("abc"));
+        check("wrong\x15right\rrest\r", Some("right"));
+        check(" abc \n", Some("abc"));
+        check("\r", None);
+        check("abc", None);
+        check("abc\x03", None);
+        check("abc\x1b", None);
+    }
+}

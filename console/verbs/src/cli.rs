@@ -1,0 +1,463 @@
+//! The command line: runs the screen or one of the verbs, prints the result and returns the exit code.
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use color_eyre::eyre::{Result, bail};
+use console_client::headless::Target;
+use console_config::configuration::{self, Configuration};
+use console_config::options::Options;
+use console_terminal::main_loop::{self, Closed, Launch, Next};
+use shared_api::address;
+use shared_client::{Client, Settings};
+
+use crate::tables::{self, Table};
+use crate::{completion, datacenters, discover, doctor, help, impact, replay, report, restart, status, wait, why};
+
+/// A row of [`VERBS`].
+pub struct Verb {
+    /// Empty for the screen itself.
+    pub name: &'static str,
+    /// Placeholder of its arguments; empty if it takes none.
+    pub arguments: &'static str,
+    /// Lines of its help. The first one also stands in the list of verbs.
+    pub help: &'static str,
+    /// The flags in its help, besides those whose own help names the verb.
+    pub flags: &'static [&'static str],
+    run: fn(&Options) -> Result<ExitCode>,
+}
+
+impl Verb {
+    pub fn summary(&self) -> &'static str {
+        self.help.lines().next().unwrap_or_default()
+    }
+}
+
+const SCRIPT: &[&str] = &["addr", "json"];
+const SCRIPT_WITH_HISTORY: &[&str] = &["addr", "json", "recording"];
+
+/// All verbs, in the order of the help. Help and completions use this table too.
+///
+/// To add one, add a row. Its flags are rows of `options::FLAGS`.
+pub const VERBS: &[Verb] = &[
+    Verb {
+        name: "",
+        arguments: "[flags]",
+        help: "connect to an agent and show its cluster",
+        flags: &[],
+        run: run_screen,
+    },
+    Verb {
+        name: "demo",
+        arguments: "[flags]",
+        help: "run a cluster on this machine and show it\n\
+               Keys kill, pause, isolate and restart its three servers and two clients.",
+        flags: &["color", "ascii", "language", "mouse"],
+        run: refuse_demo,
+    },
+    Verb {
+        name: "status",
+        arguments: "[flags]",
+        help: "print quorum, leader and members\n\
+               Exit code: 0 if healthy, 2 if degraded, 3 without a quorum or a leader, 1 on an error.",
+        flags: SCRIPT,
+        run: |options| Ok(print_report(status::report(&target(options)?, options.json)?)),
+    },
+    Verb {
+        name: "doctor",
+        arguments: "[flags]",
+        help: "find what is wrong, with evidence and fix; only reads\n\
+               Exit code: 0 with advice at most, 2 with a warning, 3 with a critical finding, 1 on an error.",
+        flags: SCRIPT_WITH_HISTORY,
+        run: |options| {
+            Ok(print_report(doctor::report(&target(options)?, &replay::directories(options), options.json)?))
+        },
+    },
+    Verb {
+        name: "wait",
+        arguments: "[flags]",
+        help: "wait for a spare server, a leader or a service\n\
+               Only evidence that is newer than the question counts.\n\
+               Exit code: 0 when all conditions hold, 2 at the timeout, 1 on an error.",
+        flags: SCRIPT,
+        run: |options| Ok(print_report(wait::report(&target(options)?, options)?)),
+    },
+    Verb {
+        name: "restart",
+        arguments: "[NODE...]",
+        help: "restart the servers one by one\n\
+               The next one goes when the last has a new process and the cluster can lose a server.\n\
+               Exit code: 0 when all are done, 2 if it has stopped, 1 if it could not begin.",
+        flags: &["addr", "send-token", "ssh-servers", "json"],
+        run: |options| {
+            let (target, is_read_only) = target_with_mode(options)?;
+            if is_read_only {
+                bail!("restart changes the cluster, and this console is read-only");
+            }
+            restart::run(&target, options)
+        },
+    },
+    Verb {
+        name: "datacenters",
+        arguments: "[SERVICE]",
+        help: "print the state of each datacenter, and a service in each\n\
+               Exit code: 0 if all are well, 2 if not, 1 on an error.",
+        flags: SCRIPT,
+        run: |options| Ok(print_report(datacenters::report(&target(options)?, &options.arguments, options.json)?)),
+    },
+    Verb {
+        name: "why",
+        arguments: "ACCESSOR WHAT",
+        help: "explain whether a token has a permission\n\
+               WHAT is a permission such as key:write app/db, or the error that names it.\n\
+               Exit code: 0 if the token has it, 2 if not, 1 on an error.",
+        flags: SCRIPT,
+        run: |options| Ok(print_report(why::report(&target(options)?, &options.arguments, options.json)?)),
+    },
+    Verb {
+        name: "impact",
+        arguments: "NODE...",
+        help: "print the quorum after these nodes crash, or leave\n\
+               Exit code after a crash: 0 if one more server may fail, 2 if none may,\n\
+               3 if the quorum is lost; 1 on an error.",
+        flags: SCRIPT,
+        run: |options| Ok(print_report(impact::report(&target(options)?, &options.arguments, options.json)?)),
+    },
+    Verb {
+        name: "members",
+        arguments: "[flags]",
+        help: "list the members of the gossip pool\n\
+               Exit code: 0, 2 if one has failed or is suspected, 1 on an error.",
+        flags: SCRIPT,
+        run: |options| print_table(tables::MEMBERS, options),
+    },
+    Verb {
+        name: "raft",
+        arguments: "[flags]",
+        help: "list the servers with role, term and lag\n\
+               Exit code: 0 if healthy, 2 if degraded, 3 without a quorum or a leader, 1 on an error.",
+        flags: SCRIPT,
+        run: |options| print_table(tables::RAFT, options),
+    },
+    Verb {
+        name: "services",
+        arguments: "[flags]",
+        help: "list the services with their instances by status\n\
+               Exit code: 0, 2 if one is not passing, 1 on an error.",
+        flags: SCRIPT,
+        run: |options| print_table(tables::SERVICES, options),
+    },
+    Verb {
+        name: "elections",
+        arguments: "[flags]",
+        help: "list the elections with cause and votes\n\
+               Exit code: 0, 3 without a leader, 1 on an error.",
+        flags: SCRIPT_WITH_HISTORY,
+        run: |options| print_table(tables::ELECTIONS, options),
+    },
+    Verb {
+        name: "events",
+        arguments: "[flags]",
+        help: "list the latest events",
+        flags: SCRIPT_WITH_HISTORY,
+        run: |options| match options.follow {
+            true => {
+                tables::follow_events(&target(options)?, &replay::directories(options), options.json)?;
+                Ok(ExitCode::SUCCESS)
+            }
+            false => print_table(tables::EVENTS, options),
+        },
+    },
+    Verb {
+        name: "metrics",
+        arguments: "[flags]",
+        help: "list the latest figures of the servers",
+        flags: SCRIPT,
+        run: |options| print_table(tables::METRICS, options),
+    },
+    Verb {
+        name: "sessions",
+        arguments: "[flags]",
+        help: "list the sessions",
+        flags: SCRIPT,
+        run: |options| print_table(tables::SESSIONS, options),
+    },
+    Verb {
+        name: "tokens",
+        arguments: "[flags]",
+        help: "list the tokens, without their secrets",
+        flags: SCRIPT,
+        run: |options| print_table(tables::TOKENS, options),
+    },
+    Verb {
+        name: "policies",
+        arguments: "[flags]",
+        help: "list the policies",
+        flags: SCRIPT,
+        run: |options| print_table(tables::POLICIES, options),
+    },
+    Verb {
+        name: "report",
+        arguments: "[FILE]",
+        help: "write timeline, elections, findings and events as HTML\n\
+               An existing file is not overwritten; - is standard output.",
+        flags: &["addr", "recording"],
+        run: |options| Ok(print_report(report::write(&target(options)?, &replay::directories(options), options)?)),
+    },
+    Verb {
+        name: "discover",
+        arguments: "",
+        help: "print the HTTP addresses of all servers, for --addr\n\
+               Exit code: 0 if all have answered, 2 if not, 1 on an error.",
+        flags: &["addr", "send-token", "ssh-servers", "json"],
+        run: |options| Ok(print_report(discover::report(&target(options)?, options.json)?)),
+    },
+    Verb {
+        name: "record",
+        arguments: "[flags]",
+        help: "record the cluster without a screen, until it is stopped",
+        flags: &["addr", "recording"],
+        run: |options| replay::record(&target(options)?.agents, options),
+    },
+    Verb {
+        name: "replay",
+        arguments: "FILE",
+        help: "show a recording: a directory or one of its files",
+        flags: &["color", "ascii", "language", "mouse"],
+        run: replay::replay,
+    },
+    Verb {
+        name: "config",
+        arguments: "",
+        help: "print the default settings, as a console.toml with comments",
+        flags: &[],
+        run: |_| {
+            print(configuration::DEFAULTS);
+            Ok(ExitCode::SUCCESS)
+        },
+    },
+    Verb {
+        name: "completion",
+        arguments: "SHELL",
+        help: "print the completions for bash, zsh or fish",
+        flags: &[],
+        run: |options| {
+            print(&completion::script(options.arguments.first().map_or("", String::as_str), &described_verbs())?);
+            Ok(ExitCode::SUCCESS)
+        },
+    },
+    Verb {
+        name: "agent",
+        arguments: "...",
+        help: "run the built-in agent (see: console agent -help)",
+        flags: &[],
+        run: refuse_demo,
+    },
+];
+
+/// The verbs, each with the first line of its help.
+fn described_verbs() -> Vec<completion::Verb> {
+    VERBS.iter().filter(|verb| !verb.name.is_empty()).map(|verb| (verb.name, verb.summary())).collect()
+}
+
+/// Runs a cluster of the bundled agent, and the screen on it.
+pub type Demo = fn(&Options) -> Result<()>;
+
+/// Runs the program and returns its exit code. Errors go to standard error.
+pub fn main(arguments: Vec<std::ffi::OsString>, demo: Option<Demo>) -> ExitCode {
+    console_terminal::terminal::install_hooks();
+    let arguments = arguments.into_iter().map(|argument| argument.to_string_lossy().into_owned()).collect();
+    match run(arguments, demo) {
+        Ok(code) => code,
+        Err(error) => {
+            let _ = match std::env::var_os("RUST_LIB_BACKTRACE").filter(|value| value != "0") {
+                Some(_) => writeln!(std::io::stderr(), "console: {error:?}"),
+                None => writeln!(std::io::stderr(), "console: {error:#}"),
+            };
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
+    let (name, arguments) = match arguments.split_first() {
+        Some((verb, rest)) if !verb.starts_with('-') => (verb.clone(), rest.to_vec()),
+        _ => (String::new(), arguments),
+    };
+    let options = Options::parse(&arguments)?;
+    let Some(verb) = VERBS.iter().find(|verb| verb.name == name) else {
+        bail!("unknown verb {name:?}; see console --help");
+    };
+    if let Some(argument) = options.arguments.first().filter(|_| matches!(verb.arguments, "" | "[flags]")) {
+        bail!("unexpected argument {argument:?}; see console --help");
+    }
+    options.check_verb(verb.name)?;
+    if options.help {
+        print(&if verb.name.is_empty() { help::of_program() } else { help::of_verb(verb) });
+        return Ok(ExitCode::SUCCESS);
+    }
+    if options.version {
+        print(&format!("console {}\n", env!("CARGO_PKG_VERSION")));
+        return Ok(ExitCode::SUCCESS);
+    }
+    match demo {
+        Some(demo) if verb.name == "demo" => run_demo(demo, &options),
+        _ => (verb.run)(&options),
+    }
+}
+
+/// The agents of a verb without a screen.
+fn target(options: &Options) -> Result<Target> {
+    Ok(target_with_mode(options)?.0)
+}
+
+/// The same, and whether nothing may be changed.
+fn target_with_mode(options: &Options) -> Result<(Target, bool)> {
+    let configuration = Configuration::load(options.config.as_deref())?;
+    if let Some(fault) = &configuration.fault {
+        let _ = writeln!(std::io::stderr(), "console: {fault}");
+    }
+    let (agents, is_read_only) = cluster(options, &configuration, context_name(options, &configuration))?;
+    Ok((Target { agents, discover: options.discover() }, is_read_only || options.read_only || configuration.read_only))
+}
+
+/// The context to open: the one of the flag, or the configured one if nothing else names an agent.
+fn context_name<'a>(options: &'a Options, configuration: &'a Configuration) -> Option<&'a str> {
+    let is_named =
+        !options.addresses.is_empty() || std::env::var_os("CONSUL_HTTP_ADDR").is_some_and(|it| !it.is_empty());
+    let configured = configuration.preferences.context.as_deref().filter(|_| !is_named);
+    options.context.as_deref().or(configured)
+}
+
+/// The agents of a context, or of flags and environment; and whether it is read-only.
+fn cluster(options: &Options, configuration: &Configuration, context: Option<&str>) -> Result<(Vec<Settings>, bool)> {
+    let Some(name) = context else {
+        return Ok((prepare(options, options.agents(Settings::from_environment()))?, false));
+    };
+    if !options.addresses.is_empty() {
+        bail!("--addr and --context cannot be used together");
+    }
+    let context = configuration.context(name)?;
+    let of_context = Options { addresses: context.addresses.clone(), ..options.clone() };
+    Ok((prepare(options, of_context.agents(context.settings()))?, context.read_only))
+}
+
+/// Logs in to the hosts of `ssh://` addresses while `ssh` can still ask at the terminal, and finds the datacenter.
+fn prepare(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
+    let by_ssh: Vec<&Settings> = given.iter().filter(|agent| address::is_ssh(&agent.address)).collect();
+    if options.ssh_servers && by_ssh.len() < given.len() {
+        bail!("--ssh-servers needs addresses of the form ssh://USER@HOST");
+    }
+    let mut failures = Vec::new();
+    for agent in by_ssh {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        if let Err(failure) = runtime.block_on(Client::new(agent)?.log_in()) {
+            failures.push(format!("{}: {failure}", agent.address));
+        }
+    }
+    if !failures.is_empty() && failures.len() == given.len() {
+        bail!("{}", failures.join("\n"));
+    }
+    datacenters::agents(options, given)
+}
+
+fn run_screen(options: &Options) -> Result<ExitCode> {
+    let configuration = Configuration::load(options.config.as_deref())?;
+    let mut context = context_name(options, &configuration).map(str::to_owned);
+    let (mut agents, mut is_read_only) = cluster(options, &configuration, context.as_deref())?;
+    let mut fault = configuration.fault.clone();
+    loop {
+        let mut launch = Launch { fault: fault.take(), ..Launch::new(agents.clone(), options, &configuration) };
+        launch.read_only |= is_read_only;
+        launch.preferences.context.clone_from(&context);
+        launch.recording = replay::beside(options);
+        let closed = main_loop::run(launch, None)?;
+        let (next_context, datacenter) = match closed.next {
+            Some(Next::Context(name)) => (Some(name), None),
+            Some(Next::Datacenter(name)) => (context.clone(), Some(name)),
+            None => {
+                print(&closing_message(&closed));
+                return Ok(ExitCode::SUCCESS);
+            }
+        };
+        match cluster(&Options { datacenter, ..options.clone() }, &configuration, next_context.as_deref()) {
+            Ok(next) => ((agents, is_read_only), context) = (next, next_context),
+            Err(error) => fault = Some(format!("{error:#}")),
+        }
+    }
+}
+
+fn run_demo(demo: Demo, options: &Options) -> Result<ExitCode> {
+    demo(options)?;
+    print("console closed; the demo has ended and its files are removed\n");
+    Ok(ExitCode::SUCCESS)
+}
+
+fn refuse_demo(_: &Options) -> Result<ExitCode> {
+    bail!("this console was built without the agent (feature `demo`)")
+}
+
+fn print_table(table: Table, options: &Options) -> Result<ExitCode> {
+    Ok(print_report(tables::report(&target(options)?, table, &replay::directories(options), options.json)?))
+}
+
+fn print_report(report: status::Report) -> ExitCode {
+    print(&report.text);
+    ExitCode::from(report.code)
+}
+
+/// The line that remains on the terminal after the screen is closed.
+pub fn closing_message(closed: &Closed) -> String {
+    let Closed { address, was_live, .. } = closed;
+    let address = host_and_port(address);
+    if *was_live {
+        format!("console closed; the agent at {address} keeps running\n")
+    } else {
+        format!("console closed; the agent at {address} was not reachable\n")
+    }
+}
+
+/// Removes the rest of a URL: its user part can contain a password.
+fn host_and_port(address: &str) -> String {
+    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let authority = address.split(['/', '?', '#']).next().unwrap_or_default();
+    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+    host.chars().filter(|c| !c.is_control()).collect()
+}
+
+/// Writes to standard output. A closed pipe is not an error.
+fn print(text: &str) {
+    let _ = std::io::stdout().write_all(text.as_bytes());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use console_config::options::FLAGS;
+
+    #[test]
+    fn every_verb_and_flag_is_completed_in_every_shell() {
+        for shell in ["bash", "zsh", "fish"] {
+            let script = completion::script(shell, &described_verbs()).expect("a known shell");
+            let names = VERBS.iter().map(|verb| verb.name).chain(FLAGS.iter().map(|flag| flag.name));
+            names.for_each(|name| assert!(script.contains(name), "{shell}: {name}"));
+        }
+        assert!(completion::script("tcsh", &[]).is_err());
+        let texts = VERBS.iter().map(|verb| verb.help).chain(FLAGS.iter().map(|flag| flag.help));
+        texts.for_each(|text| assert!(!text.contains(['\'', '\\']), "{text}: the scripts quote it as it is"));
+    }
+
+    #[test]
+    fn closing_message_names_host_and_port_only() {
+        for (address, expected) in [
+            ("h:1", "h:1"),
+            ("http://h:1/", "h:1"),
+            ("https://user:secret@h:1/x?y", "h:1"),
+            ("[::1]:8500", "[::1]:8500"),
+            ("h\x1b[2J:1", "h[2J:1"),
+        ] {
+            let closed = Closed { address: address.to_owned(), was_live: true, next: None };
+            assert_eq!(closing_message(&closed), format!("console closed; the agent at {expected} keeps running\n"));
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! `console datacenters`: all datacenters of a federation at a glance, and a service in each.
+
+use color_eyre::eyre::{Result, WrapErr, bail};
+use console_client::datacenters::{self, REQUEST_LIMIT};
+use console_client::headless::Target;
+use console_config::options::Options;
+use console_ui::model::discovery::Discover;
+use shared_api::address;
+use shared_client::{Client, Settings};
+use shared_cluster::mark::Mark;
+use shared_text::format;
+
+use crate::status::Report;
+
+/// Exit codes: 0 if each has a leader and replicates, 2 if not.
+pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Report> {
+    let ([] | [_], [agent, ..]) = (arguments, &target.agents[..]) else {
+        bail!("datacenters takes one service at most")
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+    let reading = async { datacenters::read(&Client::new(agent)?.gateway(), &arguments.concat(), REQUEST_LIMIT).await };
+    let all = runtime.block_on(reading).wrap_err_with(|| format!("list the datacenters at {}", agent.address))?;
+    let lines = datacenters::lines(&all);
+    let text = match is_json {
+        true => format!("{:#}\n", serde_json::json!(all)),
+        false => lines.iter().map(|(mark, text)| format!("{} {text}\n", mark.glyph())).collect(),
+    };
+    Ok(Report { text, code: if lines.iter().all(|(mark, _)| *mark == Mark::Good) { 0 } else { 2 } })
+}
+
+/// Whether the console may connect to the servers of another datacenter as it does to this agent.
+fn may_connect(options: &Options, agent: &Settings) -> bool {
+    let has_credentials = agent.token.is_some() || agent.token_file.is_some() || agent.basic_auth.is_some();
+    options.discover() == Discover::WithToken || !(has_credentials || address::is_ssh(&agent.address))
+}
+
+/// The agents to connect to. For another `--datacenter` these are its servers, or else the given ones with `?dc=`.
+pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
+    let (Some(name), Some(agent)) = (&options.datacenter, given.first()) else { return Ok(given) };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+    let listing = async { Client::new(agent)?.get("/v1/catalog/datacenters").within(REQUEST_LIMIT).json().await };
+    let names: Vec<String> =
+        runtime.block_on(listing).wrap_err_with(|| format!("list the datacenters at {}", agent.address))?;
+    match names.iter().position(|known| known == name) {
+        Some(0) if address::datacenter(&agent.address).is_none() => return Ok(given),
+        Some(0) => return Ok(given.iter().map(|agent| agent.at(address::gateway(&agent.address))).collect()),
+        Some(_) => {}
+        None => bail!("there is no datacenter {name:?}; {} knows {}", agent.address, format::clean(&names.join(", "))),
+    }
+    if may_connect(options, agent) {
+        let servers = runtime.block_on(datacenters::servers(agent, name, REQUEST_LIMIT)).unwrap_or_default();
+        if runtime.block_on(datacenters::is_any_in_reach(&servers, name, REQUEST_LIMIT)) {
+            return Ok(servers);
+        }
+    }
+    Ok(given.iter().map(|agent| agent.at(address::with_datacenter(&agent.address, name))).collect())
+}

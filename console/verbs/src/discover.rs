@@ -1,0 +1,54 @@
+//! `console discover`: the HTTP addresses of the other servers, for `--addr`.
+
+use std::fmt::Write;
+
+use color_eyre::eyre::{Result, WrapErr, bail};
+use console_client::discovery;
+use console_client::headless::{Observer, Target};
+use console_ui::connection::ConnectionError;
+use console_ui::model::Agent;
+use console_ui::model::discovery::{Discover, unconnected};
+use serde_json::json;
+
+use crate::status::Report;
+
+/// Asks the other servers of the member list at the port of the agent that answers.
+///
+/// Exit codes: 0 all answered, 2 some did not.
+pub fn report(target: &Target, is_json: bool) -> Result<Report> {
+    if target.discover == Discover::Off {
+        bail!("--no-discover cannot be used with discover");
+    }
+    let (agents, with_token) = (&target.agents, target.discover == Discover::WithToken);
+    let mut model = Observer::quorum(&Target { agents: agents.clone(), discover: Discover::Off })?.model;
+    // Servers that were given are listed like the others.
+    let active = usize::from(model.active.0);
+    model.agents.iter_mut().enumerate().filter(|(at, _)| *at != active).for_each(|(_, agent)| agent.identity = None);
+    let address = model.agent().map(|agent| agent.address.clone());
+    let Some(agent) = agents.iter().find(|agent| Some(&agent.address) == address.as_ref()) else {
+        bail!("no agent is configured");
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+    let servers = runtime.block_on(discovery::find(agent, unconnected(&model), with_token));
+    let code = if servers.iter().all(|server| server.error.is_none()) { 0 } else { 2 };
+    if is_json {
+        let rows = servers.iter().map(|server| {
+            let error = server.error.as_ref().map(ToString::to_string);
+            json!({ "Node": server.node, "Address": server.address, "Error": error })
+        });
+        return Ok(Report { text: format!("{:#}\n", serde_json::Value::from_iter(rows)), code });
+    }
+    let (node, address) = (model.agent_node(), &agent.address);
+    let node = if model.agent().is_some_and(Agent::is_balancer) { "(balancer)" } else { node };
+    let mut text = format!("{address}  {node}\n");
+    for server in &servers {
+        let _ = match &server.error {
+            None => writeln!(text, "{}  {}", server.address, server.node),
+            Some(ConnectionError::Forbidden) if !with_token => {
+                writeln!(text, "# {}  {} needs a token: add --send-token", server.address, server.node)
+            }
+            Some(error) => writeln!(text, "# {}  {} {error}", server.address, server.node),
+        };
+    }
+    Ok(Report { text, code })
+}

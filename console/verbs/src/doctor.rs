@@ -1,0 +1,95 @@
+//! `console doctor`: prints the findings.
+
+use std::fmt::Write;
+use std::path::PathBuf;
+
+use color_eyre::eyre::Result;
+use console_client::headless::Target;
+use console_doctor::survey::NOT_CHECKED;
+use console_doctor::{Examination, examine};
+use console_platform::clock;
+use shared_cluster::diagnosis::{Finding, Severity};
+use shared_text::format::{self, clean};
+
+use crate::status::Report;
+
+/// Findings of one rule that are printed. `--json` has all.
+const PRINTED_MAX: usize = 10;
+
+/// Exit codes: 0 with advice at most, 2 with a warning, 3 with a critical finding. Fails if no agent answers.
+pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<Report> {
+    let Examination { findings, well, agents, .. } = examine(target, recordings)?;
+    let code = match findings.first().map(|finding| finding.severity) {
+        Some(Severity::Critical) => 3,
+        Some(Severity::Warning) => 2,
+        Some(Severity::Advice) | None => 0,
+    };
+    let text = match is_json {
+        true => format!("{}\n", serde_json::to_string_pretty(&findings)?),
+        false => to_text(&findings, &well, agents),
+    };
+    Ok(Report { text, code })
+}
+
+/// `agents` have answered.
+fn to_text(findings: &[Finding], well: &[String], agents: usize) -> String {
+    let (mut gaps, found): (Vec<&Finding>, Vec<&Finding>) = findings.iter().partition(|it| it.id == NOT_CHECKED);
+    let mut text = String::new();
+    for of_rule in found.chunk_by(|a, b| (a.severity, a.id) == (b.severity, b.id)) {
+        for finding in of_rule.iter().take(PRINTED_MAX) {
+            let Finding { severity, id, subject, evidence, fix, since, .. } = finding;
+            let age = since.map(|at| format!(" (for {})", format::age_whole(clock::now().micros_since(at))));
+            let _ = writeln!(text, "{:8}  {id}: {}", severity.word(), clean(subject));
+            let _ = writeln!(text, "          {}{}", clean(evidence), age.unwrap_or_default());
+            let _ = writeln!(text, "          fix: {}\n", clean(fix));
+        }
+        if let Some(count) = of_rule.len().checked_sub(PRINTED_MAX).filter(|count| *count > 0) {
+            let _ = writeln!(text, "          {count} more of this kind: --json lists them\n");
+        }
+    }
+    if !gaps.is_empty() {
+        let _ = writeln!(text, "not checked");
+        // Gaps with one reason share their lines.
+        gaps.sort_by_key(|gap| (gap.severity, &gap.evidence, &gap.fix));
+        for alike in gaps.chunk_by(|a, b| (&a.evidence, &a.fix) == (&b.evidence, &b.fix)) {
+            let Finding { severity, evidence, fix, .. } = alike[0];
+            let subject = alike.iter().map(|gap| gap.subject.as_str()).collect::<Vec<_>>().join("; ");
+            let note = if *severity == Severity::Advice { String::new() } else { format!(" ({})", severity.word()) };
+            let _ = writeln!(text, "  {subject}{note}: {}\n    {fix}", clean(evidence));
+        }
+        text.push('\n');
+    }
+    if !well.is_empty() {
+        let _ = writeln!(text, "checked and well");
+        for line in well {
+            let _ = writeln!(text, "  {}", clean(line));
+        }
+        text.push('\n');
+    }
+    // A serious gap decides the exit code, so it counts.
+    let counted = || found.iter().chain(gaps.iter().filter(|gap| gap.severity != Severity::Advice));
+    let count = |severity| counted().filter(|finding| finding.severity == severity).count();
+    let (critical, warning, advice) = (count(Severity::Critical), count(Severity::Warning), count(Severity::Advice));
+    let summary = format!(
+        "critical {critical}, warning {warning}, advice {advice}, not checked {}; agents that answered: {agents}",
+        gaps.len()
+    );
+    text + &summary + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_lists_are_cut_and_control_characters_escaped() {
+        let finding = |id, subject: &str| Finding { id, ..Finding::new(Severity::Warning, subject, "why", "how") };
+        let mut findings = vec![finding("member-failed", "web\x1b[2J"); 12];
+        findings.push(finding(NOT_CHECKED, "tokens"));
+        let text = to_text(&findings, &["gossip".to_owned()], 3);
+        assert_eq!((text.matches("member-failed").count(), text.contains('\x1b')), (PRINTED_MAX, false));
+        let end = "2 more of this kind: --json lists them\n\nnot checked\n  tokens (warning): why\n    how\n\n\
+                   checked and well\n  gossip\n\ncritical 0, warning 13, advice 0, not checked 1; agents that answered: 3\n";
+        assert!(text.ends_with(end), "{text}");
+    }
+}

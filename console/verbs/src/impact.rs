@@ -1,0 +1,159 @@
+//! `console impact NODE...`: prints the effect of losing nodes, for scripts. Compares a crash, which keeps the
+//! number of voters, with a leave, which reduces it.
+
+use std::fmt::Write;
+
+use color_eyre::eyre::{Result, bail};
+use console_client::headless::{Observer, Target};
+use console_ui::model::Model;
+use serde_json::{Value, json};
+use shared_cluster::impact;
+use shared_cluster::quorum::Quorum;
+use shared_cluster::server::{ServerRole, ServerRow};
+use shared_events::Pool;
+
+use crate::status::{self, Report};
+
+/// Reports the quorum now, after a crash and after a leave of all given nodes. The exit code describes the state
+/// after a crash: 0 if one more voter may fail or the only one is up, 2 if none may or the state is unknown, 3 without a quorum.
+pub fn report(target: &Target, nodes: &[String], is_json: bool) -> Result<Report> {
+    if nodes.is_empty() {
+        bail!("impact needs the name of at least one node; see console --help");
+    }
+    let model = Observer::quorum(target)?.model;
+    let unknown = nodes.iter().find(|node| !is_known(&model, node));
+    if unknown.is_some() && model.sees_no_members() {
+        bail!("the nodes are unknown: the token needs node:read");
+    }
+    if let Some(unknown) = unknown {
+        bail!("{unknown:?} is not a node of this cluster");
+    }
+    let impact = Impact::of(&model.servers, nodes);
+    let text = match is_json {
+        true => format!("{:#}\n", impact.to_json(nodes)),
+        false => impact.to_text(nodes) + &status::notes(&model),
+    };
+    Ok(Report { text, code: impact.code() })
+}
+
+fn is_known(model: &Model, node: &str) -> bool {
+    let is_server = model.servers.iter().any(|row| row.node == node || row.id == node);
+    is_server || model.members.find(Pool::Lan, node).is_some()
+}
+
+struct Impact {
+    now: Quorum,
+    crash: Quorum,
+    leave: Quorum,
+    /// The leader is among the nodes.
+    leads: bool,
+    /// A leader shows that the running voters reach each other.
+    has_leader: bool,
+    /// Some votes are unknown.
+    is_hidden: bool,
+}
+
+impl Impact {
+    fn of(servers: &[ServerRow], nodes: &[String]) -> Self {
+        let names: Vec<&str> = nodes.iter().map(String::as_str).collect();
+        let (crash, leads) = impact::crashing(servers, &names);
+        // Leaving one after the other gives the same result.
+        let stays = |row: &&ServerRow| !names.contains(&row.node.as_str()) && !names.contains(&row.id.as_str());
+        let left: Vec<ServerRow> = servers.iter().filter(stays).cloned().collect();
+        let is_hidden = servers.iter().any(|row| row.in_raft && row.vote.is_none());
+        let has_leader = servers.iter().any(|row| row.role == ServerRole::Leader);
+        Self { now: Quorum::of(servers), crash, leave: Quorum::of(&left), leads, has_leader, is_hidden }
+    }
+
+    fn code(&self) -> u8 {
+        let Self { crash, is_hidden, .. } = self;
+        match () {
+            () if *is_hidden || (crash.voters == 0) => 2,
+            () if crash.up + crash.unseen < crash.need() => 3,
+            () if crash.up < crash.need() || crash.is_at_risk() || !self.has_leader => 2,
+            () => 0,
+        }
+    }
+
+    fn describe(&self, quorum: Quorum) -> String {
+        match quorum.voters {
+            _ if self.is_hidden => "unknown: the token needs operator:read".to_owned(),
+            0 => "no voters".to_owned(),
+            _ if quorum.is_met() && quorum.healthy() < quorum.need() => "unknown: some voters are unhealthy".to_owned(),
+            _ if quorum.is_met() && !self.has_leader => "unknown: there is no leader now".to_owned(),
+            _ if quorum.is_met() => format!("ok, can lose {}", quorum.spare()),
+            _ if quorum.up + quorum.unseen >= quorum.need() => "unknown: some voters are not visible".to_owned(),
+            _ => "NO QUORUM".to_owned(),
+        }
+    }
+
+    fn to_text(&self, nodes: &[String]) -> String {
+        let mut text = format!("impact of losing {}\n        VOTERS  NEED  UP  THEN\n", nodes.join(", "));
+        for (word, quorum) in [("now", self.now), ("crash", self.crash), ("leave", self.leave)] {
+            let known = |count: usize| if self.is_hidden { "?".to_owned() } else { count.to_string() };
+            let (voters, need, up) = (known(quorum.voters), known(quorum.need()), known(quorum.up));
+            let _ = writeln!(text, "{word:8}{voters:>6}{need:>6}{up:>4}  {}", self.describe(quorum));
+        }
+        if self.leads && self.crash.is_met() {
+            text.push_str("the leader is lost: a new one is elected\n");
+        }
+        text
+    }
+
+    fn to_json(&self, nodes: &[String]) -> Value {
+        let side = |quorum: Quorum| {
+            let known = |count: usize| (!self.is_hidden).then_some(count);
+            json!({
+                "Voters": known(quorum.voters),
+                "VotersUp": known(quorum.up),
+                "VotersUnseen": known(quorum.unseen),
+                "VotersUnhealthy": known(quorum.unhealthy),
+                "Need": known(quorum.need()),
+                "CanLose": known(quorum.spare()),
+                "Quorum": (!self.is_hidden && (quorum.is_met() || quorum.up + quorum.unseen < quorum.need())).then(|| quorum.is_met()),
+            })
+        };
+        json!({
+            "Nodes": nodes,
+            "LosesLeader": self.leads,
+            "Now": side(self.now),
+            "AfterCrash": side(self.crash),
+            "AfterLeave": side(self.leave),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `L` leader, `f` follower, `x` down, `l` learner
+    #[track_caller]
+    fn check(spec: &str, nodes: &[&str], expected: u8) {
+        let row = |(at, c): (usize, char)| ServerRow {
+            id: format!("id-{at}"),
+            node: format!("srv-{}", at + 1),
+            in_raft: true,
+            vote: Some(c != 'l'),
+            up: Some(c != 'x'),
+            role: if c == 'L' { ServerRole::Leader } else { ServerRole::Follower },
+            ..ServerRow::default()
+        };
+        let servers: Vec<ServerRow> = spec.chars().enumerate().map(row).collect();
+        let nodes: Vec<String> = nodes.iter().map(|node| (*node).to_owned()).collect();
+        assert_eq!(Impact::of(&servers, &nodes).code(), expected, "{spec}, {nodes:?}");
+    }
+
+    #[test]
+    fn the_exit_code_describes_the_state_after_a_crash() {
+        check("Lff", &["srv-1"], 2);
+        check("Lffff", &["srv-1"], 0);
+        check("Lffff", &["srv-1", "srv-2"], 2);
+        check("Lffff", &["srv-1", "srv-2", "srv-3"], 3);
+        check("Lfx", &["srv-2"], 3);
+        check("Lfl", &["srv-3"], 2);
+        check("Lfffl", &["web-1"], 0);
+        check("fffff", &["srv-1"], 2);
+        check("L", &["srv-1"], 3);
+    }
+}

@@ -1,0 +1,16 @@
+//! The console's command line: [`cli`] has the table of verbs, and opens the screen if none is given.
+
+pub mod cli;
+pub mod completion;
+pub mod datacenters;
+pub mod discover;
+pub mod doctor;
+mod help;
+pub mod impact;
+pub mod replay;
+pub mod report;
+pub mod restart;
+pub mod status;
+pub mod tables;
+pub mod wait;
+pub mod why;

@@ -1,0 +1,178 @@
+//! `console report`: the timeline, the elections with their causes, the findings and the events as one HTML file.
+//!
+//! The page has no script and loads nothing, so that it can be attached to a ticket.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use color_eyre::eyre::{Result, WrapErr, bail};
+use console_client::headless::Target;
+use console_config::options::Options;
+use console_doctor::{Examination, examine};
+use console_recording::{Recording, Redactor};
+use console_ui::model::Model;
+use console_ui::model::event_log::{Entry, Kind};
+use console_ui::model::metrics::INTERVAL_S;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+use shared_cluster::diagnosis::{Finding, Severity};
+use shared_cluster::election::Election;
+use shared_cluster::timeline::Timeline;
+use shared_cluster::{code_spans, election_text, timeline_picture, wording};
+use shared_events::Level;
+use shared_text::format::clean;
+use shared_time::WallTime;
+
+use crate::status::{self, Report};
+
+const SINCE_DEFAULT: Duration = Duration::from_secs(3_600);
+const EVENTS_MAX: usize = 1_000;
+const STYLE: &str = include_str!("report.css");
+
+/// Writes a new file; `-` is standard output.
+pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Result<Report> {
+    if options.json || options.arguments.len() > 1 {
+        bail!("report writes one HTML file; console doctor --json has the findings");
+    }
+    let Examination { findings, mut model, .. } = examine(target, recordings)?;
+    let since_us = u64::try_from(options.since.unwrap_or(SINCE_DEFAULT).as_micros()).unwrap_or(u64::MAX);
+    let start = WallTime::from_micros(model.now.micros().saturating_sub_unsigned(since_us).max(0));
+    let recorded = recordings.iter().find_map(|path| Recording::open(path).ok()?.model_since(start).ok());
+    let recorded = recorded.filter(|past| past.now >= start && !model.raft.is_other_cluster(&past.raft.peers));
+    let source = match &recorded {
+        Some(past) => format!("The past is from the recording of this machine, which ends at {}.", time(past.now)),
+        None => {
+            "The past is what the agents remember; HashiCorp's remember none. `console record` keeps it.".to_owned()
+        }
+    };
+    if let Some(mut past) = recorded {
+        if model.now.micros_since(past.now) > u64::from(INTERVAL_S) * 2_000_000 {
+            past.raft.timeline.record_unknown(past.now);
+        }
+        model.event_log.merge(&past.event_log);
+        (model.raft.timeline, model.raft.elections) = (past.raft.timeline, past.raft.elections);
+    } else if model.raft.elections.newest().next().is_some() {
+        model.raft.timeline = Timeline::of_elections(&model.raft.elections, &model.servers, model.now);
+    }
+    let page = page(&model, &findings, start, &source, &Redactor::new(&target.agents)).into_string();
+    let time = model.now.to_string().split('.').next().unwrap_or_default().replace(':', "-");
+    let path = options.arguments.first().cloned().unwrap_or_else(|| format!("report-{time}Z.html"));
+    if path == "-" {
+        return Ok(Report { text: page, code: 0 });
+    }
+    let written = std::fs::File::create_new(&path).and_then(|mut file| file.write_all(page.as_bytes()));
+    written.wrap_err_with(|| format!("write {path}"))?;
+    Ok(Report { text: format!("{path}\n"), code: 0 })
+}
+
+fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, redactor: &Redactor) -> Markup {
+    let title = format!("Cluster report: {}", model.datacenter.as_deref().unwrap_or("?"));
+    let elections: Vec<&Election> = model.raft.elections.newest().filter(|election| election.until >= start).collect();
+    // Locks name keys, which stay out of a ticket.
+    let is_shown = |entry: &&Entry| {
+        entry.at >= start
+            && entry.level >= Level::Info
+            && !matches!(entry.kind, Kind::Console | Kind::Lock | Kind::Session)
+    };
+    let events: Vec<&Entry> = model.event_log.newest().filter(is_shown).collect();
+    let text = |text: &str| clean(&redactor.clean(text)).into_owned();
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'";
+                title { (title) }
+                style { (PreEscaped(STYLE)) }
+            }
+            body {
+                h1 { (title) }
+                p .faint { (time(start)) " to " (time(model.now)) " UTC, through " (clean(model.agent_node())) ". " (code_spans::html(source)) }
+                pre { (status::summary(model)) }
+                h2 { "Timeline" }
+                (timeline_picture::svg(&model.raft.timeline, axis_start(&model.raft.timeline, start, model.now), model.now))
+                h2 { "Findings" }
+                (table(&["Severity", "Rule", "Subject", "Evidence and fix"], findings.iter().map(|it| finding(it, &text))))
+                h2 { "Elections" }
+                (table(&["Term", "At", "Candidate", "Cause", "Votes", "Result", "No writes"], elections.into_iter().map(election)))
+                h2 { "Servers" }
+                (table(&["Node", "Address", "Role", "Vote", "Behind"], model.servers.iter().map(|row| html! {
+                    td { (clean(row.name())) } td { (clean(&row.address)) } td { (wording::role_word(row)) }
+                    td { (wording::vote_word(row.vote)) } td { (wording::number(row.behind)) }
+                })))
+                h2 { "Events" @if events.len() > EVENTS_MAX { ": the newest " (EVENTS_MAX) " of " (events.len()) } }
+                (table(&["At", "From", "Kind", "Event"], events.into_iter().take(EVENTS_MAX).map(|entry| html! {
+                    td .tight { (time(entry.at)) } td .tight { (clean(&entry.node)) } td { (entry.kind.word()) } td { (text(&entry.text)) }
+                })))
+            }
+        }
+    }
+}
+
+/// Leaves out the part of the period before the first observation. The axis keeps at least the shortest span.
+fn axis_start(timeline: &Timeline, start: WallTime, now: WallTime) -> WallTime {
+    let by_span = WallTime::from_micros(now.micros().saturating_sub_unsigned(timeline.span_us(now)));
+    timeline.start().unwrap_or(now).min(by_span).max(start)
+}
+
+/// `2026-03-01 10:55:17`, in UTC.
+fn time(at: WallTime) -> String {
+    at.to_string().split('.').next().unwrap_or_default().replace('T', " ")
+}
+
+fn table(heads: &[&str], rows: impl Iterator<Item = Markup>) -> Markup {
+    let rows: Vec<Markup> = rows.collect();
+    html! {
+        @if rows.is_empty() { p .faint { "None." } } @else {
+            table { thead { tr { @for head in heads { th { (head) } } } } tbody { @for row in rows { tr { (row) } } } }
+        }
+    }
+}
+
+fn finding(finding: &Finding, text: &dyn Fn(&str) -> String) -> Markup {
+    let class = match finding.severity {
+        Severity::Critical => "failed",
+        Severity::Warning => "warning",
+        Severity::Advice => "faint",
+    };
+    html! {
+        td .tight .(class) { (finding.severity.mark().glyph()) " " (finding.severity.word()) }
+        td .tight { (finding.id) }
+        td { (text(&finding.subject)) }
+        td { (code_spans::html(&text(&finding.evidence))) div .faint { (code_spans::html(&clean(&finding.fix))) } }
+    }
+}
+
+fn election(election: &Election) -> Markup {
+    html! {
+        td { (election.term) } td .tight { (time(election.at)) } td .tight { (clean(&election.candidate)) } td { (clean(&election.cause)) }
+        td .tight { (election_text::tally(election.granted_votes(), election.need)) }
+        td .tight { (wording::outcome_word(election.outcome).0) } td { (wording::gap(election.outage)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shared_cluster::timeline::Phase;
+
+    use super::*;
+
+    fn at(seconds: i64) -> WallTime {
+        WallTime::from_micros(seconds * 1_000_000)
+    }
+
+    #[test]
+    fn the_axis_covers_the_observed_part_of_the_period() {
+        for (first, expected) in [(199_880, 199_880), (199_999, 199_940), (2_000, 2_000), (0, 1_000)] {
+            let mut timeline = Timeline::default();
+            timeline.record("one", at(first), Phase::Follower);
+            assert_eq!(axis_start(&timeline, at(1_000), at(200_000)), at(expected), "{first}");
+        }
+    }
+
+    #[test]
+    fn times_have_their_year() {
+        assert_eq!(time(at(86_461)), "1970-01-02 00:01:01");
+    }
+}

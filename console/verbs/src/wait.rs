@@ -1,0 +1,126 @@
+//! `console wait`: waits for a spare server, a leader or a healthy service, also while the agent restarts.
+
+use std::time::Duration;
+
+use color_eyre::eyre::{Result, bail};
+use console_client::REQUEST_TIMEOUT;
+use console_client::headless::{Observer, Target};
+use console_client::roll_call::{self, Wanted};
+use console_config::options::Options;
+use console_platform::clock;
+use console_ui::connection::{ConnectionError, ConnectionState};
+use console_ui::model::Model;
+use console_ui::msg::Source;
+use serde::de::IgnoredAny;
+use serde_json::json;
+use shared_client::Client;
+use shared_cluster::quorum::{Quorum, Verdict};
+use shared_text::format::{self, clean};
+
+use crate::status::Report;
+
+const PERIOD: Duration = Duration::from_millis(200);
+
+/// Whether a condition holds, and the state in words.
+type State = (bool, String);
+
+/// Exit codes: 0 when all conditions hold, 2 at the time-out. Fails if the token can never tell.
+pub fn report(target: &Target, options: &Options) -> Result<Report> {
+    if options.can_lose.is_none() && !options.leader && options.service.is_none() {
+        bail!("wait needs a condition: --can-lose N, --leader or --service NAME");
+    }
+    if options.service.as_deref().map_or(options.instances.is_some(), str::is_empty) {
+        bail!("--service needs the name of a service");
+    }
+    let (began, deadline) = (clock::now(), clock::after(options.timeout()));
+    let clients = target.agents.iter().map(Client::new).collect::<Result<Vec<_>, _>>()?;
+    let mut observer = Observer::unconnected(target)?;
+    loop {
+        observer.follow_until(clock::after(PERIOD), |_| false);
+        let mut states = Vec::new();
+        if options.leader || options.can_lose.is_some() {
+            states.push(confirmed_servers(&mut observer, options.can_lose)?);
+        }
+        if let Some(name) = &options.service {
+            let limit = Duration::from_micros(deadline.micros_since(clock::now())).clamp(PERIOD * 5, REQUEST_TIMEOUT);
+            let (holds, state) = observer.block_on(service(&clients, name, options.instances.unwrap_or(1), limit))?;
+            let is_partial = !holds && observer.model.has_access_control();
+            states.push((
+                holds,
+                if is_partial { state + "; ACLs hide those without service:read and node:read" } else { state },
+            ));
+        }
+        let now = clock::now();
+        let holds = states.iter().all(|(holds, _)| *holds);
+        if holds || now >= deadline {
+            let state = states.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("; ");
+            let waited_ms = now.micros_since(began) / 1_000;
+            let text = match (options.json, holds) {
+                (true, _) => format!("{:#}\n", json!({ "Met": holds, "State": state, "WaitedMs": waited_ms })),
+                (false, true) => format!("{}\n", clean(&state)),
+                (false, false) => format!("timed out after {}: {}\n", format::millis(waited_ms), clean(&state)),
+            };
+            return Ok(Report { text, code: if holds { 0 } else { 2 } });
+        }
+    }
+}
+
+/// The reports may be from before a server stopped, so a condition that holds by them needs a roll call too.
+fn confirmed_servers(observer: &mut Observer, can_lose: Option<usize>) -> Result<State> {
+    let reported = servers(&observer.model, can_lose)?;
+    if !reported.0 {
+        return Ok(reported);
+    }
+    let client = observer.http()?;
+    let holds = |observer: &Observer| servers(&observer.model, can_lose).is_ok_and(|(holds, _)| holds);
+    match observer.follow_during(roll_call::take(&client, Wanted::Spare(can_lose.unwrap_or(0))), holds) {
+        Some(Err(unconfirmed)) => Ok((false, unconfirmed.to_string())),
+        Some(Ok(())) | None => servers(&observer.model, can_lose),
+    }
+}
+
+fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
+    if !model.is_live() {
+        return match model.agent().map(|agent| (&agent.address, &agent.connection)) {
+            Some((address, ConnectionState::Lost { error: error @ ConnectionError::UnknownToken(_), .. })) => {
+                bail!("{address} {error}")
+            }
+            Some((address, ConnectionState::Lost { error, .. })) => Ok((false, format!("{address} {error}"))),
+            _ => Ok((false, "no agent has answered".to_owned())),
+        };
+    }
+    let verdict = model.verdict();
+    let leader = model.raft.leader_name().filter(|_| model.raft.has_leader() && verdict != Verdict::Waiting);
+    let Some(leader) = leader else { return Ok((false, "no leader".to_owned())) };
+    let Some(wanted) = can_lose else { return Ok((true, format!("{leader} leads"))) };
+    if model.is_forbidden(Source::RaftConfiguration) && !model.are_votes_known() {
+        bail!("the voters are unknown: the token needs operator:read");
+    }
+    let quorum = Quorum::of(&model.servers);
+    let (healthy, voters, spare) = (quorum.healthy(), format::counted(quorum.voters, "voter"), quorum.spare());
+    let holds = verdict.has_writes() == Some(true) && spare >= wanted;
+    Ok((holds, format!("{leader} leads, {healthy} of {voters} healthy, can lose {spare}")))
+}
+
+/// Asks the first agent that answers.
+async fn service(clients: &[Client], name: &str, wanted: usize, limit: Duration) -> Result<State> {
+    let mut state = String::new();
+    for client in clients {
+        let request = client
+            .get(&format!("/v1/health/service/{name}"))
+            .query("passing", "")
+            .query("consistent", "")
+            .within(limit);
+        match request.json::<Vec<IgnoredAny>>().await {
+            Ok(passing) => {
+                let count = format::counted(passing.len(), "passing instance");
+                return Ok((passing.len() >= wanted, format!("{name} has {count}")));
+            }
+            Err(error @ (shared_client::Error::Status { code: 400..500, .. } | shared_client::Error::Path(_))) => {
+                bail!("read the service {name:?}: {error}")
+            }
+            Err(error) => state = error.to_string(),
+        }
+    }
+    Ok((false, state))
+}
