@@ -25,24 +25,29 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
 /// Consul: `http_config.write_timeout` ends it, after 30 seconds in 1.22 and 15 minutes since 2.0.
 const LASTING: Duration = Duration::from_secs(2);
 /// Endpoints that this console polls. A test compares them with the code.
-const POLLED_PATHS: [&str; 14] = [
+const POLLED_PATHS: &[&str] = &[
+    "/v1/acl/auth-methods",
+    "/v1/acl/policies",
+    "/v1/acl/tokens",
     "/v1/agent/events",
     "/v1/agent/members",
     "/v1/agent/metrics",
     "/v1/agent/monitor",
     "/v1/agent/self",
     "/v1/catalog/nodes",
+    "/v1/catalog/service/consul",
     "/v1/catalog/services",
     "/v1/coordinate/nodes",
     "/v1/health/state/any",
     "/v1/operator/autopilot/configuration",
     "/v1/operator/autopilot/health",
     "/v1/operator/raft/configuration",
+    "/v1/session/list",
     "/v1/status/leader",
     "/v1/status/peers",
 ];
-/// One endpoint per service, and those of other nodes.
-const POLLED_PREFIXES: [&str; 2] = ["/v1/health/service/", "/v1/node/"];
+/// One endpoint per service or session, and those of other nodes.
+const POLLED_PREFIXES: &[&str] = &["/v1/health/service/", "/v1/session/info/", "/v1/node/"];
 
 /// Selects the log lines to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,6 +171,9 @@ pub(crate) fn is_own_request(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::path::{Path, PathBuf};
+
     use super::*;
 
     #[track_caller]
@@ -217,22 +225,37 @@ mod tests {
         assert!(after(Duration::from_millis(5)) >= Some(Duration::from_millis(500)), "no busy loop");
     }
 
+    fn files_below(path: &Path) -> Vec<PathBuf> {
+        if path.is_file() {
+            return vec![path.to_owned()];
+        }
+        fs::read_dir(path).unwrap().flat_map(|entry| files_below(&entry.unwrap().path())).collect()
+    }
+
     #[test]
     fn every_polled_endpoint_is_hidden() {
-        let code = [
-            include_str!("compare.rs"),
-            include_str!("detect.rs"),
-            include_str!("event_stream.rs"),
-            include_str!("monitor.rs"),
-            include_str!("observer.rs"),
-            include_str!("poll.rs"),
-            include_str!("services.rs"),
-        ];
-        let code = code.map(|text| text.split("#[cfg(test)]").next().unwrap_or_default()).concat();
-        let paths = code.split("\"/v1/").skip(1).filter_map(|rest| rest.split(['"', '{', ' ']).next());
-        for path in paths {
-            check(&format!("… [DEBUG] agent.http: Request finished: method=GET url=/v1/{path} from=x"), true);
+        // These send single requests. Every other file of the package counts as polling.
+        const NOT_POLLING: [&str; 4] = ["datacenters.rs", "jobs", "lookups.rs", "permissions.rs"];
+        // To hide the console's reads of keys would hide those of all applications.
+        const VISIBLE: [&str; 1] = ["kv/"];
+
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+        let mut visible = Vec::new();
+        for file in files_below(&root) {
+            let text = fs::read_to_string(&file).unwrap();
+            let code = text.split("\nmod tests {").next().unwrap();
+            if NOT_POLLING.iter().any(|name| file.starts_with(root.join(name))) {
+                assert!(!code.contains("AgentSession"), "{} has the means to poll", file.display());
+                continue;
+            }
+            let paths = code.split("\"/v1/").skip(1).filter_map(|rest| rest.split(['"', '{', ' ']).next());
+            for path in paths {
+                if !is_own_request(&format!("Request finished: method=GET url=/v1/{path} from=x")) {
+                    visible.push(path.to_owned());
+                }
+            }
         }
+        assert_eq!(visible, VISIBLE);
     }
 
     #[test]
