@@ -260,7 +260,8 @@ impl AgentSession {
         rows: Rows<T>,
         to_polled: impl FnOnce(T) -> Polled,
     ) -> Result<(), ConnectionError> {
-        let (is_filtered, polled) = (rows.is_filtered, to_polled(rows.data));
+        let is_filtered = rows.is_filtered;
+        let polled = to_polled(rows.data);
         let changed = polled.listing().filter(|list| self.filtered.borrow().contains(list) != is_filtered);
         if let Some(list) = changed {
             self.report_polled(Polled::FilteredByAcls { list: list.clone(), is_filtered }).await?;

@@ -57,7 +57,9 @@ mod tests {
 
     #[test]
     fn pause_never_exceeds_the_limit_of_its_error() {
-        let (mut rng, mut backoff, limit) = (SmallRng::seed_from_u64(1), Backoff::default(), 5 * FIRST_PAUSE);
+        let mut rng = SmallRng::seed_from_u64(1);
+        let mut backoff = Backoff::default();
+        let limit = 5 * FIRST_PAUSE;
         let pauses: Vec<_> = (0..20).map(|_| backoff.failed(&mut rng, limit)).collect();
         assert!(pauses.iter().all(|pause| *pause <= limit), "{pauses:?}");
         assert!(pauses[5..].iter().all(|pause| *pause >= limit / 2), "{pauses:?}");

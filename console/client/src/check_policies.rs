@@ -44,7 +44,9 @@ async fn read_snapshot(client: &Client, node: &str) -> Option<Vec<CheckState>> {
     let request = client.get("/v1/agent/events").query("kind", "agent,check").header("accept", "text/event-stream");
     let mut answer = request.streaming().send_any().await.ok().filter(is_event_stream)?;
     let mut parser = Parser::new(EVENT_BYTES_MAX);
-    let (mut items, mut checks, mut is_expected_node) = (Vec::new(), Vec::new(), false);
+    let mut items = Vec::new();
+    let mut checks = Vec::new();
+    let mut is_expected_node = false;
     while let Ok(Some(chunk)) = answer.chunk().await {
         parser.feed(&chunk, &mut items);
         for item in items.drain(..) {

@@ -83,13 +83,18 @@ async fn lag(client: &Client, status: &Replication, limit: Duration) -> Option<u
     Some(status.lag(policies.index()?, roles.index()?, tokens.index()?))
 }
 
-/// Asks these servers of the datacenter `name` for the leader of `home`, without a token. Returns the error, which is
+/// Asks these servers of the datacenter `name` for the leader of `local_datacenter`, without a token. Returns the error, which is
 /// empty if one of them got an answer; or `None` if the HTTP port of each is out of reach.
-pub async fn reverse_error(servers: &[Settings], name: &str, home: &str, limit: Duration) -> Option<String> {
+pub async fn reverse_error(
+    servers: &[Settings],
+    name: &str,
+    local_datacenter: &str,
+    limit: Duration,
+) -> Option<String> {
     let ask = async |server: &Settings| {
         let client = Client::new(&anonymous(server.clone())).ok()?;
         let names = client.get("/v1/catalog/datacenters").within(limit).json::<Vec<String>>();
-        let leader = client.get("/v1/status/leader").query("dc", home).within(limit).json::<String>();
+        let leader = client.get("/v1/status/leader").query("dc", local_datacenter).within(limit).json::<String>();
         let (names, leader) = tokio::join!(names, leader);
         // Another agent may be at that port.
         (names.ok()?.first()? == name).then(|| leader.as_ref().err().map(reason).unwrap_or_default())

@@ -46,14 +46,14 @@ async fn find_one(agent: &Settings, server: &ListedServer, with_token: bool) -> 
             (direct, is_relayed)
         }
         Some(sample) = through.clone() => {
-            let patience = if address::is_ssh(&agent.address) {
+            let direct_timeout = if address::is_ssh(&agent.address) {
                 REQUEST_TIMEOUT
             } else if host.parse().is_ok_and(|ip| sample.listens_at(ip)) {
                 PROBE_TIMEOUT
             } else {
                 Duration::ZERO
             };
-            let direct = timeout(patience, direct).await.unwrap_or(Err(ConnectionError::TimedOut));
+            let direct = timeout(direct_timeout, direct).await.unwrap_or(Err(ConnectionError::TimedOut));
             let is_relayed = direct.is_err();
             (direct, is_relayed)
         }
@@ -69,7 +69,8 @@ pub(crate) async fn probe(ports: Vec<RaftPort>) -> Msg {
     let tries = ports.into_iter().map(|RaftPort { id, address }| async move {
         (id, timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await.map(|result| result.map(drop)))
     });
-    let (mut open, mut closed) = (Vec::new(), Vec::new());
+    let mut open = Vec::new();
+    let mut closed = Vec::new();
     for (id, result) in join_all(tries).await {
         match result {
             Ok(Ok(())) => open.push(id),

@@ -58,9 +58,9 @@ impl Observer {
         Self::start(target, Screen::Raft, CatalogPurpose::None, DEADLINE)
     }
 
-    /// The same with the data of the Overview, as far as they arrive within `patience` of the first answer.
-    pub fn within(target: &Target, patience: Duration) -> Result<Self> {
-        let mut observer = Self::start(target, Screen::Raft, CatalogPurpose::Display, patience)?;
+    /// The same with the data of the Overview, as far as they arrive within `data_timeout` of the first answer.
+    pub fn within(target: &Target, data_timeout: Duration) -> Result<Self> {
+        let mut observer = Self::start(target, Screen::Raft, CatalogPurpose::Display, data_timeout)?;
         observer.model.screen = Screen::Overview;
         observer.refresh();
         Ok(observer)
@@ -80,11 +80,12 @@ impl Observer {
         let setup = Setup { addresses, discover: *discover, utc_offset_s: clock::utc_offset_s(), ..Setup::default() };
         let mut model = Model::new(setup);
         (model.width, model.height) = SCREEN;
-        (model.screen, model.catalog_watch.purpose) = (screen, purpose);
+        model.screen = screen;
+        model.catalog_watch.purpose = purpose;
         Ok(Self { runtime, client, messages, model, seen: BTreeSet::new() })
     }
 
-    fn start(target: &Target, screen: Screen, purpose: CatalogPurpose, patience: Duration) -> Result<Self> {
+    fn start(target: &Target, screen: Screen, purpose: CatalogPurpose, data_timeout: Duration) -> Result<Self> {
         let mut observer = Self::new(target, screen, purpose)?;
         // The other agents are tried when the first one has timed out.
         let limit = REQUEST_TIMEOUT * if target.agents.len() > 1 { 2 } else { 1 };
@@ -92,7 +93,7 @@ impl Observer {
         let began = Instant::now();
         if observer.model.is_live() {
             observer.wait(began + REACH_DEADLINE, |observer| observer.is_complete() && observer.has_all_reports())?;
-            observer.wait(began + patience, Self::is_complete)?;
+            observer.wait(began + data_timeout, Self::is_complete)?;
         }
         if !observer.model.has_data() {
             bail!("{}: no answer within {} seconds", observer.addresses(), limit.as_secs());
@@ -221,14 +222,18 @@ impl Observer {
         let has_health = self.seen.contains(&Source::Autopilot) && !servers.iter().any(is_unverified);
         let is_configured = raft.peers_known || self.model.poll_errors.contains_key(&Source::RaftConfiguration);
         let is_known = raft.leader != Leader::Unknown && is_configured;
-        servers.is_empty() && !raft.has_leader()
-            || is_known && (has_health || !raft.has_leader() || raft.is_view_partial())
+        if !raft.has_leader() {
+            return servers.is_empty() || is_known;
+        }
+        let awaits_health = !has_health && !raft.is_view_partial();
+        is_known && !awaits_health
     }
 
     fn has_all_metrics(&self) -> bool {
         let live = self.model.agents.iter().filter(|agent| matches!(agent.connection, ConnectionState::Live { .. }));
-        self.model.poll_errors.contains_key(&Source::Metrics)
-            || self.has_all_reports() && self.model.metrics.latest().count() >= live.count()
+        let has_failed = self.model.poll_errors.contains_key(&Source::Metrics);
+        let have_all_answered = self.has_all_reports() && self.model.metrics.latest().count() >= live.count();
+        has_failed || have_all_answered
     }
 
     fn is_complete(&self) -> bool {
@@ -241,15 +246,22 @@ impl Observer {
             _ => &[],
         };
         let always = [Source::Leader, Source::Members, Source::RaftConfiguration];
-        let is_counting = self.model.screen == Screen::Services
-            && !self.seen.contains(&Source::Instances)
-            && self.model.services.count() > 0;
-        self.model.is_live()
-            && always.iter().chain(needed).all(|source| self.seen.contains(source))
-            && !is_counting
-            && (self.model.screen != Screen::Metrics || self.has_all_metrics())
-            && (self.model.screen != Screen::Raft || self.is_raft_complete())
-            && (self.model.screen != Screen::Services || self.model.services.services_to_count().is_empty())
+        let has_seen_all = always.iter().chain(needed).all(|source| self.seen.contains(source));
+        if !self.model.is_live() || !has_seen_all {
+            return false;
+        }
+        match self.model.screen {
+            Screen::Metrics => self.has_all_metrics(),
+            Screen::Raft => self.is_raft_complete(),
+            Screen::Services => self.has_all_instance_counts(),
+            _ => true,
+        }
+    }
+
+    fn has_all_instance_counts(&self) -> bool {
+        let services = &self.model.services;
+        let awaits_first = services.count() > 0 && !self.seen.contains(&Source::Instances);
+        !awaits_first && services.services_to_count().is_empty()
     }
 
     /// Fails when every agent has failed.

@@ -108,7 +108,8 @@ async fn read(session: &AgentSession, mut answer: Answer, selected: Lines) {
     let mut lines = LineSplitter::default();
     while let Ok(Some(chunk)) = answer.chunk().await {
         lines.feed(&chunk, |line| {
-            if !is_own_request(line) && (selected == Lines::All || is_about_cluster(line)) {
+            let is_selected = selected == Lines::All || is_about_cluster(line);
+            if is_selected && !is_own_request(line) {
                 session.report_log_line(line);
             }
         });
@@ -262,7 +263,8 @@ mod tests {
     fn lines_are_complete_for_every_chunk_size() {
         let text = format!("one\r\n\ntwo é\n{}\nthree", "x".repeat(2 * LINE_BYTES_MAX));
         for size in [1, 2, 3, 1000, text.len()] {
-            let (mut lines, mut seen) = (LineSplitter::default(), Vec::new());
+            let mut lines = LineSplitter::default();
+            let mut seen = Vec::new();
             for chunk in text.as_bytes().chunks(size) {
                 lines.feed(chunk, |line| seen.push(line.to_owned()));
             }

@@ -31,7 +31,9 @@ pub(crate) async fn report(session: &AgentSession) -> ConnectionError {
 /// Completes a request for [`PATH`]. None if the agent does not provide them.
 pub async fn read(request: Request<'_>, kinds: &str) -> Option<Vec<Event>> {
     let mut answer = request.query("past", COUNT).query("kind", kinds).send_any().await.ok().filter(is_event_stream)?;
-    let (mut parser, mut items, mut events) = (Parser::new(EVENT_BYTES_MAX), Vec::new(), Vec::new());
+    let mut parser = Parser::new(EVENT_BYTES_MAX);
+    let mut items = Vec::new();
+    let mut events = Vec::new();
     while let Some(chunk) = answer.chunk().await.ok()? {
         parser.feed(&chunk, &mut items);
         for item in items.drain(..) {

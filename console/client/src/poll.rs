@@ -85,7 +85,8 @@ async fn report_first(session: &AgentSession, first: FirstAnswers) -> Result<(),
 
 /// Polls Raft through one of Quorate's clients for as long as its servers are HashiCorp's.
 pub(crate) async fn foreign_servers(session: &AgentSession) -> ConnectionError {
-    let (mut interest, never) = (session.interest(), Notify::new());
+    let mut interest = session.interest();
+    let never = Notify::new();
     while interest.wait_for(|interest| interest.has_foreign_servers).await.is_ok() {
         tokio::select! {
             reason = leader(session) => return reason,
@@ -117,7 +118,8 @@ async fn leader(session: &AgentSession) -> ConnectionError {
 
 async fn members(session: &AgentSession, servers_changed: &Notify) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::Members, SECOND);
-    let (mut has_wan_pool, mut servers) = (true, None);
+    let mut has_wan_pool = true;
+    let mut servers = None;
     loop {
         let outcome = match read_members(session).await {
             Ok(members) => {
@@ -363,9 +365,10 @@ pub(crate) async fn checks(session: &AgentSession) -> ConnectionError {
     let mut query = BlockingQuery::new(session, Source::Checks);
     loop {
         let request = session.get("/v1/health/state/any");
-        let outcome = match is_recorded {
-            true => query.poll(session, request, Polled::Checks).await,
-            false => query.poll::<Vec<CheckRow>>(session, request, Polled::check_rows).await,
+        let outcome = if is_recorded {
+            query.poll(session, request, Polled::Checks).await
+        } else {
+            query.poll::<Vec<CheckRow>>(session, request, Polled::check_rows).await
         };
         if let Err(reason) = outcome {
             return reason;

@@ -28,7 +28,8 @@ pub(crate) struct PollTimer {
 
 impl PollTimer {
     pub(crate) fn new(session: &AgentSession, source: Source, period: Duration) -> Self {
-        let (backoff, rng) = (Backoff::default(), SmallRng::from_os_rng());
+        let backoff = Backoff::default();
+        let rng = SmallRng::from_os_rng();
         let configured = session.period(source);
         Self {
             source,

@@ -155,7 +155,8 @@ impl RequestTasks {
 
     pub(crate) fn send(&mut self, id: u64, to: &Destination, node: Option<String>, request: ChangeRequest) {
         self.reap();
-        let (settings, messages) = (self.settings(to.agent, to.address.as_deref()), self.messages.clone());
+        let settings = self.settings(to.agent, to.address.as_deref());
+        let messages = self.messages.clone();
         let is_full = self.tasks.len() >= TASKS_MAX;
         self.tasks.spawn(async move {
             let begun = clock::now();
@@ -173,7 +174,8 @@ impl RequestTasks {
     pub(crate) fn run(&mut self, agent: AgentId, job: Job) {
         self.reap();
         let Some(settings) = self.settings(agent, None) else { return };
-        let (new_key, messages) = (self.new_key.clone(), self.messages.clone());
+        let new_key = self.new_key.clone();
+        let messages = self.messages.clone();
         self.tasks.spawn(async move {
             let outcome = jobs::run(&settings, job, &new_key).await;
             let _ = messages.send(Msg::JobDone { at: clock::now(), outcome }).await;
@@ -190,7 +192,8 @@ impl RequestTasks {
     pub(crate) fn look_up(&mut self, agent: AgentId, lookup: Lookup) {
         self.lookup.take().inspect(AbortHandle::abort);
         self.reap();
-        let (settings, messages) = (self.settings(agent, None), self.messages.clone());
+        let settings = self.settings(agent, None);
+        let messages = self.messages.clone();
         self.lookup = Some(self.tasks.spawn(async move {
             let details = lookups::find(settings.as_ref(), lookup.clone()).await;
             let _ = messages.send(Msg::LookedUp { lookup, details }).await;
@@ -217,7 +220,8 @@ impl RequestTasks {
             AddressProbe::Gossip { .. } => None,
             AddressProbe::Agent { address, .. } => Some(address.clone()),
         };
-        let (settings, messages) = (self.settings(agent, address.as_deref()), self.messages.clone());
+        let settings = self.settings(agent, address.as_deref());
+        let messages = self.messages.clone();
         self.probe = Some(self.tasks.spawn(async move {
             tokio::time::sleep(TYPING_PAUSE).await;
             let result = match &probe {

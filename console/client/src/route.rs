@@ -60,8 +60,8 @@ pub(crate) async fn find(client: &Client) -> Result<(Route, Sample), ConnectionE
             sample(client, REQUEST_TIMEOUT).await
         });
         let mut others: FuturesUnordered<_> = others.collect();
-        let patience = |found: usize| if found > 1 { LATE_SAMPLE } else { REQUEST_TIMEOUT };
-        while let Ok(Some(other)) = timeout(patience(nodes.len()), others.next()).await {
+        let sample_timeout = |found: usize| if found > 1 { LATE_SAMPLE } else { REQUEST_TIMEOUT };
+        while let Ok(Some(other)) = timeout(sample_timeout(nodes.len()), others.next()).await {
             nodes.extend(other.ok().map(|other| other.identity.node));
         }
     }

@@ -65,9 +65,10 @@ pub(crate) async fn instance_counts(session: &AgentSession) -> ConnectionError {
             }
         }
         let changed = interest.changed();
-        let is_closed = match names.is_empty() {
-            true => changed.await.is_err(),
-            false => timeout(RETRY, changed).await.is_ok_and(|changed| changed.is_err()),
+        let is_closed = if names.is_empty() {
+            changed.await.is_err()
+        } else {
+            timeout(RETRY, changed).await.is_ok_and(|changed| changed.is_err())
         };
         if is_closed {
             return std::future::pending().await;

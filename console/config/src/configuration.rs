@@ -236,7 +236,8 @@ impl Configuration {
         let contexts = file.contexts.keys().cloned().collect();
         let context = file.context.map(Spanned::into_inner);
         let preferences = Preferences { mouse: file.mouse, keys, columns, contexts, context, ..Preferences::default() };
-        let (read_only, contexts) = (file.read_only, file.contexts);
+        let read_only = file.read_only;
+        let contexts = file.contexts;
         Ok(Self { read_only, preferences, colors, periods, contexts, fault: None })
     }
 

@@ -353,10 +353,12 @@ impl Options {
     }
 
     pub fn discover(&self) -> Discover {
-        match (self.no_discover, self.send_token || self.ssh_servers) {
-            (true, _) => Discover::Off,
-            (false, false) => Discover::WithoutToken,
-            (false, true) => Discover::WithToken,
+        if self.no_discover {
+            Discover::Off
+        } else if self.send_token || self.ssh_servers {
+            Discover::WithToken
+        } else {
+            Discover::WithoutToken
         }
     }
 

@@ -31,7 +31,8 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
                 model.checks.backdate(&origin.node, &state.check_id, *time, health, is_change);
             }
             Body::Member(event) if event.state().pool == Pool::Lan && model.now.micros_since(*time) < RECENT_US => {
-                let (state, provenance) = (event.state(), &event.report().provenance);
+                let state = event.state();
+                let provenance = &event.report().provenance;
                 model.network.observe(*time, state, provenance, matches!(event, MemberEvent::Refuted(_)));
                 if matches!(event, MemberEvent::Joined(_) | MemberEvent::Rejoined(_)) {
                     surveyed.survey.joins.extend([(state.name.clone(), *time), (state.address.clone(), *time)]);
@@ -53,7 +54,8 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
         Some(past) => {
             add_recorded_lines(&past, surveyed);
             model.checks.backdate_from(&past.checks);
-            (model.raft.elections, model.network) = (past.raft.elections, past.network);
+            model.raft.elections = past.raft.elections;
+            model.network = past.network;
         }
         None => surveyed.gaps.add(
             "past elections, suspicions, log lines and changes of checks",

@@ -137,9 +137,12 @@ fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Fin
 
 /// The lasting findings of the first look, and the transient ones that both have.
 fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
-    let newer = |old: Finding| match is_transient(&old) {
-        true => second.iter().find(|new| (new.id, &new.subject) == (old.id, &old.subject)).cloned(),
-        false => Some(old),
+    let newer = |old: Finding| {
+        if is_transient(&old) {
+            second.iter().find(|new| (new.id, &new.subject) == (old.id, &old.subject)).cloned()
+        } else {
+            Some(old)
+        }
     };
     first.into_iter().filter_map(newer).collect()
 }

@@ -1,4 +1,4 @@
-//! Reads the clock; no other file of the console does. `client` and `runtime` put the time into each message, so that
+//! Reads the clock; no other file of the console does. Client and main loop put the time into each message, so that
 //! `model` and `update` need no clock.
 
 use std::time::Duration;

@@ -112,7 +112,8 @@ impl Picture {
     }
 
     fn put(&mut self, subject: Option<Subject>, msg: &Msg, encoded: Value) {
-        let (Some(subject), Some(at)) = (subject, msg.at()) else { return };
+        let Some(subject) = subject else { return };
+        let Some(at) = msg.at() else { return };
         self.messages.insert(subject, (self.next, at, encoded));
         self.next += 1;
     }

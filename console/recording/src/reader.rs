@@ -106,7 +106,8 @@ impl Recording {
         if !path.is_dir() {
             return Ok(Self { segments: vec![(path.to_owned(), read_header(path)?)] });
         }
-        let (mut segments, mut first_error) = (Vec::new(), None);
+        let mut segments = Vec::new();
+        let mut first_error = None;
         for file in segment_files(path)? {
             match read_header(&file) {
                 Ok(header) => segments.push((file, header)),
@@ -122,11 +123,10 @@ impl Recording {
         }
         segments.sort_by_key(|(_, header)| header.start);
         segments.dedup_by_key(|(_, header)| header.start);
-        match (segments.is_empty(), first_error) {
-            (false, _) => Ok(Self { segments }),
-            (true, Some(error)) => Err(error),
-            (true, None) => Err(OpenError::NoSegments),
+        if segments.is_empty() {
+            return Err(first_error.unwrap_or(OpenError::NoSegments));
         }
+        Ok(Self { segments })
     }
 
     pub fn start(&self) -> WallTime {
@@ -179,7 +179,8 @@ impl Recording {
 
     /// Time, check ID and status: of each check its first status, and then each change. Skips damaged files.
     pub fn check_changes(&self, node: &str, checks: &[String]) -> Vec<(WallTime, String, String)> {
-        let (mut changes, mut statuses) = (Vec::new(), HashMap::new());
+        let mut changes = Vec::new();
+        let mut statuses = HashMap::new();
         for mut lines in self.segments.iter().filter_map(|(path, _)| Lines::open(path).ok()) {
             while let Ok(Some(line)) = lines.next() {
                 // Most lines are of other kinds, and days of them take long to decode.
@@ -257,7 +258,8 @@ impl Recording {
             if known + events.len() >= EARLIER_EVENTS {
                 break;
             }
-            let (mut model, (path, header)) = (self.empty_model(at), &self.segments[at]);
+            let mut model = self.empty_model(at);
+            let (path, header) = &self.segments[at];
             let start = Start { retention: Retention::Steps, earlier: EventLog::default() };
             // A damaged segment gives the events before the damage.
             let _ = play(&mut model, path, header, Some(&start));
@@ -296,7 +298,8 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
     let is_first = start.is_some();
     let mut lines = Lines::open(path)?;
     let mut omitted = Omitted::default();
-    let (mut number, mut sampled) = (0, header.start);
+    let mut number = 0;
+    let mut sampled = header.start;
     if !is_first && !header.continues {
         // The recorder did not run in between.
         let at = model.now;

@@ -39,7 +39,8 @@ impl Recorder {
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
         let mut model = Model::new(Setup { addresses, discover, ..Setup::default() });
         (model.width, model.height) = SCREEN;
-        (model.screen, model.catalog_watch.purpose) = (Screen::Services, CatalogPurpose::Recording);
+        model.screen = Screen::Services;
+        model.catalog_watch.purpose = CatalogPurpose::Recording;
         model.history = History::new(Retention::Steps);
         Self { model, writer }
     }

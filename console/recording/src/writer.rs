@@ -155,7 +155,8 @@ impl Writer {
 
     /// Whether a message says anything new.
     fn is_due(&mut self, msg: &Msg) -> bool {
-        let (Some(at), Some(subject)) = (msg.at(), subject(msg)) else { return true };
+        let Some(at) = msg.at() else { return true };
+        let Some(subject) = subject(msg) else { return true };
         let content = match msg {
             Msg::Polled { polled, .. } => serde_json::to_vec(polled),
             Msg::PollFailed { error, .. } => serde_json::to_vec(error),
@@ -172,7 +173,8 @@ impl Writer {
         let hash = hasher.finish();
         let bytes = u64::try_from(content.len()).unwrap_or(u64::MAX);
         // A success ends a failure, and the other way round.
-        let (agent, source) = (subject.agent(), subject.source());
+        let agent = subject.agent();
+        let source = subject.source();
         let is_failure = matches!(subject, Subject::Failure(..));
         self.written.retain(|other, _| {
             other.agent() != agent || other.source() != source || matches!(other, Subject::Failure(..)) == is_failure
@@ -260,12 +262,14 @@ impl Writer {
 
     fn rotate(&mut self, now: WallTime, steps: &VecDeque<Step>) -> io::Result<()> {
         let Some(segment) = &self.segment else { return Ok(()) };
-        let most = SEGMENT_BYTES.max(PICTURES_PER_SEGMENT * segment.picture_bytes).min(self.limits.bytes / 4);
-        let is_full = segment.bytes >= most;
-        if self.picture.is_changing() || !is_full && now.micros_since(segment.start) < SEGMENT_US {
+        let bytes_max = SEGMENT_BYTES.max(PICTURES_PER_SEGMENT * segment.picture_bytes).min(self.limits.bytes / 4);
+        let is_full = segment.bytes >= bytes_max;
+        let is_due = is_full || now.micros_since(segment.start) >= SEGMENT_US;
+        if !is_due || self.picture.is_changing() {
             return Ok(());
         }
-        let (path, start) = (segment.path.clone(), segment.start);
+        let path = segment.path.clone();
+        let start = segment.start;
         self.segment = None;
         let steps = steps.iter().filter(|step| step.at >= start).copied().collect();
         let packed = pack(&path, Some(&Index { steps }));

@@ -91,7 +91,8 @@ impl Launch {
     /// For a screen that cannot change to another cluster.
     #[must_use]
     pub fn without_contexts(mut self) -> Self {
-        (self.preferences.contexts, self.preferences.context) = (Vec::new(), None);
+        self.preferences.contexts = Vec::new();
+        self.preferences.context = None;
         self
     }
 }
@@ -272,7 +273,7 @@ impl Console<'_> {
                 biased;
                 input = poll_fn(|context| poll_input(&mut self.keys, context)) => self.inputs(input).await?,
                 (is_wide, keys) = reported(&mut self.star) => self.use_report(is_wide, keys)?,
-                asked = self.signals.next() => match asked {
+                signal = self.signals.next() => match signal {
                     SignalAction::End => self.is_closed = true,
                     #[cfg(unix)]
                     SignalAction::Suspend => self.suspend()?,
@@ -444,11 +445,9 @@ impl Console<'_> {
         for effect in effects {
             match self.client.perform(effect) {
                 Some(Effect::Quit) => self.is_closed = true,
-                Some(Effect::OpenContext(name)) => (self.next, self.is_closed) = (Some(Next::Context(name)), true),
+                Some(Effect::OpenContext(name)) => self.switch_to(Next::Context(name)),
                 Some(Effect::OpenDatacenter(name)) if self.model.datacenter.as_ref() == Some(&name) => {}
-                Some(Effect::OpenDatacenter(name)) => {
-                    (self.next, self.is_closed) = (Some(Next::Datacenter(name)), true)
-                }
+                Some(Effect::OpenDatacenter(name)) => self.switch_to(Next::Datacenter(name)),
                 Some(Effect::Suspend) => self.suspend()?,
                 Some(Effect::Redraw) => self.guard.clear().wrap_err("clear the screen")?,
                 Some(Effect::AskToken) => self.ask_token()?,
@@ -464,6 +463,11 @@ impl Console<'_> {
             }
         }
         Ok(())
+    }
+
+    fn switch_to(&mut self, next: Next) {
+        self.next = Some(next);
+        self.is_closed = true;
     }
 
     /// Reads a part of the recording on another thread.
@@ -495,7 +499,8 @@ impl Console<'_> {
 
     fn apply_to_demo(&mut self, node: String, action: DemoAction) -> Result<()> {
         let Some(demo) = &mut self.demo else { return Ok(()) };
-        let (result, faults) = (demo.apply(&node, action), demo.faults());
+        let result = demo.apply(&node, action);
+        let faults = demo.faults();
         self.handle(Msg::DemoDone { at: clock::now(), node, result, faults })
     }
 

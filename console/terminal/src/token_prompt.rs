@@ -13,7 +13,8 @@ const BYTES_MAX: usize = 4_096;
 
 /// None if the operator gives none. Blocks until then.
 pub(crate) fn ask(agent: &Agent) -> Option<Secret> {
-    let (mut stdin, mut out) = (io::stdin().lock(), io::stdout());
+    let mut stdin = io::stdin().lock();
+    let mut out = io::stdout();
     // Keys that were meant for the screen are no part of the token.
     console_platform::discard_input();
     let address = &agent.address;

@@ -160,12 +160,12 @@ pub const VERBS: &[Verb] = &[
         arguments: "[flags]",
         help: "list the latest events",
         flags: SCRIPT_WITH_HISTORY,
-        run: |options| match options.follow {
-            true => {
-                tables::follow_events(&target(options)?, &replay::directories(options), options.json)?;
-                Ok(ExitCode::SUCCESS)
+        run: |options| {
+            if !options.follow {
+                return print_table(tables::EVENTS, options);
             }
-            false => print_table(tables::EVENTS, options),
+            tables::follow_events(&target(options)?, &replay::directories(options), options.json)?;
+            Ok(ExitCode::SUCCESS)
         },
     },
     Verb {

@@ -28,7 +28,10 @@ fn bash(verbs: &[Verb]) -> String {
         .filter(|flag| flag.value.is_some_and(|value| !matches!(value, "FILE" | "WHEN")))
         .map(|flag| format!("--{}", flag.name))
         .collect();
-    let (names, flags, free, shells) = (names.join(" "), flags.join(" "), free.join("|"), SHELLS.join(" "));
+    let names = names.join(" ");
+    let flags = flags.join(" ");
+    let free = free.join("|");
+    let shells = SHELLS.join(" ");
     format!(
         r#"# bash completion for console
 _quorate_console() {{

@@ -14,16 +14,18 @@ use crate::status::Report;
 
 /// Exit codes: 0 if each has a leader and replicates, 2 if not.
 pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Report> {
-    let ([] | [_], [agent, ..]) = (arguments, &target.agents[..]) else {
-        bail!("datacenters takes one service at most")
-    };
+    if arguments.len() > 1 {
+        bail!("datacenters takes one service at most");
+    }
+    let Some(agent) = target.agents.first() else { bail!("no agent is configured") };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
     let reading = async { datacenters::read(&Client::new(agent)?.gateway(), &arguments.concat(), REQUEST_LIMIT).await };
     let all = runtime.block_on(reading).wrap_err_with(|| format!("list the datacenters at {}", agent.address))?;
     let lines = datacenters::lines(&all);
-    let text = match is_json {
-        true => format!("{:#}\n", serde_json::json!(all)),
-        false => lines.iter().map(|(mark, text)| format!("{} {text}\n", mark.glyph())).collect(),
+    let text = if is_json {
+        format!("{:#}\n", serde_json::json!(all))
+    } else {
+        lines.iter().map(|(mark, text)| format!("{} {text}\n", mark.glyph())).collect()
     };
     Ok(Report { text, code: if lines.iter().all(|(mark, _)| *mark == Mark::Good) { 0 } else { 2 } })
 }
@@ -36,7 +38,8 @@ fn may_connect(options: &Options, agent: &Settings) -> bool {
 
 /// The agents to connect to. For another `--datacenter` these are its servers, or else the given ones with `?dc=`.
 pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
-    let (Some(name), Some(agent)) = (&options.datacenter, given.first()) else { return Ok(given) };
+    let Some(name) = &options.datacenter else { return Ok(given) };
+    let Some(agent) = given.first() else { return Ok(given) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
     let listing = async { Client::new(agent)?.get("/v1/catalog/datacenters").within(REQUEST_LIMIT).json().await };
     let names: Vec<String> =

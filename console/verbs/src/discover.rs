@@ -19,7 +19,8 @@ pub fn report(target: &Target, is_json: bool) -> Result<Report> {
     if target.discover == Discover::Off {
         bail!("--no-discover cannot be used with discover");
     }
-    let (agents, with_token) = (&target.agents, target.discover == Discover::WithToken);
+    let agents = &target.agents;
+    let with_token = target.discover == Discover::WithToken;
     let mut model = Observer::quorum(&Target { agents: agents.clone(), discover: Discover::Off })?.model;
     // Servers that were given are listed like the others.
     let active = usize::from(model.active.0);
@@ -38,7 +39,8 @@ pub fn report(target: &Target, is_json: bool) -> Result<Report> {
         });
         return Ok(Report { text: format!("{:#}\n", serde_json::Value::from_iter(rows)), code });
     }
-    let (node, address) = (model.agent_node(), &agent.address);
+    let node = model.agent_node();
+    let address = &agent.address;
     let node = if model.agent().is_some_and(Agent::is_balancer) { "(balancer)" } else { node };
     let mut text = format!("{address}  {node}\n");
     for server in &servers {

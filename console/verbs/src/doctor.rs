@@ -24,9 +24,10 @@ pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<
         Some(Severity::Warning) => 2,
         Some(Severity::Advice) | None => 0,
     };
-    let text = match is_json {
-        true => format!("{}\n", serde_json::to_string_pretty(&findings)?),
-        false => to_text(&findings, &well, agents),
+    let text = if is_json {
+        format!("{}\n", serde_json::to_string_pretty(&findings)?)
+    } else {
+        to_text(&findings, &well, agents)
     };
     Ok(Report { text, code })
 }
@@ -69,7 +70,9 @@ fn to_text(findings: &[Finding], well: &[String], agents: usize) -> String {
     // A serious gap decides the exit code, so it counts.
     let counted = || found.iter().chain(gaps.iter().filter(|gap| gap.severity != Severity::Advice));
     let count = |severity| counted().filter(|finding| finding.severity == severity).count();
-    let (critical, warning, advice) = (count(Severity::Critical), count(Severity::Warning), count(Severity::Advice));
+    let critical = count(Severity::Critical);
+    let warning = count(Severity::Warning);
+    let advice = count(Severity::Advice);
     let summary = format!(
         "critical {critical}, warning {warning}, advice {advice}, not checked {}; agents that answered: {agents}",
         gaps.len()

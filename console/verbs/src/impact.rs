@@ -29,10 +29,8 @@ pub fn report(target: &Target, nodes: &[String], is_json: bool) -> Result<Report
         bail!("{unknown:?} is not a node of this cluster");
     }
     let impact = Impact::of(&model.servers, nodes);
-    let text = match is_json {
-        true => format!("{:#}\n", impact.to_json(nodes)),
-        false => impact.to_text(nodes) + &status::notes(&model),
-    };
+    let text =
+        if is_json { format!("{:#}\n", impact.to_json(nodes)) } else { impact.to_text(nodes) + &status::notes(&model) };
     Ok(Report { text, code: impact.code() })
 }
 
@@ -91,7 +89,9 @@ impl Impact {
         let mut text = format!("impact of losing {}\n        VOTERS  NEED  UP  THEN\n", nodes.join(", "));
         for (word, quorum) in [("now", self.now), ("crash", self.crash), ("leave", self.leave)] {
             let known = |count: usize| if self.is_hidden { "?".to_owned() } else { count.to_string() };
-            let (voters, need, up) = (known(quorum.voters), known(quorum.need()), known(quorum.up));
+            let voters = known(quorum.voters);
+            let need = known(quorum.need());
+            let up = known(quorum.up);
             let _ = writeln!(text, "{word:8}{voters:>6}{need:>6}{up:>4}  {}", self.describe(quorum));
         }
         if self.leads && self.crash.is_met() {
@@ -103,6 +103,7 @@ impl Impact {
     fn to_json(&self, nodes: &[String]) -> Value {
         let side = |quorum: Quorum| {
             let known = |count: usize| (!self.is_hidden).then_some(count);
+            let is_decided = quorum.is_met() || quorum.up + quorum.unseen < quorum.need();
             json!({
                 "Voters": known(quorum.voters),
                 "VotersUp": known(quorum.up),
@@ -110,7 +111,7 @@ impl Impact {
                 "VotersUnhealthy": known(quorum.unhealthy),
                 "Need": known(quorum.need()),
                 "CanLose": known(quorum.spare()),
-                "Quorum": (!self.is_hidden && (quorum.is_met() || quorum.up + quorum.unseen < quorum.need())).then(|| quorum.is_met()),
+                "Quorum": (is_decided && !self.is_hidden).then(|| quorum.is_met()),
             })
         };
         json!({

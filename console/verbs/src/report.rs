@@ -50,7 +50,8 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
             past.raft.timeline.record_unknown(past.now);
         }
         model.event_log.merge(&past.event_log);
-        (model.raft.timeline, model.raft.elections) = (past.raft.timeline, past.raft.elections);
+        model.raft.timeline = past.raft.timeline;
+        model.raft.elections = past.raft.elections;
     } else if model.raft.elections.newest().next().is_some() {
         model.raft.timeline = Timeline::of_elections(&model.raft.elections, &model.servers, model.now);
     }

@@ -84,9 +84,10 @@ pub fn run(target: &Target, options: &Options) -> Result<ExitCode> {
 }
 
 fn print(Step { at, mark, text }: &Step, is_json: bool) {
-    let line = match is_json {
-        true => json!({ "time": at, "failed": *mark == Mark::Failed, "text": text }).to_string(),
-        false => format!("{}  {}", format::clock(*at, clock::utc_offset_s()), clean(text)),
+    let line = if is_json {
+        json!({ "time": at, "failed": *mark == Mark::Failed, "text": text }).to_string()
+    } else {
+        format!("{}  {}", format::clock(*at, clock::utc_offset_s()), clean(text))
     };
     let _ = writeln!(std::io::stdout(), "{line}");
 }

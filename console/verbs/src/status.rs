@@ -59,7 +59,8 @@ fn leader_name(model: &Model) -> Option<&str> {
 
 /// Lines about partitions, and about what the console cannot know.
 pub(crate) fn notes(model: &Model) -> String {
-    let (here, view) = (model.agent_node(), verdict_line::point_of_view(&model.raft));
+    let here = model.agent_node();
+    let view = verdict_line::point_of_view(&model.raft);
     let is_unseen = matches!(model.verdict(), Verdict::Unseen { .. });
     let is_outside = model.raft.is_active_outside();
     let advice = if model.raft.has_leader() { "" } else { "; ask another server" };
@@ -117,7 +118,9 @@ fn to_text(model: &Model) -> String {
     let name_width = model.members.lan().map(|member| member.state.name.len()).max().unwrap_or(0);
     for member in model.members.lan() {
         let state = &member.state;
-        let (name, status, kind) = (&state.name, status_word(state.status), member.kind());
+        let name = &state.name;
+        let status = status_word(state.status);
+        let kind = member.kind();
         // The catalog of another datacenter has no gossip ports.
         let port = if state.port == 0 { String::new() } else { format!(":{}", state.port) };
         let _ = writeln!(text, "member  {name:name_width$}  {status:7}  {kind:6}  {}{port}", state.address);

@@ -41,8 +41,8 @@ pub const TOKENS: Table = Table { screen: Screen::Access, pane: Pane::Tokens };
 pub const POLICIES: Table = Table { screen: Screen::Access, pane: Pane::Policies };
 
 impl Table {
-    /// The right without which the list is empty, if the token lacks it.
-    fn missing_right(self, model: &Model) -> Option<&'static str> {
+    /// The permission without which the list is empty, if the token lacks it.
+    fn missing_permission(self, model: &Model) -> Option<&'static str> {
         match self.pane {
             Pane::Members if model.sees_no_members() => Some("node:read"),
             Pane::Services if model.sees_no_services() => Some("service:read"),
@@ -99,11 +99,11 @@ pub fn report(target: &Target, table: Table, recordings: &[PathBuf], is_json: bo
     lists::reveal_column(&mut model, table.pane, "protocol");
     arrange(&mut model, table.pane);
     let mut text = export::of_any_pane(&model, table.pane, format(is_json)).unwrap_or_default();
-    match table.missing_right(&model) {
+    match table.missing_permission(&model) {
         None => {}
-        Some(right) => {
+        Some(permission) => {
             code = code.max(2);
-            text = if is_json { "null\n".to_owned() } else { format!("{text}?: the token needs {right}\n") };
+            text = if is_json { "null\n".to_owned() } else { format!("{text}?: the token needs {permission}\n") };
         }
     }
     Ok(Report { text, code })

@@ -32,7 +32,8 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
     if options.service.as_deref().map_or(options.instances.is_some(), str::is_empty) {
         bail!("--service needs the name of a service");
     }
-    let (began, deadline) = (clock::now(), clock::after(options.timeout()));
+    let began = clock::now();
+    let deadline = clock::after(options.timeout());
     let clients = target.agents.iter().map(Client::new).collect::<Result<Vec<_>, _>>()?;
     let mut observer = Observer::unconnected(target)?;
     loop {
@@ -55,10 +56,12 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
         if holds || now >= deadline {
             let state = states.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("; ");
             let waited_ms = now.micros_since(began) / 1_000;
-            let text = match (options.json, holds) {
-                (true, _) => format!("{:#}\n", json!({ "Met": holds, "State": state, "WaitedMs": waited_ms })),
-                (false, true) => format!("{}\n", clean(&state)),
-                (false, false) => format!("timed out after {}: {}\n", format::millis(waited_ms), clean(&state)),
+            let text = if options.json {
+                format!("{:#}\n", json!({ "Met": holds, "State": state, "WaitedMs": waited_ms }))
+            } else if holds {
+                format!("{}\n", clean(&state))
+            } else {
+                format!("timed out after {}: {}\n", format::millis(waited_ms), clean(&state))
             };
             return Ok(Report { text, code: if holds { 0 } else { 2 } });
         }
@@ -97,7 +100,9 @@ fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
         bail!("the voters are unknown: the token needs operator:read");
     }
     let quorum = Quorum::of(&model.servers);
-    let (healthy, voters, spare) = (quorum.healthy(), format::counted(quorum.voters, "voter"), quorum.spare());
+    let healthy = quorum.healthy();
+    let voters = format::counted(quorum.voters, "voter");
+    let spare = quorum.spare();
     let holds = verdict.has_writes() == Some(true) && spare >= wanted;
     Ok((holds, format!("{leader} leads, {healthy} of {voters} healthy, can lose {spare}")))
 }

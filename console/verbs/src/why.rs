@@ -12,10 +12,11 @@ use crate::status::Report;
 
 /// Exit codes: 0 if the token has the permission, 2 if not.
 pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Report> {
-    let ([accessor, question @ ..], [agent, ..]) = (arguments, &target.agents[..]) else {
+    let [accessor, permission @ ..] = arguments else {
         bail!("why needs the accessor ID of a token and a permission, such as key:write app/db");
     };
-    let job = Job::ExplainToken { accessor: accessor.clone(), question: question.join(" ") };
+    let Some(agent) = target.agents.first() else { bail!("no agent is configured") };
+    let job = Job::ExplainToken { accessor: accessor.clone(), question: permission.join(" ") };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
     let outcome = runtime.block_on(jobs::run(agent, job, &jobs::NewKey::default()));
     let is_granted = match outcome.first() {

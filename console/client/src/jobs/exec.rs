@@ -27,13 +27,15 @@ pub(super) async fn run(
 ) -> Result<String, JobError> {
     let mut command = Command::from(console_platform::shell(&script(template, cfg!(windows)), is_attached));
     command.envs(VARIABLES.iter().map(|(_, name)| name).zip([node, address])).kill_on_drop(true);
-    match is_attached {
+    if is_attached {
         // Standard output has the steps.
-        true => command.stdout(std::io::stderr()),
-        false => command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()),
-    };
+        command.stdout(std::io::stderr());
+    } else {
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+    }
     let mut child = command.spawn().map_err(JobError::Start)?;
-    let (mut tail, output) = (Vec::new(), child.stderr.take());
+    let mut tail = Vec::new();
+    let output = child.stderr.take();
     let status = {
         let mut reading = std::pin::pin!(keep_tail(output, &mut tail));
         let wait = async {
@@ -69,7 +71,9 @@ async fn keep_tail(output: Option<impl AsyncRead + Unpin>, tail: &mut Vec<u8>) {
 
 /// Replaces each placeholder by a reference that expands to one word, within the quotes that are open there.
 fn script(template: &str, is_cmd: bool) -> String {
-    let (mut script, mut rest, mut quote) = (String::new(), template, None);
+    let mut script = String::new();
+    let mut rest = template;
+    let mut quote = None;
     while let Some(c) = rest.chars().next() {
         let placeholder =
             VARIABLES.iter().find(|(placeholder, _)| rest.starts_with(placeholder) && !script.ends_with('$'));
@@ -90,7 +94,8 @@ fn script(template: &str, is_cmd: bool) -> String {
             (Some(open), _) if open == c => None,
             _ => quote,
         };
-        (script, rest) = (script + taken, after);
+        script += taken;
+        rest = after;
     }
     script
 }

@@ -19,17 +19,19 @@ enum Permission {
 impl Permission {
     /// Takes `key:write app/db`, or Consul's `… lacks permission 'key:write' on "app/db"`.
     fn parse(text: &str) -> Option<Self> {
-        let (at, word) = text.match_indices(':').find_map(|(at, _)| {
+        let (kind, word, end) = text.match_indices(':').find_map(|(at, _)| {
             let kind = text[..at].rsplit([' ', '\'']).next()?;
             let word = text[at + 1..].split([' ', '\'']).next()?;
-            (Resource::named(kind).is_some() || Scope::named(kind).is_some())
-                .then_some(((kind, at + 1 + word.len()), word))
+            let is_known = Resource::named(kind).is_some() || Scope::named(kind).is_some();
+            is_known.then_some((kind, word, at + 1 + word.len()))
         })?;
         let access = [Access::Read, Access::List, Access::Write].into_iter().find(|access| access.name() == word)?;
-        let (kind, rest) = (at.0, text[at.1..].trim_start_matches('\'').trim());
+        let rest = text[end..].trim_start_matches('\'').trim();
         let name = rest.strip_prefix("on \"").and_then(|rest| rest.split('"').next()).unwrap_or(rest.trim_matches('"'));
         // The empty name is written `""`.
-        if access == Access::List && kind != "key" || rest.is_empty() && Resource::named(kind).is_some() {
+        let lacks_name = rest.is_empty() && Resource::named(kind).is_some();
+        let is_access_valid = access != Access::List || kind == "key";
+        if lacks_name || !is_access_valid {
             return None;
         }
         Some(match Resource::named(kind) {
@@ -118,31 +120,35 @@ async fn sources(client: &Client, mut token: Token, datacenter: &str) -> Result<
 /// The verdict comes first, with [`Mark::Good`] if the token has the permission.
 fn explain(permission: &Permission, sources: &[Source], default: DefaultPolicy) -> Outcome {
     let is_granted = permission.is_granted(sources.iter().filter(|it| it.is_valid).map(|it| &it.rules), default);
-    let mut lines = vec![match is_granted {
-        true => (Mark::Good, t!("the token has this permission").to_owned()),
-        false => (Mark::Warning, t!("the token lacks this permission").to_owned()),
+    let mut lines = vec![if is_granted {
+        (Mark::Good, t!("the token has this permission").to_owned())
+    } else {
+        (Mark::Warning, t!("the token lacks this permission").to_owned())
     }];
     let mut has_rule = false;
     for Source { name, rules, is_valid } in sources {
         // A source without a matching rule leaves the answer to the default.
-        let (grants, tolerates) =
-            (permission.is_granted([rules], DefaultPolicy::Deny), permission.is_granted([rules], DefaultPolicy::Allow));
-        has_rule |= *is_valid && (grants || !tolerates);
-        lines.push((
-            Mark::Quiet,
-            match (grants, tolerates) {
-                _ if !is_valid => t!("{name} is not valid in this datacenter", name),
-                (true, _) => t!("{name} grants it", name),
-                (false, true) => t!("{name} has no rule for it", name),
-                (false, false) => t!("{name} has a rule for it that grants less or denies", name),
-            },
-        ));
+        let grants = permission.is_granted([rules], DefaultPolicy::Deny);
+        let denies = !permission.is_granted([rules], DefaultPolicy::Allow);
+        let has_matching_rule = grants || denies;
+        has_rule |= *is_valid && has_matching_rule;
+        let text = if !is_valid {
+            t!("{name} is not valid in this datacenter", name)
+        } else if grants {
+            t!("{name} grants it", name)
+        } else if denies {
+            t!("{name} has a rule for it that grants less or denies", name)
+        } else {
+            t!("{name} has no rule for it", name)
+        };
+        lines.push((Mark::Quiet, text));
     }
     lines.push((
         Mark::Quiet,
-        match has_rule {
-            true => t!("the rule with the longest name decides; among equal ones, deny wins").to_owned(),
-            false => t!("no rule matches, so the default policy decides").to_owned(),
+        if has_rule {
+            t!("the rule with the longest name decides; among equal ones, deny wins").to_owned()
+        } else {
+            t!("no rule matches, so the default policy decides").to_owned()
         },
     ));
     lines.extend((!is_granted).then(|| (Mark::Quiet, t!("this rule grants it: {rule}", rule = permission.rule()))));

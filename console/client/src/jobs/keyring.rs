@@ -35,7 +35,8 @@ impl NewKey {
 
 pub(super) async fn run(client: &Client, step: KeyringStep, new_key: &NewKey) -> Result<String, JobError> {
     let key = new_key.for_step(step)?;
-    let (key, list) = (key.reveal(), || client.get(PATH).json::<Vec<KeyringResponse>>());
+    let key = key.reveal();
+    let list = || client.get(PATH).json::<Vec<KeyringResponse>>();
     // Fails if gossip is not encrypted, or a member does not answer.
     let before = list().await?;
     match step {
@@ -52,9 +53,12 @@ pub(super) async fn run(client: &Client, step: KeyringStep, new_key: &NewKey) ->
     let pools = list().await?;
     let is_done = |pool: &KeyringResponse| {
         let is_primary = pool.primary_keys.keys().all(|primary| primary == key);
-        pool.keys.get(key) == Some(&pool.num_nodes)
-            && (step == KeyringStep::Install || is_primary)
-            && (step != KeyringStep::RemoveOthers || pool.keys.len() == 1)
+        let is_installed = pool.keys.get(key) == Some(&pool.num_nodes);
+        match step {
+            KeyringStep::Install => is_installed,
+            KeyringStep::Use => is_installed && is_primary,
+            KeyringStep::RemoveOthers => is_installed && is_primary && pool.keys.len() == 1,
+        }
     };
     if let Some(pool) = pools.iter().find(|pool| !is_done(pool)) {
         let pool = if pool.wan { "WAN" } else { &pool.datacenter };

@@ -33,14 +33,13 @@ async fn read(client: &Client, name: &str) -> Result<Vec<KvPair>, JobError> {
 
 /// Fails if the key no longer has this index, which is 0 for no key.
 async fn check_and_set(request: Request<'_>, key: &str, index: u64) -> Result<(), JobError> {
-    match request.query("cas", index).json().await? {
-        true => Ok(()),
-        false => Err(JobError::Refused(t!("somebody else has changed {key} meanwhile", key))),
-    }
+    let is_applied: bool = request.query("cas", index).json().await?;
+    if is_applied { Ok(()) } else { Err(JobError::Refused(t!("somebody else has changed {key} meanwhile", key))) }
 }
 
 pub(super) async fn copy(client: &Client, from: &str, to: &str, removes: bool) -> Result<String, JobError> {
-    let (pairs, existing) = (read(client, from).await?, read(client, to).await?);
+    let pairs = read(client, from).await?;
+    let existing = read(client, to).await?;
     let target = |pair: &KvPair| format!("{to}{}", pair.key.strip_prefix(from).unwrap_or_default());
     let existing: std::collections::HashSet<String> = existing.into_iter().map(|pair| pair.key).collect();
     let refusal = match (

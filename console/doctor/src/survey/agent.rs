@@ -19,7 +19,7 @@ use shared_cluster::diagnosis::{AgentFacts, Disk, Registrations, Symptoms};
 use shared_events::{CertificateExpiry, Event, Protection};
 use shared_time::WallTime;
 
-use super::{ALIVE, Asked, Depth, REQUEST_LIMIT, Run, connection_limit, dns, logs};
+use super::{ALIVE, AgentApi, Depth, REQUEST_LIMIT, Run, connection_limit, dns, logs};
 
 /// A response that took longer dates the agent's clock too vaguely.
 const CLOCK_ROUND_TRIP_US: u64 = 1_000_000;
@@ -32,58 +32,58 @@ const PROMPT: Duration = Duration::from_millis(400);
 
 /// An agent that has answered.
 pub(super) struct Contact<'a> {
-    pub(super) asked: Asked<'a>,
+    pub(super) api: AgentApi<'a>,
     facts: AgentFacts,
     /// `/v1/agent/self`; null if it was refused.
-    pub(super) itself: Value,
+    pub(super) agent_self: Value,
     pub(super) members: Option<Vec<AgentMember>>,
     is_prompt: bool,
 }
 
 /// Reads `/v1/agent/self`, and the members. Fails if nothing answers.
-pub(super) async fn contact(asked: Asked<'_>) -> Result<Contact<'_>, Error> {
-    let mut contact = first_contact(asked).await?;
-    contact.members = contact.asked.get("/v1/agent/members").json().await.ok();
+pub(super) async fn contact(api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
+    let mut contact = first_contact(api).await?;
+    contact.members = contact.api.get("/v1/agent/members").json().await.ok();
     // The token may read members, and not the agent.
-    let host = contact.asked.client.host();
+    let host = contact.api.client.host();
     if let Some(member) =
-        contact.members.iter().flatten().find(|member| contact.itself.is_null() && member.addr == host)
+        contact.members.iter().flatten().find(|member| contact.agent_self.is_null() && member.addr == host)
     {
         describe(&mut contact.facts, member);
-        contact.asked.node.clone_from(&member.name);
+        contact.api.node.clone_from(&member.name);
     }
     Ok(contact)
 }
 
 /// The same for an address behind which no single agent answers. Its facts get this name, and not that of a node.
-pub(super) async fn contact_intermediary<'a>(asked: Asked<'a>, name: &str) -> Result<Contact<'a>, Error> {
-    let mut contact = if address::datacenter(asked.client.address()).is_some() {
-        let members = catalog_members::read(&asked.client, REQUEST_LIMIT).await.ok();
-        Contact { asked, facts: AgentFacts::default(), itself: Value::Null, members, is_prompt: false }
+pub(super) async fn contact_intermediary<'a>(api: AgentApi<'a>, name: &str) -> Result<Contact<'a>, Error> {
+    let mut contact = if address::datacenter(api.client.address()).is_some() {
+        let members = catalog_members::read(&api.client, REQUEST_LIMIT).await.ok();
+        Contact { api, facts: AgentFacts::default(), agent_self: Value::Null, members, is_prompt: false }
     } else {
-        contact(asked).await?
+        contact(api).await?
     };
     let AgentFacts { protection, has_acls, certificates, .. } = contact.facts;
     contact.facts = AgentFacts { node: name.to_owned(), protection, has_acls, certificates, ..AgentFacts::default() };
-    name.clone_into(&mut contact.asked.node);
+    name.clone_into(&mut contact.api.node);
     Ok(contact)
 }
 
 /// The same for a member of the list, if there is a way to it. Only servers are asked for their members.
 pub(super) async fn contact_member<'a>(
     run: &Run,
-    asked: Option<Asked<'a>>,
+    api: Option<AgentApi<'a>>,
     member: &AgentMember,
 ) -> Option<Contact<'a>> {
-    let reached = match asked {
-        Some(asked) => first_contact(asked).await.map_err(|error| classify(&error)),
+    let reached = match api {
+        Some(api) => first_contact(api).await.map_err(|error| classify(&error)),
         None => Err(ConnectionError::Refused),
     };
     let error = match reached {
-        Ok(mut contact) if contact.asked.node == member.name => {
+        Ok(mut contact) if contact.api.node == member.name => {
             describe(&mut contact.facts, member);
-            if contact.facts.is_server == Some(true) && !contact.itself.is_null() {
-                contact.members = contact.asked.get("/v1/agent/members").json().await.ok();
+            if contact.facts.is_server == Some(true) && !contact.agent_self.is_null() {
+                contact.members = contact.api.get("/v1/agent/members").json().await.ok();
             }
             return Some(contact);
         }
@@ -99,27 +99,28 @@ pub(super) async fn contact_member<'a>(
 }
 
 fn describe(facts: &mut AgentFacts, member: &AgentMember) {
-    (facts.node, facts.address) = (member.name.clone(), member.addr.clone());
+    facts.node = member.name.clone();
+    facts.address = member.addr.clone();
     facts.is_server = member.tags.get("role").map(|role| role == "consul");
 }
 
-async fn first_contact(mut asked: Asked<'_>) -> Result<Contact<'_>, Error> {
+async fn first_contact(mut api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
     let sent = clock::now();
-    let answer = match asked.get("/v1/agent/self").send_any().await {
+    let answer = match api.get("/v1/agent/self").send_any().await {
         // An agent that is cut off may wait for the servers to resolve the token. This path needs none.
-        Err(error) if error.failure() == Some(&Failure::TimedOut) && !asked.is_anonymous => {
-            asked.get("/v1/status/peers").send_any().await?;
+        Err(error) if error.failure() == Some(&Failure::TimedOut) && !api.is_anonymous => {
+            api.get("/v1/status/peers").send_any().await?;
             Err(error)
         }
         answer => Ok(answer?),
     };
     let took_us = clock::now().micros_since(sent);
-    let mut facts = AgentFacts { node: asked.node.clone(), ..AgentFacts::default() };
+    let mut facts = AgentFacts { node: api.node.clone(), ..AgentFacts::default() };
     let response = async {
         let answer = answer?;
         facts.clock_offset_ms = clock_offset_ms(&answer, sent).filter(|_| took_us < CLOCK_ROUND_TRIP_US);
         let until = answer.peer_certificate().and_then(shared_x509::valid_until);
-        let file = format!("HTTPS certificate of {}", asked.node);
+        let file = format!("HTTPS certificate of {}", api.node);
         facts.certificates.extend(until.map(|until| CertificateExpiry { file, until }));
         if answer.status() == 200 { answer.json::<Value>().await } else { Err(answer.into_error().await) }
     };
@@ -128,10 +129,11 @@ async fn first_contact(mut asked: Asked<'_>) -> Result<Contact<'_>, Error> {
         response => response,
     };
     facts.has_acls = response.as_ref().is_err_and(|error| error.status() == Some(403));
-    let itself = asked.or_gap("settings, services and resources of agents", "agent:read", response).unwrap_or_default();
-    read_self(&itself, &mut facts);
-    asked.node.clone_from(&facts.node);
-    Ok(Contact { asked, facts, itself, members: None, is_prompt: Duration::from_micros(took_us) < PROMPT })
+    let agent_self =
+        api.or_gap("settings, services and resources of agents", "agent:read", response).unwrap_or_default();
+    read_self(&agent_self, &mut facts);
+    api.node.clone_from(&facts.node);
+    Ok(Contact { api, facts, agent_self, members: None, is_prompt: Duration::from_micros(took_us) < PROMPT })
 }
 
 fn clock_offset_ms(answer: &Answer, sent: WallTime) -> Option<i64> {
@@ -141,10 +143,13 @@ fn clock_offset_ms(answer: &Answer, sent: WallTime) -> Option<i64> {
 }
 
 /// Reads identity and settings. Consul 1.12 has moved the TLS settings, 1.11 the default policy.
-fn read_self(itself: &Value, facts: &mut AgentFacts) {
-    let Some(identity) = parse_identity(itself) else { return };
-    let (config, serf) = (&itself["DebugConfig"], &itself["Stats"]["serf_lan"]);
-    (facts.node, facts.id, facts.address) = (identity.node, identity.node_id, identity.address);
+fn read_self(agent_self: &Value, facts: &mut AgentFacts) {
+    let Some(identity) = parse_identity(agent_self) else { return };
+    let config = &agent_self["DebugConfig"];
+    let serf = &agent_self["Stats"]["serf_lan"];
+    facts.node = identity.node;
+    facts.id = identity.node_id;
+    facts.address = identity.address;
     facts.is_server = Some(identity.server);
     facts.health_score = serf["health_score"].as_str().and_then(|score| score.parse().ok());
     if !config.is_object() {
@@ -164,25 +169,23 @@ fn read_self(itself: &Value, facts: &mut AgentFacts) {
     };
     let is_exposed = config["HTTPAddrs"].as_array().is_some_and(|addresses| addresses.iter().any(is_remote));
     let is_restricted = config["AllowWriteHTTPFrom"].as_array().is_some_and(|networks| !networks.is_empty());
-    facts.has_open_script_checks =
-        config["EnableRemoteScriptChecks"] == true && is_exposed && !is_restricted && !access_control;
+    let is_writable_by_anyone = is_exposed && !is_restricted && !access_control;
+    facts.has_open_script_checks = config["EnableRemoteScriptChecks"] == true && is_writable_by_anyone;
 }
 
 /// The facts about an agent, and its buffered events. The catalog is read through `here`.
 pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> (AgentFacts, Option<Vec<Event>>) {
-    let Contact { asked, itself, members, .. } = contact;
-    let (mut facts, mut resources) = (contact.facts.clone(), contact.facts.clone());
+    let Contact { api, agent_self, members, .. } = contact;
+    let mut facts = contact.facts.clone();
+    let mut resources = contact.facts.clone();
     let status = |member: &AgentMember| Some((member.name.clone(), serf_status(member.status)?));
     facts.members = members.as_ref().map(|members| members.iter().filter_map(status).collect());
-    let is_whole = asked.run.depth == Depth::Whole && !itself.is_null();
+    let is_whole = api.run.depth == Depth::Whole && !agent_self.is_null();
     let events = async {
         if !is_whole {
             // The counters may explain a transient finding.
-            if !itself.is_null() {
-                read_counters(
-                    &asked.get("/v1/agent/metrics").json().await.unwrap_or_default(),
-                    &mut resources.symptoms,
-                );
+            if !agent_self.is_null() {
+                read_counters(&api.get("/v1/agent/metrics").json().await.unwrap_or_default(), &mut resources.symptoms);
             }
             return None;
         }
@@ -191,7 +194,7 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> (Agent
         let (metrics, symptoms, events) = tokio::join!(
             read_resources(contact, is_here, &mut resources),
             read_log(contact),
-            past_events::read(asked.get(past_events::PATH), kinds)
+            past_events::read(api.get(past_events::PATH), kinds)
         );
         resources.is_log_read = symptoms.is_some();
         resources.symptoms = symptoms.unwrap_or_default();
@@ -209,7 +212,7 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> (Agent
 
 async fn read_log(contact: &Contact<'_>) -> Option<Symptoms> {
     let offset_ms = contact.facts.clock_offset_ms.filter(|ms| ms.abs() > CLOCK_ERROR_MS).unwrap_or(0);
-    logs::read(&contact.asked, offset_ms.saturating_mul(1_000)).await
+    logs::read(&contact.api, offset_ms.saturating_mul(1_000)).await
 }
 
 fn read_counters(metrics: &Value, symptoms: &mut Symptoms) {
@@ -222,42 +225,44 @@ fn read_counters(metrics: &Value, symptoms: &mut Symptoms) {
 }
 
 /// `/v1/status` needs no token.
-async fn read_leader(Contact { asked, is_prompt, .. }: &Contact<'_>, facts: &mut AgentFacts) {
+async fn read_leader(Contact { api, is_prompt, .. }: &Contact<'_>, facts: &mut AgentFacts) {
     let began = tokio::time::Instant::now();
-    let has_time = || asked.run.deadline.saturating_duration_since(began) >= REQUEST_LIMIT;
+    let has_time = || api.run.deadline.saturating_duration_since(began) >= REQUEST_LIMIT;
     let is_late = |error: &Error| error.failure() == Some(&Failure::TimedOut) && *is_prompt && has_time();
     // Consul 1.15 and later forward these reads unless they may be stale.
-    let leader = asked.get("/v1/status/leader").query("stale", "").json::<String>();
-    let peers = asked.get("/v1/status/peers").query("stale", "").json::<Vec<IgnoredAny>>();
+    let leader = api.get("/v1/status/leader").query("stale", "").json::<String>();
+    let peers = api.get("/v1/status/peers").query("stale", "").json::<Vec<IgnoredAny>>();
     let (leader, peers) = tokio::join!(leader, peers);
     facts.peers = peers.ok().map(|peers| peers.len());
     facts.leader = match leader {
         Ok(address) => Some(Ok(address)),
         Err(error) if error.status() == Some(500) => Some(Err(summary(&error))),
         Err(error) if is_late(&error) => Some(Err(classify(&error).to_string())),
-        Err(error) => asked.or_gap("contact with the leader", "", Err(error)),
+        Err(error) => api.or_gap("contact with the leader", "", Err(error)),
     };
     if facts.named_leader().is_some() && facts.is_server == Some(true) {
-        let forwarded = asked.get(&format!("/v1/catalog/node/{}", facts.node)).send().await;
+        let forwarded = api.get(&format!("/v1/catalog/node/{}", facts.node)).send().await;
         facts.is_forwarding_stuck = forwarded.is_err_and(|error| is_late(&error) || error.status() == Some(500));
     }
 }
 
 /// Reads the agent first: what it had by then has had the time to reach the catalog.
 async fn registrations(contact: &Contact<'_>, here: &Contact<'_>) -> Option<Registrations> {
-    let Contact { asked, itself, .. } = contact;
-    let is_readable = here.members.iter().flatten().any(|member| member.name == asked.node);
+    let Contact { api, agent_self, .. } = contact;
+    let is_readable = here.members.iter().flatten().any(|member| member.name == api.node);
     // ACLs filter both lists, which compare only if one token reads them.
-    if !is_readable || asked.is_anonymous && (itself.is_null() || contact.facts.has_acls) {
-        if !itself.is_null() && is_readable {
-            asked.run.gaps.borrow_mut().add("registrations", "no token was sent to", &asked.node, "add `--send-token`");
+    let may_have_acls = agent_self.is_null() || contact.facts.has_acls;
+    let lacks_token = api.is_anonymous && may_have_acls;
+    if !is_readable || lacks_token {
+        if !agent_self.is_null() && is_readable {
+            api.run.gaps.borrow_mut().add("registrations", "no token was sent to", &api.node, "add `--send-token`");
         }
         return None;
     }
-    let services = asked.get("/v1/agent/services").json::<BTreeMap<String, IgnoredAny>>().await;
-    let at_agent = asked.or_gap("registrations", "service:read", services)?.into_keys().collect();
-    let node = here.asked.get(&format!("/v1/catalog/node/{}", asked.node)).query("stale", "").json::<Value>().await;
-    let node = here.asked.or_gap("registrations", "node:read", node)?;
+    let services = api.get("/v1/agent/services").json::<BTreeMap<String, IgnoredAny>>().await;
+    let at_agent = api.or_gap("registrations", "service:read", services)?.into_keys().collect();
+    let node = here.api.get(&format!("/v1/catalog/node/{}", api.node)).query("stale", "").json::<Value>().await;
+    let node = here.api.or_gap("registrations", "node:read", node)?;
     let in_catalog: BTreeSet<String> =
         node["Services"].as_object().into_iter().flatten().map(|(id, _)| id.clone()).collect();
     Some(Registrations { at_agent, in_catalog })
@@ -265,43 +270,46 @@ async fn registrations(contact: &Contact<'_>, here: &Contact<'_>) -> Option<Regi
 
 /// Reads syncs, descriptors, the certificate's lifetime, the disk, and DNS at the agent in use. Returns the metrics.
 async fn read_resources(contact: &Contact<'_>, is_here: bool, facts: &mut AgentFacts) -> Value {
-    let Contact { asked, itself, .. } = contact;
+    let Contact { api, agent_self, .. } = contact;
     let is_server = facts.is_server == Some(true);
-    let prometheus = async { asked.get("/v1/agent/metrics").query("format", "prometheus").send().await?.text().await };
-    let (prometheus, metrics) = tokio::join!(prometheus, asked.get("/v1/agent/metrics").json::<Value>());
-    let metrics = asked.or_gap("counters and syncs of the Raft log", "agent:read", metrics).unwrap_or_default();
+    let prometheus = async { api.get("/v1/agent/metrics").query("format", "prometheus").send().await?.text().await };
+    let (prometheus, metrics) = tokio::join!(prometheus, api.get("/v1/agent/metrics").json::<Value>());
+    let metrics = api.or_gap("counters and syncs of the Raft log", "agent:read", metrics).unwrap_or_default();
     let prometheus = match prometheus {
         Err(error) if error.status() == Some(415) => {
-            let (why, fix) = ("Prometheus metrics are off at", "set `telemetry.prometheus_retention_time`");
-            asked.run.gaps.borrow_mut().add("file descriptors", why, &asked.node, fix);
+            let why = "Prometheus metrics are off at";
+            let fix = "set `telemetry.prometheus_retention_time`";
+            api.run.gaps.borrow_mut().add("file descriptors", why, &api.node, fix);
             None
         }
-        text => asked.or_gap("file descriptors", "agent:read", text),
+        text => api.or_gap("file descriptors", "agent:read", text),
     };
     let gauge = |name| gauge(prometheus.as_deref()?, name);
     facts.descriptors =
         gauge("process_open_fds").zip(gauge("process_max_fds")).map(|(open, limit)| (open as u64, limit as u64));
-    let config = &itself["DebugConfig"];
+    let config = &agent_self["DebugConfig"];
     let is_automatic = config["AutoEncryptTLS"] == true;
-    let measured = expiries(prometheus.as_deref().unwrap_or_default(), &asked.node, is_automatic);
+    let measured = expiries(prometheus.as_deref().unwrap_or_default(), &api.node, is_automatic);
     // HTTPS may show the automatic certificate, which always expires soon.
     let has_https_file = [config, &config["TLS"]["HTTPS"]].iter().any(|it| names_certificate(it));
-    if measured.iter().any(|it| it.file != CertificateExpiry::CA_ROOT) || (is_automatic && !has_https_file) {
+    let serves_automatic = is_automatic && !has_https_file;
+    let is_leaf_measured = measured.iter().any(|it| it.file != CertificateExpiry::CA_ROOT);
+    if is_leaf_measured || serves_automatic {
         facts.certificates.clear();
     }
     facts.certificates.extend(measured);
     let has_certificate = [config, &config["TLS"]["InternalRPC"]].iter().any(|it| names_certificate(it));
     if has_certificate && facts.certificates.is_empty() {
         let fix = "give the address of the HTTPS API, with `https://`";
-        asked.run.gaps.borrow_mut().add("certificates", "no expiry is reported by", &asked.node, fix);
+        api.run.gaps.borrow_mut().add("certificates", "no expiry is reported by", &api.node, fix);
     }
     if is_here {
         facts.dns = dns::examine(contact, &metrics, prometheus.as_deref().unwrap_or_default()).await;
     }
     if is_server {
         facts.sync_ms = metrics::sample(&metrics).sync_ms;
-        let host = asked.get("/v1/agent/host").json::<Value>().await;
-        facts.disk = asked.or_gap("disks", "operator:read", host).and_then(|host| {
+        let host = api.get("/v1/agent/host").json::<Value>().await;
+        facts.disk = api.or_gap("disks", "operator:read", host).and_then(|host| {
             let disk = &host["Disk"];
             let path = disk["path"].as_str()?.to_owned();
             Some(Disk { path, used_percent: disk["usedPercent"].as_f64()?, free_bytes: disk["free"].as_u64()? })
@@ -362,7 +370,8 @@ mod tests {
     #[test]
     fn settings_are_read_where_old_and_new_versions_have_them() {
         check(json!({"ACLsEnabled": true, "ACLDefaultPolicy": "deny", "VerifyOutgoing": true}), (true, true, false));
-        let (acls, tls) = (json!({"ACLDefaultPolicy": "deny"}), json!({"InternalRPC": {"VerifyOutgoing": true}}));
+        let acls = json!({"ACLDefaultPolicy": "deny"});
+        let tls = json!({"InternalRPC": {"VerifyOutgoing": true}});
         check(json!({"ACLsEnabled": true, "ACLResolverSettings": acls, "TLS": tls}), (true, true, false));
         check(json!({"ACLsEnabled": true, "ACLDefaultPolicy": "allow"}), (false, false, false));
     }

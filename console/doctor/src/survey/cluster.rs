@@ -22,7 +22,7 @@ const READ_ALL: [&str; 2] = ["global-management", "builtin/global-read-only"];
 
 pub(super) async fn examine(here: &Contact<'_>, settings: &Settings, discover: Discover, survey: &mut Survey) {
     let whole = async {
-        if here.asked.run.depth != Depth::Whole {
+        if here.api.run.depth != Depth::Whole {
             return;
         }
         (survey.keyring, survey.tokens, survey.logins, survey.datacenters, survey.values, survey.unmeasured, ()) = tokio::join!(
@@ -30,38 +30,38 @@ pub(super) async fn examine(here: &Contact<'_>, settings: &Settings, discover: D
             tokens(here),
             logins(here),
             federation(here, settings, discover),
-            values::sizes(&here.asked),
+            values::sizes(&here.api),
             unmeasured(here),
             hidden_rows(here)
         );
     };
-    (survey.outages, ()) = tokio::join!(outages::find(&here.asked), whole);
+    (survey.outages, ()) = tokio::join!(outages::find(&here.api), whole);
 }
 
 /// A coordinate leaves the origin with the first answer to a UDP probe. An agent sends it 15 s after its start at the
 /// earliest, over RPC.
-async fn unmeasured(Contact { asked, .. }: &Contact<'_>) -> BTreeSet<String> {
-    let nodes = match asked.get("/v1/coordinate/nodes").query("stale", "").json::<Vec<Value>>().await {
+async fn unmeasured(Contact { api, .. }: &Contact<'_>) -> BTreeSet<String> {
+    let nodes = match api.get("/v1/coordinate/nodes").query("stale", "").json::<Vec<Value>>().await {
         // Consul: coordinates are disabled.
         Err(error) if error.status() == Some(401) => None,
-        response => asked.or_gap("round trips of gossip", "node:read", response),
+        response => api.or_gap("round trips of gossip", "node:read", response),
     };
     let is_origin = |it: &&Value| it["Coord"]["Vec"].as_array().is_some_and(|all| all.iter().all(|part| *part == 0.0));
     nodes.iter().flatten().filter(is_origin).filter_map(|it| Some(it["Node"].as_str()?.to_owned())).collect()
 }
 
 /// Lists leave out what the token may not read, and most versions do not say so.
-async fn hidden_rows(Contact { asked, itself, .. }: &Contact<'_>) {
-    if itself["DebugConfig"]["ACLsEnabled"] == false {
+async fn hidden_rows(Contact { api, agent_self, .. }: &Contact<'_>) {
+    if agent_self["DebugConfig"]["ACLsEnabled"] == false {
         return;
     }
     let reads_all = |token: &Token| token.policies.iter().any(|it| READ_ALL.contains(&it.name.as_str()));
-    match asked.get("/v1/acl/token/self").json::<Token>().await {
+    match api.get("/v1/acl/token/self").json::<Token>().await {
         Ok(token) if reads_all(&token) => {}
         Err(error) if error.status() == Some(401) => {}
         _ => {
             let fix = "only a token with `global-management` or `builtin/global-read-only` is known to see all";
-            asked.run.gaps.borrow_mut().add(
+            api.run.gaps.borrow_mut().add(
                 "services, checks and keys that the token may not read",
                 "ACLs hide them",
                 "",
@@ -71,13 +71,13 @@ async fn hidden_rows(Contact { asked, itself, .. }: &Contact<'_>) {
     }
 }
 
-async fn keyring(Contact { asked, itself, .. }: &Contact<'_>) -> Option<Keyring> {
-    if itself["Stats"]["serf_lan"]["encrypted"] == "false" {
+async fn keyring(Contact { api, agent_self, .. }: &Contact<'_>) -> Option<Keyring> {
+    if agent_self["Stats"]["serf_lan"]["encrypted"] == "false" {
         return None;
     }
-    let pools = asked.get("/v1/operator/keyring").query("local-only", true).json::<Vec<KeyringResponse>>().await;
+    let pools = api.get("/v1/operator/keyring").query("local-only", true).json::<Vec<KeyringResponse>>().await;
     if matches!(&pools, Err(shared_client::Error::Status { body, .. }) if body.contains("against a server")) {
-        asked.run.gaps.borrow_mut().add(
+        api.run.gaps.borrow_mut().add(
             "gossip keys",
             "only servers list them",
             "",
@@ -85,17 +85,18 @@ async fn keyring(Contact { asked, itself, .. }: &Contact<'_>) -> Option<Keyring>
         );
         return None;
     }
-    let lan = asked.or_gap("gossip keys", "keyring:read", pools)?.into_iter().find(|pool| !pool.wan)?;
-    let (installed, primary) = (lan.keys.into_values().collect(), lan.primary_keys.into_values().collect());
+    let lan = api.or_gap("gossip keys", "keyring:read", pools)?.into_iter().find(|pool| !pool.wan)?;
+    let installed = lan.keys.into_values().collect();
+    let primary = lan.primary_keys.into_values().collect();
     Some(Keyring { members: lan.num_nodes, installed, primary })
 }
 
-async fn tokens(Contact { asked, itself, .. }: &Contact<'_>) -> Vec<ExpiringToken> {
-    if itself["DebugConfig"]["ACLsEnabled"] == false {
+async fn tokens(Contact { api, agent_self, .. }: &Contact<'_>) -> Vec<ExpiringToken> {
+    if agent_self["DebugConfig"]["ACLsEnabled"] == false {
         return Vec::new();
     }
-    let tokens = asked.get("/v1/acl/tokens").query("stale", "").json::<Vec<Token>>().await;
-    let tokens = asked.or_gap("tokens", "acl:read", tokens).unwrap_or_default();
+    let tokens = api.get("/v1/acl/tokens").query("stale", "").json::<Vec<Token>>().await;
+    let tokens = api.or_gap("tokens", "acl:read", tokens).unwrap_or_default();
     // Programs that log in renew their tokens themselves.
     let expiring = tokens.into_iter().filter(|token| token.auth_method.is_empty()).filter_map(|token| {
         let until = WallTime::from_micros(token.expiration_time?.micros()?);
@@ -104,16 +105,16 @@ async fn tokens(Contact { asked, itself, .. }: &Contact<'_>) -> Vec<ExpiringToke
     expiring.collect()
 }
 
-async fn logins(Contact { asked, itself, .. }: &Contact<'_>) -> Logins {
-    if itself["DebugConfig"]["ACLsEnabled"] == false {
+async fn logins(Contact { api, agent_self, .. }: &Contact<'_>) -> Logins {
+    if agent_self["DebugConfig"]["ACLsEnabled"] == false {
         return Logins::default();
     }
     let names = async |path| {
-        let links: Vec<Link> = asked.get(path).query("stale", "").json().await?;
+        let links: Vec<Link> = api.get(path).query("stale", "").json().await?;
         Ok::<_, shared_client::Error>(links.into_iter().map(|link| link.name).collect())
     };
     let all = async {
-        let rules: Vec<BindingRule> = asked.get("/v1/acl/binding-rules").query("stale", "").json().await?;
+        let rules: Vec<BindingRule> = api.get("/v1/acl/binding-rules").query("stale", "").json().await?;
         if rules.is_empty() {
             return Ok(Logins::default());
         }
@@ -130,13 +131,13 @@ async fn logins(Contact { asked, itself, .. }: &Contact<'_>) -> Logins {
             policies: names("/v1/acl/policies").await?,
         })
     };
-    asked.or_gap("binding rules", "acl:read", all.await).unwrap_or_default()
+    api.or_gap("binding rules", "acl:read", all.await).unwrap_or_default()
 }
 
 /// The own datacenter has rules of its own, so alone it is left out.
-async fn federation(Contact { asked, .. }: &Contact<'_>, settings: &Settings, discover: Discover) -> Vec<Datacenter> {
-    let names = asked.get("/v1/catalog/datacenters").json::<Vec<String>>().await.unwrap_or_default();
-    let [home, others @ ..] = &names[..] else { return Vec::new() };
+async fn federation(Contact { api, .. }: &Contact<'_>, settings: &Settings, discover: Discover) -> Vec<Datacenter> {
+    let names = api.get("/v1/catalog/datacenters").json::<Vec<String>>().await.unwrap_or_default();
+    let [local_datacenter, others @ ..] = &names[..] else { return Vec::new() };
     if others.is_empty() {
         return Vec::new();
     }
@@ -144,9 +145,9 @@ async fn federation(Contact { asked, .. }: &Contact<'_>, settings: &Settings, di
     let look = async || {
         let reverse = others.iter().filter(|_| may_connect).map(async |name| {
             let servers = datacenters::servers(settings, name, REQUEST_LIMIT).await.unwrap_or_default();
-            (name, datacenters::reverse_error(&servers, name, home, REQUEST_LIMIT).await)
+            (name, datacenters::reverse_error(&servers, name, local_datacenter, REQUEST_LIMIT).await)
         });
-        let (all, reverse) = tokio::join!(datacenters::read(&asked.client, "", REQUEST_LIMIT), join_all(reverse));
+        let (all, reverse) = tokio::join!(datacenters::read(&api.client, "", REQUEST_LIMIT), join_all(reverse));
         let mut all = all?;
         for it in &mut all {
             it.reverse_error = reverse.iter().find(|(name, _)| **name == it.name).and_then(|(_, error)| error.clone());
@@ -158,10 +159,12 @@ async fn federation(Contact { asked, .. }: &Contact<'_>, settings: &Settings, di
         Ok(all) if all.iter().any(Datacenter::is_one_way) => look().await,
         all => all,
     };
-    let all = asked.or_gap("datacenters", "no permission", all).unwrap_or_default();
-    for it in all.iter().filter(|it| it.name != *home && it.reverse_error.is_none() && it.error.is_empty()) {
-        let (what, fix) = ("requests from other datacenters", "run the doctor there too");
-        asked.run.gaps.borrow_mut().add(what, "no server's HTTP API was reached in", &it.name, fix);
+    let all = api.or_gap("datacenters", "no permission", all).unwrap_or_default();
+    for it in all.iter().filter(|it| it.name != *local_datacenter && it.reverse_error.is_none() && it.error.is_empty())
+    {
+        let what = "requests from other datacenters";
+        let fix = "run the doctor there too";
+        api.run.gaps.borrow_mut().add(what, "no server's HTTP API was reached in", &it.name, fix);
     }
     all
 }

@@ -7,7 +7,7 @@ use shared_client::{Error, Failure};
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-use super::{Asked, REQUEST_LIMIT};
+use super::{AgentApi, REQUEST_LIMIT};
 
 /// An agent closes a connection beyond the limit as soon as it has accepted it.
 const CLOSE_TIME: Duration = Duration::from_millis(500);
@@ -37,12 +37,12 @@ pub(super) async fn evidence(address: &str, error: &Error) -> Option<String> {
 }
 
 /// The same for an agent that had room for some of the connections. One that has stopped answers on none.
-pub(super) async fn partial_evidence(asked: &Asked<'_>) -> Option<String> {
-    let count = asked.run.refused_by.borrow().iter().filter(|node| **node == asked.node).count();
+pub(super) async fn partial_evidence(api: &AgentApi<'_>) -> Option<String> {
+    let count = api.run.refused_by.borrow().iter().filter(|node| **node == api.node).count();
     if count < REFUSALS_MIN {
         return None;
     }
-    asked.get("/v1/status/leader").within(REQUEST_LIMIT).send_any().await.ok()?;
+    api.get("/v1/status/leader").within(REQUEST_LIMIT).send_any().await.ok()?;
     Some(format!("it closed {count} connections of the doctor, and answers on another"))
 }
 

@@ -12,11 +12,11 @@ use super::agent::{Contact, gauge};
 
 /// `None` if DNS or ACLs are off, or the agent does not answer.
 pub(super) async fn examine(contact: &Contact<'_>, metrics: &Value, prometheus: &str) -> Option<Dns> {
-    let config = &contact.itself["DebugConfig"];
+    let config = &contact.agent_self["DebugConfig"];
     if config["ACLsEnabled"] != true || config["DNSAddrs"].as_array().is_none_or(Vec::is_empty) {
         return None;
     }
-    let get = |path| contact.asked.get(path).query("stale", "").header(TOKEN, "");
+    let get = |path| contact.api.get(path).query("stale", "").header(TOKEN, "");
     let is_denied = async {
         if !get("/v1/catalog/service/consul").json::<Vec<IgnoredAny>>().await?.is_empty() {
             return Ok(false);
@@ -29,7 +29,7 @@ pub(super) async fn examine(contact: &Contact<'_>, metrics: &Value, prometheus: 
     };
     let is_default_denied = match is_denied.await {
         Err(error) if error.status() == Some(403) => true,
-        response => contact.asked.or_gap("DNS", "", response)?,
+        response => contact.api.or_gap("DNS", "", response)?,
     };
     // Consul: since 1.17 DNS may have a token of its own, which reads "hidden" whether it is set or not.
     let can_have_token = prometheus.contains("\nquorate_") || !config["ACLTokens"]["ACLDNSToken"].is_null();

@@ -22,7 +22,8 @@ struct Gap {
 impl Gaps {
     /// Nodes with the same gap share a line. `node` may be empty.
     pub fn add(&mut self, what: &'static str, why: impl Into<String>, node: &str, fix: &'static str) {
-        let (why, node) = (why.into(), Some(node.to_owned()).filter(|node| !node.is_empty()));
+        let why = why.into();
+        let node = Some(node.to_owned()).filter(|node| !node.is_empty());
         match self.0.iter_mut().find(|gap| gap.what == what && gap.why == why) {
             Some(gap) => gap.nodes.extend(node),
             None => self.0.push(Gap { severity: Severity::Advice, what, why, nodes: node.into_iter().collect(), fix }),

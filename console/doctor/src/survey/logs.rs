@@ -10,7 +10,7 @@ use shared_events::{Body, LogEvent};
 use shared_time::WallTime;
 use tokio::time::{Instant, timeout_at};
 
-use super::Asked;
+use super::AgentApi;
 
 const LISTEN: Duration = Duration::from_secs(4);
 /// The time after one failed probe, which may be chance: a small pool probes that member again by then.
@@ -18,11 +18,11 @@ const LISTEN_AGAIN: Duration = Duration::from_secs(9);
 const BYTES_MAX: usize = 4 << 20;
 
 /// `offset_us` is the agent's clock minus that of the console.
-pub(super) async fn read(asked: &Asked<'_>, offset_us: i64) -> Option<Symptoms> {
+pub(super) async fn read(api: &AgentApi<'_>, offset_us: i64) -> Option<Symptoms> {
     // Both ways have the same time, whatever the requests before them have taken.
-    let request = asked.get(past_events::PATH).query("level", "info").within(LISTEN);
+    let request = api.get(past_events::PATH).query("level", "info").within(LISTEN);
     let Some(events) = past_events::read(request, "log").await else {
-        return listen(asked).await;
+        return listen(api).await;
     };
     let mut symptoms = Symptoms::default();
     for event in events {
@@ -33,18 +33,18 @@ pub(super) async fn read(asked: &Asked<'_>, offset_us: i64) -> Option<Symptoms> 
     Some(symptoms)
 }
 
-async fn listen(asked: &Asked<'_>) -> Option<Symptoms> {
-    let log = asked.or_gap("logs", "agent:read", follow(asked).await)?;
+async fn listen(api: &AgentApi<'_>) -> Option<Symptoms> {
+    let log = api.or_gap("logs", "agent:read", follow(api).await)?;
     if log.len() >= BYTES_MAX {
-        asked.run.gaps.borrow_mut().add("logs", "only 4 MiB were read at", &asked.node, "find out what fills the log");
+        api.run.gaps.borrow_mut().add("logs", "only 4 MiB were read at", &api.node, "find out what fills the log");
     }
     Some(symptoms_in(&log, clock::now()))
 }
 
-async fn follow(asked: &Asked<'_>) -> Result<Vec<u8>, Error> {
+async fn follow(api: &AgentApi<'_>) -> Result<Vec<u8>, Error> {
     let began = Instant::now();
     let mut log = Vec::new();
-    let request = asked.get("/v1/agent/monitor").query("loglevel", "info").streaming();
+    let request = api.get("/v1/agent/monitor").query("loglevel", "info").streaming();
     // Consul: 1.8 sends the head of the response with the first line.
     let Ok(answer) = timeout_at(began + LISTEN, request.send()).await else { return Ok(log) };
     let mut answer = answer?;

@@ -66,8 +66,8 @@ struct Run {
     refused_by: RefCell<Vec<String>>,
 }
 
-/// An agent that is asked.
-struct Asked<'a> {
+/// The HTTP API of one surveyed agent.
+struct AgentApi<'a> {
     run: &'a Run,
     client: Client,
     /// Its name in the member list, or its address until it has named itself.
@@ -76,7 +76,7 @@ struct Asked<'a> {
     is_anonymous: bool,
 }
 
-impl Asked<'_> {
+impl AgentApi<'_> {
     fn get(&self, path: &str) -> Request<'_> {
         self.client.get(path).within(REQUEST_LIMIT.min(self.run.deadline.saturating_duration_since(Instant::now())))
     }
@@ -126,14 +126,15 @@ pub fn take(target: &Target, depth: Depth) -> Result<Surveyed> {
 
 async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<(Survey, Option<Vec<Event>>)> {
     let given = target.agents.iter().zip(vantages).map(|(settings, vantage)| async move {
-        let asked = Asked { run, client: vantage.client.clone(), node: settings.address.clone(), is_anonymous: false };
+        let api = AgentApi { run, client: vantage.client.clone(), node: settings.address.clone(), is_anonymous: false };
         let contact = match &vantage.intermediary {
-            Some(intermediary) => agent::contact_intermediary(asked, &intermediary.node).await?,
-            None => agent::contact(asked).await?,
+            Some(intermediary) => agent::contact_intermediary(api, &intermediary.node).await?,
+            None => agent::contact(api).await?,
         };
         Ok::<_, Error>(((settings, vantage), contact))
     });
-    let (mut contacts, mut errors) = (Vec::new(), Vec::new());
+    let mut contacts = Vec::new();
+    let mut errors = Vec::new();
     let mut survey = Survey::default();
     for (settings, result) in target.agents.iter().zip(join_all(given).await) {
         match result {
@@ -156,13 +157,13 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<(Sur
     };
     errors.iter().for_each(|(address, error)| run.gaps.borrow_mut().add_unreachable(address, &classify(error)));
     let at_limit = std::mem::take(&mut survey.agents);
-    let nodes: Option<Vec<Node>> = here.asked.get("/v1/catalog/nodes").query("stale", "").json().await.ok();
-    let known: HashSet<&str> = contacts.iter().map(|(_, contact)| contact.asked.node.as_str()).collect();
+    let nodes: Option<Vec<Node>> = here.api.get("/v1/catalog/nodes").query("stale", "").json().await.ok();
+    let known: HashSet<&str> = contacts.iter().map(|(_, contact)| contact.api.node.as_str()).collect();
     let chosen = choose(run, target.discover, here, &known, nodes.as_deref().unwrap_or_default());
     let others = chosen.into_iter().map(|member| async move {
         let with_token = target.discover == Discover::WithToken;
-        let asked = reach::member(run, settings, vantage, member, with_token).await;
-        let contact = agent::contact_member(run, asked, member).await?;
+        let api = reach::member(run, settings, vantage, member, with_token).await;
+        let contact = agent::contact_member(run, api, member).await?;
         Some(agent::examine(&contact, here).await)
     });
     let given = contacts.iter().map(|(_, contact)| agent::examine(contact, here));
@@ -174,8 +175,7 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<(Sur
         survey.agents.push(facts);
         events.iter_mut().zip(own).for_each(|(all, own)| all.extend(own));
     }
-    if let Some((evidence, facts)) =
-        connection_limit::partial_evidence(&here.asked).await.zip(survey.agents.first_mut())
+    if let Some((evidence, facts)) = connection_limit::partial_evidence(&here.api).await.zip(survey.agents.first_mut())
     {
         facts.symptoms.add(Trouble::ConnectionLimit, clock::now(), &evidence);
     }

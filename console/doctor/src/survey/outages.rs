@@ -8,35 +8,35 @@ use shared_client::Error;
 use shared_cluster::diagnosis::Outage;
 use shared_cluster::health::is_maintenance;
 
-use super::Asked;
+use super::AgentApi;
 
 /// Nodes that are read, and services.
 const READS_MAX: usize = 200;
 const AT_ONCE: usize = 8;
 const WHAT: &str = "services without a passing instance";
 
-pub(super) async fn find(asked: &Asked<'_>) -> Vec<Outage> {
-    asked.or_gap(WHAT, "service:read", read(asked).await).unwrap_or_default()
+pub(super) async fn find(api: &AgentApi<'_>) -> Vec<Outage> {
+    api.or_gap(WHAT, "service:read", read(api).await).unwrap_or_default()
 }
 
-async fn read(asked: &Asked<'_>) -> Result<Vec<Outage>, Error> {
-    let states = read_each(asked, "/v1/health/state", ["critical", "warning"].into()).await?;
+async fn read(api: &AgentApi<'_>) -> Result<Vec<Outage>, Error> {
+    let states = read_each(api, "/v1/health/state", ["critical", "warning"].into()).await?;
     let checks = || states.iter().flat_map(items);
     let nodes = checks().filter(|check| text(&check["ServiceName"]).is_empty()).map(|check| text(&check["Node"]));
-    let nodes = read_each(asked, "/v1/catalog/node", nodes.collect()).await?;
+    let nodes = read_each(api, "/v1/catalog/node", nodes.collect()).await?;
     let on_nodes = nodes.iter().filter_map(|node| node["Services"].as_object()).flatten().map(|(_, it)| &it["Service"]);
     let names = checks().map(|check| &check["ServiceName"]).chain(on_nodes).map(text).filter(|name| !name.is_empty());
-    Ok(read_each(asked, "/v1/health/service", names.collect()).await?.iter().filter_map(outage).collect())
+    Ok(read_each(api, "/v1/health/service", names.collect()).await?.iter().filter_map(outage).collect())
 }
 
-async fn read_each(asked: &Asked<'_>, path: &str, names: BTreeSet<&str>) -> Result<Vec<Value>, Error> {
+async fn read_each(api: &AgentApi<'_>, path: &str, names: BTreeSet<&str>) -> Result<Vec<Value>, Error> {
     for name in names.iter().skip(READS_MAX) {
-        asked.run.gaps.borrow_mut().add(WHAT, "too much fails to read", name, "`console services` lists all");
+        api.run.gaps.borrow_mut().add(WHAT, "too much fails to read", name, "`console services` lists all");
     }
     let reads = names.iter().take(READS_MAX).map(async |name| {
-        match asked.get(&format!("{path}/{name}")).query("stale", "").json().await {
+        match api.get(&format!("{path}/{name}")).query("stale", "").json().await {
             // No URL can have a name such as `..`.
-            Err(error @ Error::Path(_)) => Ok(asked.or_gap(WHAT, "", Err(error)).unwrap_or_default()),
+            Err(error @ Error::Path(_)) => Ok(api.or_gap(WHAT, "", Err(error)).unwrap_or_default()),
             response => response,
         }
     });

@@ -14,7 +14,7 @@ use shared_client::{Client, Error, Settings};
 use shared_events::consul_server::ServerTags;
 use tokio::time::timeout;
 
-use super::{Asked, REQUEST_LIMIT, Run, SURVEY_LIMIT};
+use super::{AgentApi, REQUEST_LIMIT, Run, SURVEY_LIMIT};
 
 /// The vantage of a given address. If that does not answer, the requests of the survey find the reason.
 pub(super) async fn given(settings: &Settings) -> Result<Vantage, Error> {
@@ -30,12 +30,12 @@ pub(super) async fn member<'a>(
     vantage: &Vantage,
     member: &AgentMember,
     with_token: bool,
-) -> Option<Asked<'a>> {
+) -> Option<AgentApi<'a>> {
     if address::datacenter(&settings.address).is_some() {
         return None;
     }
     let node = &member.name;
-    let asked = |client, is_anonymous| Asked { run, client, node: node.clone(), is_anonymous };
+    let api = |client, is_anonymous| AgentApi { run, client, node: node.clone(), is_anonymous };
     let is_server = ServerTags::parse(&member.tags).is_some();
     // `--ssh-servers` is no consent for the hosts of clients.
     let may_connect = is_server || !address::is_ssh(&settings.address);
@@ -46,12 +46,12 @@ pub(super) async fn member<'a>(
             Route::Balancer(_) => vantage.client.for_balanced_node(node),
             Route::Direct | Route::Proxy => vantage.client.for_node(node),
         };
-        let ways = std::iter::once(asked(relay, false)).chain(direct.clone().map(|client| asked(client, !with_token)));
+        let ways = std::iter::once(api(relay, false)).chain(direct.clone().map(|client| api(client, !with_token)));
         let answers =
-            |way: Asked<'a>| async { route::sample(&way.client, REQUEST_LIMIT).await.map(|_| way) }.boxed_local();
+            |way: AgentApi<'a>| async { route::sample(&way.client, REQUEST_LIMIT).await.map(|_| way) }.boxed_local();
         if let Ok((first, _)) = select_ok(ways.map(answers)).await {
             return Some(first);
         }
     }
-    direct.map(|client| asked(client, !with_token))
+    direct.map(|client| api(client, !with_token))
 }

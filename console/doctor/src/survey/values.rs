@@ -12,7 +12,7 @@ use shared_client::Error;
 use shared_cluster::diagnosis::ValueSize;
 use tokio::time::Instant;
 
-use super::Asked;
+use super::AgentApi;
 
 const REQUESTS_MAX: usize = 1_000;
 const BYTES_MAX: usize = 32 << 20;
@@ -24,10 +24,14 @@ enum Read {
     Value(ValueSize),
 }
 
-pub(super) async fn sizes(asked: &Asked<'_>) -> Vec<ValueSize> {
+pub(super) async fn sizes(api: &AgentApi<'_>) -> Vec<ValueSize> {
     let until = Instant::now() + TIME_MAX;
-    let (mut waiting, mut running) = (VecDeque::from([String::new()]), FuturesUnordered::new());
-    let (mut sizes, mut requests, mut bytes, mut is_whole) = (Vec::new(), 0, 0, true);
+    let mut waiting = VecDeque::from([String::new()]);
+    let mut running = FuturesUnordered::new();
+    let mut sizes = Vec::new();
+    let mut requests = 0;
+    let mut bytes = 0;
+    let mut is_whole = true;
     loop {
         while running.len() < AT_ONCE
             && requests < REQUESTS_MAX
@@ -36,7 +40,7 @@ pub(super) async fn sizes(asked: &Asked<'_>) -> Vec<ValueSize> {
             && let Some(path) = waiting.pop_front()
         {
             requests += 1;
-            running.push(read(asked, path));
+            running.push(read(api, path));
         }
         match running.next().await {
             None => break,
@@ -47,24 +51,19 @@ pub(super) async fn sizes(asked: &Asked<'_>) -> Vec<ValueSize> {
             }
             // It was deleted meanwhile, or the store is empty.
             Some(Err(error)) if error.status() == Some(404) => {}
-            Some(Err(error)) if requests == 1 => drop(asked.or_gap::<()>("sizes of values", "key:read", Err(error))),
+            Some(Err(error)) if requests == 1 => drop(api.or_gap::<()>("sizes of values", "key:read", Err(error))),
             Some(Err(_)) => is_whole = false,
         }
     }
     if !is_whole || !waiting.is_empty() {
         let why = format!("only {} keys were read", sizes.len());
-        asked.run.gaps.borrow_mut().add(
-            "sizes of values",
-            why,
-            "",
-            "`consul snapshot inspect -kvdetails` has all sizes",
-        );
+        api.run.gaps.borrow_mut().add("sizes of values", why, "", "`consul snapshot inspect -kvdetails` has all sizes");
     }
     sizes
 }
 
-async fn read(asked: &Asked<'_>, path: String) -> Result<Read, Error> {
-    let request = asked.get(&format!("/v1/kv/{path}")).query("stale", "");
+async fn read(api: &AgentApi<'_>, path: String) -> Result<Read, Error> {
+    let request = api.get(&format!("/v1/kv/{path}")).query("stale", "");
     if path.is_empty() || path.ends_with('/') {
         let mut paths: Vec<String> = request.query("keys", "").query("separator", "/").json().await?;
         // A folder may be a key of its own.

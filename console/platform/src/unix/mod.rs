@@ -97,7 +97,8 @@ pub fn stop_process_group() -> io::Result<()> {
 /// containers, where the kernel ignores Control-Z too.
 pub fn is_orphaned() -> bool {
     // `rustix` panics where a group or session has the ID 0: its leader is outside this container.
-    let (group, session) = (getpgrp(), getsid(None));
+    let group = getpgrp();
+    let session = getsid(None);
     let mut parent = Some(getppid());
     while let Some(pid) = parent.filter(|pid| pid.as_raw() > 0) {
         if getsid(Some(pid)) != session {
@@ -154,11 +155,12 @@ pub fn discard_input() {
 /// The shell with this script. `C-c` does not reach it. Unless it is attached, it cannot read from the terminal.
 pub fn shell(script: &str, is_attached: bool) -> Command {
     let mut command = Command::new("/bin/sh");
-    match is_attached {
+    if is_attached {
         // Its children inherit this, so that `C-c` does not cut an upgrade short.
-        true => command.args(["-c", &format!("trap '' INT\n{script}")]),
-        false => command.args(["-c", script]).process_group(0),
-    };
+        command.args(["-c", &format!("trap '' INT\n{script}")]);
+    } else {
+        command.args(["-c", script]).process_group(0);
+    }
     command
 }
 
@@ -188,10 +190,11 @@ fn wait_for_editor(child: &Child) -> io::Result<i32> {
         if !status.stopped() {
             return Ok(status.exit_status().unwrap_or(1));
         }
-        match is_orphaned() {
+        if is_orphaned() {
             // No shell could continue this process.
-            true => kill_process(pid, Signal::CONT)?,
-            false => stop_process_group()?,
+            kill_process(pid, Signal::CONT)?;
+        } else {
+            stop_process_group()?;
         }
     }
 }

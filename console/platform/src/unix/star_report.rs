@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn keys_before_the_report_are_kept() {
-        let (mut sequence, mut keys) = (Vec::new(), Vec::new());
+        let mut sequence = Vec::new();
+        let mut keys = Vec::new();
         let mut take = |text: &str| text.bytes().find_map(|byte| take_byte(byte, &mut sequence, &mut keys));
         assert_eq!(take("2\x1b[A\x03\x1b[1;3"), None);
         assert_eq!(take("R"), Some(2));

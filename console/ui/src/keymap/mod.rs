@@ -1,4 +1,4 @@
-//! Keys and commands. `runtime` looks up the action of a key here.
+//! Keys and commands. The main loop looks up the action of a key here.
 //!
 //! Footer, help and the command palette print the same [`TABLE`], so they list exactly the keys that work.
 

@@ -1,6 +1,6 @@
 //! The model: the whole state of the console, both cluster data and view. `update` changes it.
 //!
-//! `view` draws it, `keymap` reads which keys are valid, and `runtime` redraws when [`Model::dirty`] is set. The model
+//! `view` draws it, `keymap` reads which keys are valid, and the loop redraws when [`Model::dirty`] is set. The model
 //! uses no terminal, HTTP or clock: [`Model::now`] is the time of the latest message.
 
 pub mod access;
@@ -346,7 +346,7 @@ pub struct Model {
     pub ticked_at: WallTime,
     /// Set only in the model in `past`: the moment that it shows.
     pub moment: Option<history::Moment>,
-    /// The screen must be redrawn. `runtime` clears it.
+    /// The screen must be redrawn. The main loop clears it.
     pub dirty: bool,
 }
 
