@@ -3,8 +3,10 @@
 use std::io::{self, BufReader, Read};
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::{Answer, BODY_BYTES_MAX, Error, decode};
 
@@ -14,30 +16,48 @@ const QUEUED_CHUNKS_MAX: usize = 16;
 
 impl Answer {
     /// As [`Self::json`], for lists that grow with the datacenter.
-    pub async fn large_json<T: DeserializeOwned + Send + 'static>(mut self) -> Result<T, Error> {
-        let mut head = BytesMut::new();
-        while head.len() <= WHOLE_BYTES_MAX {
-            match self.chunk().await? {
-                Some(chunk) => head.extend_from_slice(&chunk),
-                None => return decode(self.url, &head),
-            }
+    pub async fn large_json<T: DeserializeOwned + Send + 'static>(self) -> Result<T, Error> {
+        let url = self.url.clone();
+        let (sender, decoded) = oneshot::channel();
+        let decoder = move |body: Chunks| drop(sender.send(serde_json::from_reader::<_, T>(BufReader::new(body))));
+        if let Some(body) = self.read_or_stream(Box::new(decoder)).await? {
+            return decode(url, &body);
         }
-        let (sender, rest) = mpsc::channel(QUEUED_CHUNKS_MAX);
-        let (mut length, body) = (head.len(), Chunks { current: head.freeze(), rest });
-        // The thread ends with the sender, so also when this future is dropped.
-        let decoder = tokio::task::spawn_blocking(|| serde_json::from_reader(BufReader::new(body)));
-        while let Some(chunk) = self.chunk().await? {
-            length += chunk.len();
-            if length > BODY_BYTES_MAX {
-                return Err(crate::too_large(self.url));
-            }
-            if sender.send(chunk).await.is_err() {
-                break;
-            }
+        match decoded.await {
+            Ok(decoded) => decoded.map_err(|error| Error::Decode { url, cause: error.to_string() }),
+            Err(_) => Err(Error::Decode { url, cause: "the decoding thread failed".to_owned() }),
         }
-        drop(sender);
-        let decoded = decoder.await.unwrap_or_else(|error| Err(serde_json::Error::io(error.into())));
-        decoded.map_err(|error| Error::Decode { url: self.url, cause: error.to_string() })
+    }
+
+    /// Returns a small body. A large one is streamed to `decoder`, which runs on another thread.
+    fn read_or_stream(
+        mut self,
+        decoder: Box<dyn FnOnce(Chunks) + Send>,
+    ) -> BoxFuture<'static, Result<Option<Bytes>, Error>> {
+        async move {
+            let mut head = BytesMut::new();
+            while head.len() <= WHOLE_BYTES_MAX {
+                match self.chunk().await? {
+                    Some(chunk) => head.extend_from_slice(&chunk),
+                    None => return Ok(Some(head.freeze())),
+                }
+            }
+            let mut length = head.len();
+            let (sender, rest) = mpsc::channel(QUEUED_CHUNKS_MAX);
+            // The thread ends with the sender, so also when this future is dropped.
+            tokio::task::spawn_blocking(move || decoder(Chunks { current: head.freeze(), rest }));
+            while let Some(chunk) = self.chunk().await? {
+                length += chunk.len();
+                if length > BODY_BYTES_MAX {
+                    return Err(crate::too_large(self.url));
+                }
+                if sender.send(chunk).await.is_err() {
+                    break;
+                }
+            }
+            Ok(None)
+        }
+        .boxed()
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! A [`Client`] is built from [`Settings`] and makes a [`Request`], which returns an [`Answer`]. Requests have a time
 //! limit and bodies a size limit, except for streams, which are read in chunks. Redirects are not followed.
+//!
+//! Large futures are boxed, because an `async fn` is compiled again in each package that awaits it.
 
 pub mod blocking;
 mod error;
@@ -20,6 +22,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 pub use error::{Error, Failure, FileError};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderName, HeaderValue, MAX_FORWARDS};
 use reqwest::{Method, StatusCode};
 use scope::Scope;
@@ -134,9 +138,12 @@ impl Client {
     }
 
     /// Opens the ssh tunnel, if the address has one. Only here may `ssh` ask at the terminal.
-    pub async fn log_in(&self) -> Result<(), Failure> {
-        let Some(tunnel) = &self.transport.tunnel else { return Ok(()) };
-        tunnel.open(ssh::Prompts::Allowed, LOGIN_TIMEOUT).await
+    pub fn log_in(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        async move {
+            let Some(tunnel) = &self.transport.tunnel else { return Ok(()) };
+            tunnel.open(ssh::Prompts::Allowed, LOGIN_TIMEOUT).await
+        }
+        .boxed()
     }
 
     /// Makes later requests open new connections, which a load balancer may lead to other agents.
@@ -191,7 +198,7 @@ pub struct Request<'a> {
     limit: Option<Duration>,
 }
 
-impl Request<'_> {
+impl<'a> Request<'a> {
     /// Adds a parameter. A flag such as `stale` has the value "".
     #[must_use]
     pub fn query(mut self, name: &str, value: impl ToString) -> Self {
@@ -261,35 +268,38 @@ impl Request<'_> {
     }
 
     /// Sends the request, and returns a response of any status.
-    pub async fn send_any(mut self) -> Result<Answer, Error> {
-        // An agent redirects such paths to the one without empty segments. Only reads may be redirected: a redirected
-        // write would become a read.
-        while self.method == Method::GET && self.path.contains("//") {
-            self.path = self.path.replace("//", "/");
-        }
-        let client = self.client;
-        let is_for_node = client.scope.apply(&self.method, &mut self.path, &mut self.parameters)?;
-        if !is_for_node {
-            return self.send_once().await;
-        }
-        // An agent refuses a request for another node before any work, so even a write may be repeated.
-        if client.is_balanced {
-            self.headers.insert(MAX_FORWARDS, HeaderValue::from(0));
-        }
-        for attempt in 1..BALANCER_ATTEMPTS_MAX {
-            if attempt > BALANCER_ATTEMPTS_MAX / 2 {
-                self.headers.remove(MAX_FORWARDS);
+    pub fn send_any(mut self) -> BoxFuture<'a, Result<Answer, Error>> {
+        async move {
+            // An agent redirects such paths to the one without empty segments. Only reads may be redirected: a
+            // redirected write would become a read.
+            while self.method == Method::GET && self.path.contains("//") {
+                self.path = self.path.replace("//", "/");
             }
-            let answer = scope::relayed(self.send_once().await)?;
-            if answer.response.status() != StatusCode::MISDIRECTED_REQUEST {
-                return Ok(answer);
+            let client = self.client;
+            let is_for_node = client.scope.apply(&self.method, &mut self.path, &mut self.parameters)?;
+            if !is_for_node {
+                return self.send_once().await;
             }
-            // Some balancers choose an agent for each request, others for each connection.
-            if attempt % 2 == 0 || answer.bounded(ERROR_BYTES_MAX).await.is_err() {
-                client.reconnect();
+            // An agent refuses a request for another node before any work, so even a write may be repeated.
+            if client.is_balanced {
+                self.headers.insert(MAX_FORWARDS, HeaderValue::from(0));
             }
+            for attempt in 1..BALANCER_ATTEMPTS_MAX {
+                if attempt > BALANCER_ATTEMPTS_MAX / 2 {
+                    self.headers.remove(MAX_FORWARDS);
+                }
+                let answer = scope::relayed(self.send_once().await)?;
+                if answer.response.status() != StatusCode::MISDIRECTED_REQUEST {
+                    return Ok(answer);
+                }
+                // Some balancers choose an agent for each request, others for each connection.
+                if attempt % 2 == 0 || answer.bounded(ERROR_BYTES_MAX).await.is_err() {
+                    client.reconnect();
+                }
+            }
+            scope::relayed(self.send_once().await)
         }
-        scope::relayed(self.send_once().await)
+        .boxed()
     }
 
     async fn send_once(&mut self) -> Result<Answer, Error> {
@@ -320,9 +330,12 @@ impl Request<'_> {
     }
 
     /// Sends the request. A response without success is an error with its text.
-    pub async fn send(self) -> Result<Answer, Error> {
-        let answer = self.send_any().await?;
-        if answer.response.status().is_success() { Ok(answer) } else { Err(answer.into_error().await) }
+    pub fn send(self) -> BoxFuture<'a, Result<Answer, Error>> {
+        async move {
+            let answer = self.send_any().await?;
+            if answer.response.status().is_success() { Ok(answer) } else { Err(answer.into_error().await) }
+        }
+        .boxed()
     }
 
     /// Sends the request, and decodes the response's JSON.
@@ -392,12 +405,15 @@ impl Answer {
     }
 
     /// The whole body, up to 512 MiB.
-    pub async fn bytes(self) -> Result<Bytes, Error> {
-        let url = self.url.clone();
-        match self.bounded(BODY_BYTES_MAX).await? {
-            (body, true) => Ok(body),
-            (_, false) => Err(too_large(url)),
+    pub fn bytes(self) -> BoxFuture<'static, Result<Bytes, Error>> {
+        async move {
+            let url = self.url.clone();
+            match self.bounded(BODY_BYTES_MAX).await? {
+                (body, true) => Ok(body),
+                (_, false) => Err(too_large(url)),
+            }
         }
+        .boxed()
     }
 
     pub async fn text(self) -> Result<String, Error> {
@@ -423,13 +439,16 @@ impl Answer {
     }
 
     /// Converts an unsuccessful response to an error.
-    pub async fn into_error(self) -> Error {
-        let code = self.status();
-        let body = match self.bounded(ERROR_BYTES_MAX).await {
-            Ok((body, _)) => String::from_utf8_lossy(&body).into_owned(),
-            Err(error) => return error,
-        };
-        Error::Status { code, body }
+    pub fn into_error(self) -> BoxFuture<'static, Error> {
+        async move {
+            let code = self.status();
+            let body = match self.bounded(ERROR_BYTES_MAX).await {
+                Ok((body, _)) => String::from_utf8_lossy(&body).into_owned(),
+                Err(error) => return error,
+            };
+            Error::Status { code, body }
+        }
+        .boxed()
     }
 }
 
@@ -441,7 +460,7 @@ fn decode<T: DeserializeOwned>(url: String, body: &[u8]) -> Result<T, Error> {
     // Go encodes an empty list or map as null.
     let read = match serde_json::from_slice(body) {
         Err(error) if body.trim_ascii() == b"null" => {
-            serde_json::from_str("[]").or_else(|_| serde_json::from_str("{}")).map_err(|_| error)
+            serde_json::from_slice(b"[]").or_else(|_| serde_json::from_slice(b"{}")).map_err(|_| error)
         }
         read => read,
     };
