@@ -10,6 +10,8 @@ use console_platform::clock;
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState, Identity, Listing, Route};
 use console_ui::msg::{CatalogPurpose, CatalogWatch, Msg, PollError, Source, StreamFrame};
 use console_ui::polled::Polled;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shared_api::query;
@@ -39,6 +41,12 @@ pub(crate) struct Rows<T> {
 impl<T: DeserializeOwned + Send + 'static> Rows<T> {
     pub(crate) async fn read(answer: Answer) -> Result<Self, Error> {
         Ok(Self { is_filtered: is_filtered(&answer), data: answer.large_json().await? })
+    }
+}
+
+impl<T> Rows<T> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Rows<U> {
+        Rows { data: convert(self.data), is_filtered: self.is_filtered }
     }
 }
 
@@ -199,19 +207,27 @@ impl AgentSession {
         &self,
         request: Request<'_>,
     ) -> Result<T, RequestError> {
-        Ok(self.fetch_rows(request).await?.data)
+        Ok(self.send_checked(request).await?.json().await?)
     }
 
-    /// As [`Self::fetch`], for a list of which ACLs can hide rows.
+    /// As [`Self::fetch`], for a list that can be large, or of which ACLs can hide rows.
     pub(crate) async fn fetch_rows<T: DeserializeOwned + Send + 'static>(
         &self,
         request: Request<'_>,
     ) -> Result<Rows<T>, RequestError> {
-        let answer = self.send(request.within(REQUEST_TIMEOUT)).await?;
-        match answer.status() {
-            200..300 => Ok(Rows::read(answer).await?),
-            code => Err(RequestError::Endpoint(poll_error(code))),
+        Ok(Rows::read(self.send_checked(request).await?).await?)
+    }
+
+    /// As [`Self::send`], with the usual timeout. A status without success is an error.
+    fn send_checked<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Answer, RequestError>> {
+        async move {
+            let answer = self.send(request.within(REQUEST_TIMEOUT)).await?;
+            match answer.status() {
+                200..300 => Ok(answer),
+                code => Err(RequestError::Endpoint(poll_error(code))),
+            }
         }
+        .boxed()
     }
 
     /// As [`Self::fetch`], on a shared connection.
@@ -225,15 +241,18 @@ impl AgentSession {
 
     /// Queues a message for the main loop. Fails after [`SEND_TIMEOUT`]: a connection whose data nobody reads is
     /// closed and starts again with a new snapshot.
-    pub(crate) async fn report(&self, msg: Msg) -> Result<(), ConnectionError> {
-        match self.messages.send_timeout(msg, SEND_TIMEOUT).await {
-            Ok(()) => Ok(()),
-            Err(mpsc::error::SendTimeoutError::Timeout(_)) => {
-                Err(ConnectionError::Other("sent data faster than this console could process it".to_owned()))
+    pub(crate) fn report(&self, msg: Msg) -> BoxFuture<'_, Result<(), ConnectionError>> {
+        async move {
+            match self.messages.send_timeout(msg, SEND_TIMEOUT).await {
+                Ok(()) => Ok(()),
+                Err(mpsc::error::SendTimeoutError::Timeout(_)) => {
+                    Err(ConnectionError::Other("sent data faster than this console could process it".to_owned()))
+                }
+                // The loop has ended, and this task is about to be aborted.
+                Err(mpsc::error::SendTimeoutError::Closed(_)) => std::future::pending().await,
             }
-            // The loop has ended, and this task is about to be aborted.
-            Err(mpsc::error::SendTimeoutError::Closed(_)) => std::future::pending().await,
         }
+        .boxed()
     }
 
     /// Reports the state of the connection. Waits as long as necessary: this message must not be lost.
@@ -255,13 +274,8 @@ impl AgentSession {
     }
 
     /// Reports a list, after the news that ACLs now hide rows of it, or no longer.
-    pub(crate) async fn report_rows<T>(
-        &self,
-        rows: Rows<T>,
-        to_polled: impl FnOnce(T) -> Polled,
-    ) -> Result<(), ConnectionError> {
-        let is_filtered = rows.is_filtered;
-        let polled = to_polled(rows.data);
+    pub(crate) async fn report_rows(&self, rows: Rows<Polled>) -> Result<(), ConnectionError> {
+        let Rows { data: polled, is_filtered } = rows;
         let changed = polled.listing().filter(|list| self.filtered.borrow().contains(list) != is_filtered);
         if let Some(list) = changed {
             self.report_polled(Polled::FilteredByAcls { list: list.clone(), is_filtered }).await?;

@@ -7,9 +7,11 @@ use console_platform::clock;
 use console_ui::connection::ConnectionError;
 use console_ui::msg::{PollError, Source};
 use console_ui::polled::Polled;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
-use shared_client::Request;
 use shared_client::blocking::Watch;
+use shared_client::{Answer, Error, Request};
 use tokio::sync::watch::Receiver;
 
 use crate::agent_session::{AgentSession, Rows, sleep_or_refresh};
@@ -24,6 +26,9 @@ const NO_INDEX_PAUSE: Duration = Duration::from_secs(1);
 /// that change constantly.
 const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Reads a response. Hides the type of its rows, so that the rest of a query is compiled once.
+type Decoder<'a> = Box<dyn FnOnce(Answer) -> BoxFuture<'a, Result<Rows<Polled>, Error>> + Send + 'a>;
 
 #[derive(Debug)]
 pub(crate) struct BlockingQuery {
@@ -71,45 +76,65 @@ impl BlockingQuery {
 
     /// Sends one request, reports the data if they changed, and waits until the next request is due.
     /// Cancel-safe.
-    pub(crate) async fn poll<T: DeserializeOwned + Default + Send + 'static>(
-        &mut self,
-        session: &AgentSession,
-        request: Request<'_>,
-        to_polled: impl FnOnce(T) -> Polled,
-    ) -> Result<(), ConnectionError> {
-        if !self.is_offered {
-            // Only a new connection can reach another version of the agent.
-            return std::future::pending().await;
+    pub(crate) fn poll<'a, T: DeserializeOwned + Default + Send + 'static>(
+        &'a mut self,
+        session: &'a AgentSession,
+        request: Request<'a>,
+        to_polled: impl FnOnce(T) -> Polled + Send + 'a,
+    ) -> BoxFuture<'a, Result<(), ConnectionError>> {
+        let decode = move |answer: Answer| {
+            async move {
+                let rows: Rows<T> =
+                    if answer.status() == 404 { Rows::missing(&answer) } else { Rows::read(answer).await? };
+                Ok(rows.map(to_polled))
+            }
+            .boxed()
+        };
+        self.poll_with(session, request, Box::new(decode))
+    }
+
+    fn poll_with<'a>(
+        &'a mut self,
+        session: &'a AgentSession,
+        request: Request<'a>,
+        decode: Decoder<'a>,
+    ) -> BoxFuture<'a, Result<(), ConnectionError>> {
+        async move {
+            if !self.is_offered {
+                // Only a new connection can reach another version of the agent.
+                return std::future::pending().await;
+            }
+            let outcome = tokio::select! {
+                outcome = send(session, &mut self.watch, request, self.has_missing, decode) => outcome,
+                () = sleep_or_refresh(Duration::MAX, &mut self.refresh) => {
+                    self.watch.reset();
+                    return Ok(());
+                }
+            };
+            let outcome = match outcome {
+                Ok(reading) => {
+                    self.timer.set_period((reading * PAUSE_FACTOR).clamp(self.pause_min, PAUSE_MAX));
+                    Ok(())
+                }
+                Err(error) => {
+                    self.watch.reset();
+                    self.is_offered = !matches!(error, RequestError::Endpoint(PollError::NotOffered));
+                    Err(error)
+                }
+            };
+            self.timer.finish(session, outcome).await
         }
-        let outcome = tokio::select! {
-            outcome = send(session, &mut self.watch, request, self.has_missing, to_polled) => outcome,
-            () = sleep_or_refresh(Duration::MAX, &mut self.refresh) => {
-                self.watch.reset();
-                return Ok(());
-            }
-        };
-        let outcome = match outcome {
-            Ok(reading) => {
-                self.timer.set_period((reading * PAUSE_FACTOR).clamp(self.pause_min, PAUSE_MAX));
-                Ok(())
-            }
-            Err(error) => {
-                self.watch.reset();
-                self.is_offered = !matches!(error, RequestError::Endpoint(PollError::NotOffered));
-                Err(error)
-            }
-        };
-        self.timer.finish(session, outcome).await
+        .boxed()
     }
 }
 
 /// Returns how long it took to read the response.
-async fn send<T: DeserializeOwned + Default + Send + 'static>(
+async fn send(
     session: &AgentSession,
     watch: &mut Watch,
     request: Request<'_>,
     has_missing: bool,
-    to_polled: impl FnOnce(T) -> Polled,
+    decode: Decoder<'_>,
 ) -> Result<Duration, RequestError> {
     let request = request.query("stale", "").within(watch.limit());
     let request = match watch.index() {
@@ -120,12 +145,12 @@ async fn send<T: DeserializeOwned + Default + Send + 'static>(
     let begun = clock::now();
     let index = answer.index();
     let rows = match answer.status() {
-        200..300 => Rows::read(answer).await?,
-        404 if has_missing => Rows::missing(&answer),
+        200..300 => decode(answer).await?,
+        404 if has_missing => decode(answer).await?,
         code => return Err(RequestError::Endpoint(poll_error(code))),
     };
     if watch.accept(index) {
-        session.report_rows(rows, to_polled).await?;
+        session.report_rows(rows).await?;
     }
     let reading = Duration::from_micros(clock::now().micros_since(begun));
     if watch.index().is_none() {

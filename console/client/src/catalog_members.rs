@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
 use shared_api::catalog::Node;
@@ -13,33 +15,36 @@ use shared_cluster::health::SERF_HEALTH;
 
 use crate::member_status::{ALIVE, FAILED};
 
-pub async fn read(client: &Client, limit: Duration) -> Result<Vec<AgentMember>, Error> {
-    let get = |path| client.get(path).query("stale", "").within(limit);
-    let (nodes, checks, servers) = tokio::try_join!(
-        get("/v1/catalog/nodes").json::<Vec<Node>>(),
-        get("/v1/health/state/any").query("filter", format!("CheckID == {SERF_HEALTH:?}")).json::<Vec<Value>>(),
-        get("/v1/catalog/service/consul").json::<Vec<Value>>(),
-    )?;
-    let checks = by_node(&checks);
-    let servers = by_node(&servers);
-    let member = |node: Node| {
-        // External nodes have no such check.
-        let is_alive = checks.get(node.node.as_str())?["Status"] == "passing";
-        Some(AgentMember {
-            tags: tags(&node, servers.get(node.node.as_str()).copied()),
-            name: node.node,
-            addr: node.address,
-            status: if is_alive { ALIVE } else { FAILED },
-            port: 0,
-            protocol_min: 0,
-            protocol_max: 0,
-            protocol_cur: 0,
-            delegate_min: 0,
-            delegate_max: 0,
-            delegate_cur: 0,
-        })
-    };
-    Ok(nodes.into_iter().filter_map(member).collect())
+pub fn read(client: &Client, limit: Duration) -> BoxFuture<'_, Result<Vec<AgentMember>, Error>> {
+    async move {
+        let get = |path| client.get(path).query("stale", "").within(limit);
+        let (nodes, checks, servers) = tokio::try_join!(
+            get("/v1/catalog/nodes").json::<Vec<Node>>(),
+            get("/v1/health/state/any").query("filter", format!("CheckID == {SERF_HEALTH:?}")).json::<Vec<Value>>(),
+            get("/v1/catalog/service/consul").json::<Vec<Value>>(),
+        )?;
+        let checks = by_node(&checks);
+        let servers = by_node(&servers);
+        let member = |node: Node| {
+            // External nodes have no such check.
+            let is_alive = checks.get(node.node.as_str())?["Status"] == "passing";
+            Some(AgentMember {
+                tags: tags(&node, servers.get(node.node.as_str()).copied()),
+                name: node.node,
+                addr: node.address,
+                status: if is_alive { ALIVE } else { FAILED },
+                port: 0,
+                protocol_min: 0,
+                protocol_max: 0,
+                protocol_cur: 0,
+                delegate_min: 0,
+                delegate_max: 0,
+                delegate_cur: 0,
+            })
+        };
+        Ok(nodes.into_iter().filter_map(member).collect())
+    }
+    .boxed()
 }
 
 fn by_node(rows: &[Value]) -> HashMap<&str, &Value> {

@@ -54,7 +54,7 @@ async fn read_snapshot(client: &Client, node: &str) -> Option<Vec<CheckState>> {
             if event == SNAPSHOT_END {
                 return is_expected_node.then_some(checks);
             }
-            let Ok(event) = serde_json::from_str::<Event>(&data) else { continue };
+            let Ok(event) = serde_json::from_slice::<Event>(data.as_bytes()) else { continue };
             is_expected_node |= event.node == node;
             if let Body::Check(CheckEvent::Present(state)) = event.body
                 && event.node == node

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, LocalBoxFuture, join_all};
 use serde_json::Value;
 use shared_api::acl::Replication;
 use shared_api::address::at_host;
@@ -23,45 +24,57 @@ pub const REQUEST_LIMIT: Duration = Duration::from_secs(3);
 const ASKED_MAX: usize = 3;
 
 /// The own one first, then by distance. `service` may be empty. `limit` is for each request.
-pub async fn read(client: &Client, service: &str, limit: Duration) -> Result<Vec<Datacenter>, Error> {
-    let names: Vec<String> = client.get("/v1/catalog/datacenters").within(limit).json().await?;
-    let members =
-        client.get("/v1/agent/members").query("wan", 1).within(limit).json::<Vec<Value>>().await.unwrap_or_default();
-    let one = async |name: String| {
-        let get = |path: &str| client.get(path).query("dc", &name).within(limit);
-        let leader = async {
-            let start = Instant::now();
-            (get("/v1/status/leader").json::<String>().await, u64::try_from(start.elapsed().as_micros()).ok())
+pub fn read<'a>(
+    client: &'a Client,
+    service: &'a str,
+    limit: Duration,
+) -> BoxFuture<'a, Result<Vec<Datacenter>, Error>> {
+    async move {
+        let names: Vec<String> = client.get("/v1/catalog/datacenters").within(limit).json().await?;
+        let members = client
+            .get("/v1/agent/members")
+            .query("wan", 1)
+            .within(limit)
+            .json::<Vec<Value>>()
+            .await
+            .unwrap_or_default();
+        let one = async |name: String| {
+            let get = |path: &str| client.get(path).query("dc", &name).within(limit);
+            let leader = async {
+                let start = Instant::now();
+                (get("/v1/status/leader").json::<String>().await, u64::try_from(start.elapsed().as_micros()).ok())
+            };
+            let instances = async {
+                let path = Some(service).filter(|it| !it.is_empty()).map(|it| format!("/v1/health/service/{it}"))?;
+                let all: Vec<Value> = get(&path).query("stale", "").json().await.ok()?;
+                let is_passing =
+                    |it: &&Value| it["Checks"].as_array().into_iter().flatten().all(|it| it["Status"] == "passing");
+                Some((all.iter().filter(is_passing).count(), all.len()))
+            };
+            let acls = async {
+                let status: Replication = get("/v1/acl/replication").json().await.ok()?;
+                let lag = lag(client, &status, limit).await;
+                Some(Acls::new(status.is_stalled(), status.source_datacenter, status.last_error_message, lag))
+            };
+            let health = get("/v1/operator/autopilot/health").json::<Value>();
+            let ((leader, round_trip_us), health, acls, instances) = tokio::join!(leader, health, acls, instances);
+            let servers: Vec<_> = members.iter().filter(|it| it["Tags"]["dc"] == name).collect();
+            Datacenter {
+                round_trip_us: round_trip_us.filter(|_| leader.is_ok()),
+                error: leader.as_ref().err().map(reason).unwrap_or_default(),
+                leader: leader.unwrap_or_default(),
+                // An unhealthy cluster answers with an error status.
+                failure_tolerance: health.ok().and_then(|health| health["FailureTolerance"].as_u64()),
+                servers_alive: (!servers.is_empty()).then(|| servers.iter().filter(|it| it["Status"] == ALIVE).count()),
+                reverse_error: None,
+                acls,
+                instances,
+                name,
+            }
         };
-        let instances = async {
-            let path = Some(service).filter(|it| !it.is_empty()).map(|it| format!("/v1/health/service/{it}"))?;
-            let all: Vec<Value> = get(&path).query("stale", "").json().await.ok()?;
-            let is_passing =
-                |it: &&Value| it["Checks"].as_array().into_iter().flatten().all(|it| it["Status"] == "passing");
-            Some((all.iter().filter(is_passing).count(), all.len()))
-        };
-        let acls = async {
-            let status: Replication = get("/v1/acl/replication").json().await.ok()?;
-            let lag = lag(client, &status, limit).await;
-            Some(Acls::new(status.is_stalled(), status.source_datacenter, status.last_error_message, lag))
-        };
-        let health = get("/v1/operator/autopilot/health").json::<Value>();
-        let ((leader, round_trip_us), health, acls, instances) = tokio::join!(leader, health, acls, instances);
-        let servers: Vec<_> = members.iter().filter(|it| it["Tags"]["dc"] == name).collect();
-        Datacenter {
-            round_trip_us: round_trip_us.filter(|_| leader.is_ok()),
-            error: leader.as_ref().err().map(reason).unwrap_or_default(),
-            leader: leader.unwrap_or_default(),
-            // An unhealthy cluster answers with an error status.
-            failure_tolerance: health.ok().and_then(|health| health["FailureTolerance"].as_u64()),
-            servers_alive: (!servers.is_empty()).then(|| servers.iter().filter(|it| it["Status"] == ALIVE).count()),
-            reverse_error: None,
-            acls,
-            instances,
-            name,
-        }
-    };
-    Ok(join_all(names.into_iter().map(one)).await)
+        Ok(join_all(names.into_iter().map(one)).await)
+    }
+    .boxed()
 }
 
 fn reason(error: &Error) -> String {
@@ -83,23 +96,26 @@ async fn lag(client: &Client, status: &Replication, limit: Duration) -> Option<u
     Some(status.lag(policies.index()?, roles.index()?, tokens.index()?))
 }
 
-/// Asks these servers of the datacenter `name` for the leader of `local_datacenter`, without a token. Returns the error, which is
-/// empty if one of them got an answer; or `None` if the HTTP port of each is out of reach.
-pub async fn reverse_error(
-    servers: &[Settings],
-    name: &str,
-    local_datacenter: &str,
+/// Asks these servers of the datacenter `name` for the leader of `local_datacenter`, without a token. Returns the
+/// error, which is empty if one of them got an answer; or `None` if the HTTP port of each is out of reach.
+pub fn reverse_error<'a>(
+    servers: &'a [Settings],
+    name: &'a str,
+    local_datacenter: &'a str,
     limit: Duration,
-) -> Option<String> {
-    let ask = async |server: &Settings| {
-        let client = Client::new(&anonymous(server.clone())).ok()?;
-        let names = client.get("/v1/catalog/datacenters").within(limit).json::<Vec<String>>();
-        let leader = client.get("/v1/status/leader").query("dc", local_datacenter).within(limit).json::<String>();
-        let (names, leader) = tokio::join!(names, leader);
-        // Another agent may be at that port.
-        (names.ok()?.first()? == name).then(|| leader.as_ref().err().map(reason).unwrap_or_default())
-    };
-    join_all(servers.iter().take(ASKED_MAX).map(ask)).await.into_iter().flatten().min()
+) -> LocalBoxFuture<'a, Option<String>> {
+    async move {
+        let ask = async |server: &Settings| {
+            let client = Client::new(&anonymous(server.clone())).ok()?;
+            let names = client.get("/v1/catalog/datacenters").within(limit).json::<Vec<String>>();
+            let leader = client.get("/v1/status/leader").query("dc", local_datacenter).within(limit).json::<String>();
+            let (names, leader) = tokio::join!(names, leader);
+            // Another agent may be at that port.
+            (names.ok()?.first()? == name).then(|| leader.as_ref().err().map(reason).unwrap_or_default())
+        };
+        join_all(servers.iter().take(ASKED_MAX).map(ask)).await.into_iter().flatten().min()
+    }
+    .boxed_local()
 }
 
 /// One line for each datacenter.
@@ -113,31 +129,41 @@ pub fn lines(all: &[Datacenter]) -> Vec<(Mark, String)> {
 }
 
 /// Whether an agent of this datacenter answers at one of these addresses.
-pub async fn is_any_in_reach(servers: &[Settings], name: &str, limit: Duration) -> bool {
-    let is_in_reach = async |server: &Settings| {
-        let Ok(client) = Client::new(&anonymous(server.clone())) else { return false };
-        let names = client.get("/v1/catalog/datacenters").within(limit).json::<Vec<String>>().await;
-        names.is_ok_and(|names| names.first().is_some_and(|own| own == name))
-    };
-    join_all(servers.iter().map(is_in_reach)).await.contains(&true)
+pub fn is_any_in_reach<'a>(servers: &'a [Settings], name: &'a str, limit: Duration) -> LocalBoxFuture<'a, bool> {
+    async move {
+        let is_in_reach = async |server: &Settings| {
+            let Ok(client) = Client::new(&anonymous(server.clone())) else { return false };
+            let names = client.get("/v1/catalog/datacenters").within(limit).json::<Vec<String>>().await;
+            names.is_ok_and(|names| names.first().is_some_and(|own| own == name))
+        };
+        join_all(servers.iter().map(is_in_reach)).await.contains(&true)
+    }
+    .boxed_local()
 }
 
 /// The servers of a datacenter, at the port of the agent with these settings.
-pub async fn servers(agent: &Settings, name: &str, limit: Duration) -> Result<Vec<Settings>, Error> {
-    let client = Client::new(agent)?;
-    let at = |host: &str| Settings { address: at_host(&agent.address, host), ..agent.clone() };
-    // Only servers have this list, and it needs no answer from the datacenter.
-    let members = client.get("/v1/agent/members").query("wan", 1).within(limit).json::<Vec<AgentMember>>().await;
-    let is_there = |it: &&AgentMember| it.status == ALIVE && it.tags.get("dc").is_some_and(|dc| dc == name);
-    let listed: Vec<_> = members.iter().flatten().filter(is_there).map(|it| at(&it.addr)).collect();
-    if !listed.is_empty() {
-        return Ok(listed);
+pub fn servers<'a>(
+    agent: &'a Settings,
+    name: &'a str,
+    limit: Duration,
+) -> LocalBoxFuture<'a, Result<Vec<Settings>, Error>> {
+    async move {
+        let client = Client::new(agent)?;
+        let at = |host: &str| Settings { address: at_host(&agent.address, host), ..agent.clone() };
+        // Only servers have this list, and it needs no answer from the datacenter.
+        let members = client.get("/v1/agent/members").query("wan", 1).within(limit).json::<Vec<AgentMember>>().await;
+        let is_there = |it: &&AgentMember| it.status == ALIVE && it.tags.get("dc").is_some_and(|dc| dc == name);
+        let listed: Vec<_> = members.iter().flatten().filter(is_there).map(|it| at(&it.addr)).collect();
+        if !listed.is_empty() {
+            return Ok(listed);
+        }
+        let rows: Vec<Value> =
+            client.get("/v1/catalog/service/consul").query("dc", name).query("stale", "").within(limit).json().await?;
+        Ok(rows
+            .iter()
+            .filter_map(|row| row["TaggedAddresses"]["wan"].as_str().or(row["Address"].as_str()))
+            .map(at)
+            .collect())
     }
-    let rows: Vec<Value> =
-        client.get("/v1/catalog/service/consul").query("dc", name).query("stale", "").within(limit).json().await?;
-    Ok(rows
-        .iter()
-        .filter_map(|row| row["TaggedAddresses"]["wan"].as_str().or(row["Address"].as_str()))
-        .map(at)
-        .collect())
+    .boxed_local()
 }

@@ -14,7 +14,7 @@ use console_platform::clock;
 use console_ui::connection::ConnectionError;
 use console_ui::msg::{DiscoveredServer, ListedServer, Msg, RaftPort};
 use futures_util::FutureExt;
-use futures_util::future::{join_all, select_ok};
+use futures_util::future::{BoxFuture, join_all, select_ok};
 use shared_api::address;
 use shared_api::address::at_host;
 use shared_client::{Client, Settings};
@@ -31,8 +31,9 @@ const SERVERS_MAX: usize = 32;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Finds a way to each server, from the agent with these settings.
-pub async fn find(agent: &Settings, servers: Vec<ListedServer>, with_token: bool) -> Vec<DiscoveredServer> {
-    join_all(servers.iter().take(SERVERS_MAX).map(|server| find_one(agent, server, with_token))).await
+pub fn find(agent: &Settings, servers: Vec<ListedServer>, with_token: bool) -> BoxFuture<'_, Vec<DiscoveredServer>> {
+    async move { join_all(servers.iter().take(SERVERS_MAX).map(|server| find_one(agent, server, with_token))).await }
+        .boxed()
 }
 
 /// Prefers the server's own address, which still works when the agent in use has failed.

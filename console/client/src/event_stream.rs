@@ -17,8 +17,8 @@ use tokio::time::timeout;
 
 use crate::agent_session::{AgentSession, REQUEST_TIMEOUT, sleep_or_refresh};
 use crate::monitor::is_own_request;
+use crate::poll;
 use crate::request_error::classify;
-use crate::{key_values, poll, services};
 
 /// The agent sends at least a comment every 10 s. The connection is dead after two of them are missing.
 const SILENCE: Duration = Duration::from_secs(25);
@@ -89,17 +89,7 @@ pub(crate) async fn follow(
     tokio::select! {
         reason = read(session, answer, position, level) => reason,
         reason = poll::identity(session) => reason,
-        reason = poll::checks(session) => reason,
-        reason = services::names(session) => reason,
-        reason = services::selected_instances(session) => reason,
-        reason = services::instance_counts(session) => reason,
-        reason = key_values::names(session) => reason,
-        reason = key_values::value(session) => reason,
-        reason = key_values::holder(session) => reason,
-        reason = poll::coordinates(session) => reason,
-        reason = poll::autopilot(session) => reason,
-        reason = super::metrics::follow(session) => reason,
-        reason = super::access::follow(session) => reason,
+        reason = poll::common(session) => reason,
         reason = poll::foreign_servers(session) => reason,
         reason = ping(session) => reason,
     }
@@ -118,7 +108,6 @@ pub(crate) async fn follow_elections(
 ) -> ConnectionError {
     tokio::select! {
         reason = read_elections(session, answer, position) => reason,
-        reason = super::metrics::follow(session) => reason,
         reason = ping(session) => reason,
     }
 }
@@ -146,7 +135,7 @@ async fn read_elections(session: &AgentSession, mut answer: Answer, position: &m
                 RESET => position.has_snapshot = false,
                 LAGGED => {}
                 _ => {
-                    if let Ok(event) = serde_json::from_str::<Event>(&data) {
+                    if let Ok(event) = serde_json::from_slice::<Event>(data.as_bytes()) {
                         let event = Box::new(event);
                         let msg = Msg::Event { agent: session.agent(), at: clock::now(), event };
                         if let Err(reason) = session.report(msg).await {
@@ -237,7 +226,7 @@ async fn report_item(session: &AgentSession, position: &mut StreamPosition, item
         Item::Comment => return session.report_contact().await,
         Item::Oversize => return session.report_frame(StreamFrame::Lagged { missed: 1 }).await,
     };
-    let framing = || serde_json::from_str::<Framing>(&data).unwrap_or_default();
+    let framing = || serde_json::from_slice::<Framing>(data.as_bytes()).unwrap_or_default();
     match event.as_str() {
         SNAPSHOT_END => {
             session.report_frame(StreamFrame::SnapshotEnd).await?;
@@ -249,7 +238,7 @@ async fn report_item(session: &AgentSession, position: &mut StreamPosition, item
             session.report_frame(StreamFrame::Reset { reason }).await?;
         }
         LAGGED => session.report_frame(StreamFrame::Lagged { missed: framing().missed.unwrap_or(1) }).await?,
-        _ => match serde_json::from_str::<Event>(&data) {
+        _ => match serde_json::from_slice::<Event>(data.as_bytes()) {
             Ok(Event { body: Body::Log(LogEvent::Line { message, .. }), .. }) if is_own_request(&message) => {
                 session.report_contact().await?;
             }

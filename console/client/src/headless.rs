@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use color_eyre::eyre::{OptionExt, Result, WrapErr, bail};
+use color_eyre::eyre::{OptionExt, Result, bail};
 use console_platform::clock;
+use console_platform::executor::Executor;
 use console_ui::connection::{ConnectionError, ConnectionState};
 use console_ui::model::discovery::Discover;
 use console_ui::model::{Agent, Model, Setup};
@@ -14,7 +15,6 @@ use shared_client::Settings;
 use shared_cluster::raft::Leader;
 use shared_cluster::server::ServerRow;
 use shared_time::WallTime;
-use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -39,7 +39,7 @@ pub struct Target {
 }
 
 pub struct Observer {
-    runtime: Runtime,
+    executor: Executor,
     client: Client,
     messages: mpsc::Receiver<Msg>,
     pub model: Model,
@@ -72,17 +72,16 @@ impl Observer {
     }
 
     fn new(Target { agents, discover }: &Target, screen: Screen, purpose: CatalogPurpose) -> Result<Self> {
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+        let executor = Executor::new()?;
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
-        let client = runtime.block_on(async { Client::start(agents, purpose, &sender) })?;
+        let client = executor.block_on(async { Client::start(agents, purpose, &sender) })?;
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
         let setup = Setup { addresses, discover: *discover, utc_offset_s: clock::utc_offset_s(), ..Setup::default() };
         let mut model = Model::new(setup);
         (model.width, model.height) = SCREEN;
         model.screen = screen;
         model.catalog_watch.purpose = purpose;
-        Ok(Self { runtime, client, messages, model, seen: BTreeSet::new() })
+        Ok(Self { executor, client, messages, model, seen: BTreeSet::new() })
     }
 
     fn start(target: &Target, screen: Screen, purpose: CatalogPurpose, data_timeout: Duration) -> Result<Self> {
@@ -111,7 +110,7 @@ impl Observer {
 
     /// Applies the next messages. Returns false when the deadline has passed.
     fn next(&mut self, deadline: Instant) -> bool {
-        let received = self.runtime.block_on(async { timeout_at(deadline, self.messages.recv()).await });
+        let received = self.executor.block_on(async { timeout_at(deadline, self.messages.recv()).await });
         let Ok(Some(msg)) = received else { return false };
         self.apply(msg);
         while let Ok(msg) = self.messages.try_recv() {
@@ -151,7 +150,7 @@ impl Observer {
     ) -> Option<T> {
         let mut requests = std::pin::pin!(requests);
         loop {
-            let result = self.runtime.block_on(async { timeout(TICK, &mut requests).await });
+            let result = self.executor.block_on(async { timeout(TICK, &mut requests).await });
             if !self.next(Instant::now()) {
                 self.refresh();
             }
@@ -176,7 +175,7 @@ impl Observer {
 
     /// Runs a request of the caller.
     pub fn block_on<T>(&self, request: impl Future<Output = T>) -> T {
-        self.runtime.block_on(request)
+        self.executor.block_on(request)
     }
 
     fn apply(&mut self, msg: Msg) {
@@ -196,7 +195,7 @@ impl Observer {
 
     fn refresh(&mut self) {
         update(&mut self.model, Msg::Tick { now: clock::now() });
-        let _guard = self.runtime.enter();
+        let _guard = self.executor.enter();
         for effect in refresh_derived(&mut self.model) {
             // The other effects need a screen.
             self.client.perform(effect);

@@ -4,6 +4,8 @@
 //! One agent is in use at a time; if it fails, the first other agent that answers replaces it. From servers that are
 //! not in use, only their Raft state and their elections are read. Every request has a timeout and every queue a limit. Knows no
 //! keys, screens or terminal.
+//!
+//! Futures with several callers are boxed, because an `async fn` is compiled again wherever it is awaited.
 
 mod access;
 mod active_agent;
@@ -21,6 +23,7 @@ pub mod discovery;
 mod event_stream;
 pub mod headless;
 pub mod jobs;
+pub mod json;
 mod key_values;
 mod lookups;
 pub mod member_status;

@@ -6,6 +6,8 @@ use console_ui::connection::ConnectionError;
 use console_ui::model::metrics::{INTERVAL_S, Sample};
 use console_ui::msg::Source;
 use console_ui::polled::Polled;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::agent_session::AgentSession;
@@ -14,19 +16,22 @@ use crate::poll_timer::PollTimer;
 /// The time to store entries, of a leader and of a follower.
 const SYNCS: [&str; 3] = [".raft.leader.dispatchLog", ".raft.rpc.appendEntries.storeLogs", "quorate.raft.sync"];
 
-pub(crate) async fn follow(session: &AgentSession) -> ConnectionError {
-    session.catalog_wanted().await;
-    session.attributable(Source::Metrics).await;
-    let mut timer = PollTimer::new(session, Source::Metrics, Duration::from_secs(INTERVAL_S.into()));
-    loop {
-        let outcome = async {
-            let metrics: Value = session.fetch_shared(session.get("/v1/agent/metrics")).await?;
-            Ok(session.report_polled(Polled::Metrics(sample(&metrics))).await?)
-        };
-        if let Err(reason) = timer.finish(session, outcome.await).await {
-            return reason;
+pub(crate) fn follow(session: &AgentSession) -> BoxFuture<'_, ConnectionError> {
+    async move {
+        session.catalog_wanted().await;
+        session.attributable(Source::Metrics).await;
+        let mut timer = PollTimer::new(session, Source::Metrics, Duration::from_secs(INTERVAL_S.into()));
+        loop {
+            let outcome = async {
+                let metrics: Value = session.fetch_shared(session.get("/v1/agent/metrics")).await?;
+                Ok(session.report_polled(Polled::Metrics(sample(&metrics))).await?)
+            };
+            if let Err(reason) = timer.finish(session, outcome.await).await {
+                return reason;
+            }
         }
     }
+    .boxed()
 }
 
 /// Names are matched by their ends: the prefix is configurable, and gauges have the host's name after it.

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use console_ui::connection::ConnectionError;
 use console_ui::msg::{PollError, Source};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use shared_client::Answer;
@@ -58,31 +60,34 @@ pub(crate) enum Lines {
 }
 
 /// Reports log lines, and opens the stream again whenever it ends.
-pub(crate) async fn follow(session: &AgentSession, selected: Lines) -> ConnectionError {
-    session.attributable(Source::Monitor).await;
-    let mut backoff = Backoff::default();
-    let mut rng = SmallRng::from_os_rng();
-    let mut refresh = session.refresh_signal();
-    loop {
-        let stream = match open(session).await {
-            Ok(answer) => {
-                backoff.succeeded();
-                let opened = Instant::now();
-                read(session, answer, selected).await;
-                Ok(opened.elapsed())
+pub(crate) fn follow(session: &AgentSession, selected: Lines) -> BoxFuture<'_, ConnectionError> {
+    async move {
+        session.attributable(Source::Monitor).await;
+        let mut backoff = Backoff::default();
+        let mut rng = SmallRng::from_os_rng();
+        let mut refresh = session.refresh_signal();
+        loop {
+            let stream = match open(session).await {
+                Ok(answer) => {
+                    backoff.succeeded();
+                    let opened = Instant::now();
+                    read(session, answer, selected).await;
+                    Ok(opened.elapsed())
+                }
+                // The polls of leader and members decide whether the agent is lost.
+                Err(RequestError::Connection(_)) => Err(PollError::Failed),
+                Err(RequestError::Endpoint(poll_error)) => Err(poll_error),
+            };
+            if let Err(poll_error) = stream
+                && let Err(reason) = session.report_poll_error(Source::Monitor, poll_error).await
+            {
+                return reason;
             }
-            // The polls of leader and members decide whether the agent is lost.
-            Err(RequestError::Connection(_)) => Err(PollError::Failed),
-            Err(RequestError::Endpoint(poll_error)) => Err(poll_error),
-        };
-        if let Err(poll_error) = stream
-            && let Err(reason) = session.report_poll_error(Source::Monitor, poll_error).await
-        {
-            return reason;
+            let Some(wait) = pause(stream, &mut backoff, &mut rng) else { return std::future::pending().await };
+            sleep_or_refresh(wait, &mut refresh).await;
         }
-        let Some(wait) = pause(stream, &mut backoff, &mut rng) else { return std::future::pending().await };
-        sleep_or_refresh(wait, &mut refresh).await;
     }
+    .boxed()
 }
 
 /// The pause after a stream of this duration, or after an error. `None` if the agent offers no log.

@@ -4,6 +4,8 @@
 
 use console_ui::change_request::proxy_refusal;
 use console_ui::connection::{ConnectionError, Identity, Route};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use shared_api::address;
 use shared_client::{Client, Settings};
 use shared_text::t;
@@ -30,25 +32,28 @@ impl Uncertain {
 }
 
 /// A client whose requests below `/v1/agent` reach the agent of `node` or none, and that agent.
-pub(crate) async fn reach(settings: &Settings, node: &str) -> Result<(Client, Identity), Uncertain> {
-    let unusable = |error| Uncertain::Unreachable(classify(&error));
-    let mut client = Client::new(settings).map_err(unusable)?;
-    if address::node(&settings.address).is_some() {
-        // An agent relays reads only.
-        client = client.gateway();
+pub(crate) fn reach<'a>(settings: &'a Settings, node: &'a str) -> BoxFuture<'a, Result<(Client, Identity), Uncertain>> {
+    async move {
+        let unusable = |error| Uncertain::Unreachable(classify(&error));
+        let mut client = Client::new(settings).map_err(unusable)?;
+        if address::node(&settings.address).is_some() {
+            // An agent relays reads only.
+            client = client.gateway();
+        }
+        let (route, first) = route::find(&client).await.map_err(Uncertain::Unreachable)?;
+        let is_balancer = matches!(route, Route::Balancer(_));
+        if !is_balancer && first.identity.node != node {
+            return Err(Uncertain::OtherAgent(Box::new(first.identity)));
+        }
+        if route::takes_node_names(&client, &first.identity.node).await.map_err(Uncertain::Unreachable)? {
+            let own = if is_balancer { route::sample_node(&client, node).await } else { Ok(first) };
+            return Ok((client.for_balanced_node(node), own.map_err(Uncertain::Unreachable)?.identity));
+        }
+        if route != Route::Direct {
+            return Err(Uncertain::Proxy);
+        }
+        // The next lookup of a name may give another host.
+        Ok((Client::pinned(settings, first.peer).map_err(unusable)?.gateway(), first.identity))
     }
-    let (route, first) = route::find(&client).await.map_err(Uncertain::Unreachable)?;
-    let is_balancer = matches!(route, Route::Balancer(_));
-    if !is_balancer && first.identity.node != node {
-        return Err(Uncertain::OtherAgent(Box::new(first.identity)));
-    }
-    if route::takes_node_names(&client, &first.identity.node).await.map_err(Uncertain::Unreachable)? {
-        let own = if is_balancer { route::sample_node(&client, node).await } else { Ok(first) };
-        return Ok((client.for_balanced_node(node), own.map_err(Uncertain::Unreachable)?.identity));
-    }
-    if route != Route::Direct {
-        return Err(Uncertain::Proxy);
-    }
-    // The next lookup of a name may give another host.
-    Ok((Client::pinned(settings, first.peer).map_err(unusable)?.gateway(), first.identity))
+    .boxed()
 }

@@ -2,6 +2,8 @@
 
 use console_ui::connection::ConnectionError;
 use console_ui::polled::Polled;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use shared_client::Request;
 use shared_client::sse::{Item, Parser};
 use shared_events::{Event, KINDS, SNAPSHOT_END};
@@ -29,21 +31,25 @@ pub(crate) async fn report(session: &AgentSession) -> ConnectionError {
 }
 
 /// Completes a request for [`PATH`]. None if the agent does not provide them.
-pub async fn read(request: Request<'_>, kinds: &str) -> Option<Vec<Event>> {
-    let mut answer = request.query("past", COUNT).query("kind", kinds).send_any().await.ok().filter(is_event_stream)?;
-    let mut parser = Parser::new(EVENT_BYTES_MAX);
-    let mut items = Vec::new();
-    let mut events = Vec::new();
-    while let Some(chunk) = answer.chunk().await.ok()? {
-        parser.feed(&chunk, &mut items);
-        for item in items.drain(..) {
-            let Item::Frame(frame) = item else { continue };
-            // Earlier versions ignore the parameter and open a live stream.
-            if frame.event == SNAPSHOT_END || events.len() > COUNT {
-                return None;
+pub fn read<'a>(request: Request<'a>, kinds: &'a str) -> BoxFuture<'a, Option<Vec<Event>>> {
+    async move {
+        let mut answer =
+            request.query("past", COUNT).query("kind", kinds).send_any().await.ok().filter(is_event_stream)?;
+        let mut parser = Parser::new(EVENT_BYTES_MAX);
+        let mut items = Vec::new();
+        let mut events = Vec::new();
+        while let Some(chunk) = answer.chunk().await.ok()? {
+            parser.feed(&chunk, &mut items);
+            for item in items.drain(..) {
+                let Item::Frame(frame) = item else { continue };
+                // Earlier versions ignore the parameter and open a live stream.
+                if frame.event == SNAPSHOT_END || events.len() > COUNT {
+                    return None;
+                }
+                events.extend(serde_json::from_slice::<Event>(frame.data.as_bytes()).ok());
             }
-            events.extend(serde_json::from_str::<Event>(&frame.data).ok());
         }
+        Some(events)
     }
-    Some(events)
+    .boxed()
 }

@@ -10,6 +10,8 @@ use std::time::Duration;
 use console_ui::connection::ConnectionError;
 use console_ui::msg::{CatalogPurpose, PollError, ServerKind, Source};
 use console_ui::polled::{CheckRow, Polled};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, select_all};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shared_api::address;
@@ -50,23 +52,31 @@ pub(crate) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
     tokio::select! {
         reason = leader(session) => reason,
         reason = members(session, &servers_changed) => reason,
-        reason = coordinates(session) => reason,
         reason = registrations(session) => reason,
         // Quorate's agents up to 0.2.0 have only the addresses of remote servers in a stale answer.
         reason = raft_configuration(session, &servers_changed, !is_remote(session)) => reason,
-        reason = autopilot(session) => reason,
         reason = raft_stats(session) => reason,
-        reason = checks(session) => reason,
-        reason = services::names(session) => reason,
-        reason = services::selected_instances(session) => reason,
-        reason = services::instance_counts(session) => reason,
-        reason = key_values::names(session) => reason,
-        reason = key_values::value(session) => reason,
-        reason = key_values::holder(session) => reason,
-        reason = access::follow(session) => reason,
-        reason = metrics::follow(session) => reason,
+        reason = common(session) => reason,
         reason = monitor::follow(session, monitor::Lines::All) => reason,
     }
+}
+
+/// Polls what no event stream has, on both kinds of agent.
+pub(crate) fn common(session: &AgentSession) -> BoxFuture<'_, ConnectionError> {
+    let polls = [
+        checks(session).boxed(),
+        services::names(session).boxed(),
+        services::selected_instances(session).boxed(),
+        services::instance_counts(session).boxed(),
+        key_values::names(session).boxed(),
+        key_values::value(session).boxed(),
+        key_values::holder(session).boxed(),
+        coordinates(session).boxed(),
+        autopilot(session).boxed(),
+        metrics::follow(session),
+        access::follow(session).boxed(),
+    ];
+    select_all(polls).map(|(reason, ..)| reason).boxed()
 }
 
 async fn report_first(session: &AgentSession, first: FirstAnswers) -> Result<(), ConnectionError> {
@@ -78,7 +88,7 @@ async fn report_first(session: &AgentSession, first: FirstAnswers) -> Result<(),
         None => session.report_poll_error(Source::Identity, PollError::Forbidden).await?,
     }
     match first.members {
-        Some(members) => session.report_rows(members, Polled::Members).await,
+        Some(members) => session.report_rows(members.map(Polled::Members)).await,
         None => Ok(()),
     }
 }
@@ -130,7 +140,7 @@ async fn members(session: &AgentSession, servers_changed: &Notify) -> Connection
                 servers = Some(current);
                 let is_costly = members.data.len() > LARGE_POOL || is_remote(session);
                 timer.set_period(if is_costly { 5 * SECOND } else { SECOND });
-                session.report_rows(members, Polled::Members).await.map_err(RequestError::Connection)
+                session.report_rows(members.map(Polled::Members)).await.map_err(RequestError::Connection)
             }
             Err(error) => Err(error),
         };
@@ -167,16 +177,19 @@ fn server_statuses(members: &[AgentMember]) -> BTreeMap<String, u8> {
 
 /// A token that was deleted meanwhile ends the connection. Other endpoints cannot decide that: the servers do not
 /// know an agent's recovery token, which may read the members.
-pub(crate) async fn read_members(session: &AgentSession) -> Result<Rows<Vec<AgentMember>>, RequestError> {
-    let refused = |error| unknown_token(&error).map_or_else(|| error.into(), RequestError::Connection);
-    if is_remote(session) {
-        return Ok(by_name(catalog_members::read(session.http(), REQUEST_TIMEOUT).await.map_err(refused)?.into()));
+pub(crate) fn read_members(session: &AgentSession) -> BoxFuture<'_, Result<Rows<Vec<AgentMember>>, RequestError>> {
+    async move {
+        let refused = |error| unknown_token(&error).map_or_else(|| error.into(), RequestError::Connection);
+        if is_remote(session) {
+            return Ok(by_name(catalog_members::read(session.http(), REQUEST_TIMEOUT).await.map_err(refused)?.into()));
+        }
+        let answer = session.send(session.get("/v1/agent/members").within(REQUEST_TIMEOUT)).await?;
+        if !(200..300).contains(&answer.status()) {
+            return Err(refused(answer.into_error().await));
+        }
+        Ok(by_name(Rows::read(answer).await?))
     }
-    let answer = session.send(session.get("/v1/agent/members").within(REQUEST_TIMEOUT)).await?;
-    if !(200..300).contains(&answer.status()) {
-        return Err(refused(answer.into_error().await));
-    }
-    Ok(by_name(Rows::read(answer).await?))
+    .boxed()
 }
 
 /// Consul lists members in random order. Sorted, an unchanged list is recognised, and not recorded again.
@@ -187,17 +200,19 @@ fn by_name(mut members: Rows<Vec<AgentMember>>) -> Rows<Vec<AgentMember>> {
 
 async fn wan_members(session: &AgentSession) -> Result<(), RequestError> {
     let members = session.fetch_rows(session.get("/v1/agent/members").query("wan", "1")).await?;
-    Ok(session.report_rows(by_name(members), Polled::WanMembers).await?)
+    Ok(session.report_rows(by_name(members).map(Polled::WanMembers)).await?)
 }
 
 /// Network coordinates, from which round trips are estimated. Polled on both kinds of agent.
-pub(crate) async fn coordinates(session: &AgentSession) -> ConnectionError {
+async fn coordinates(session: &AgentSession) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::Coordinates, COORDINATES_PERIOD);
     loop {
         let outcome = async {
             let request = session.get("/v1/coordinate/nodes").query("stale", "");
-            let rows: Option<Vec<_>> = session.fetch_shared(request).await?;
-            Ok(session.report_polled(Polled::Coordinates(rows.unwrap_or_default())).await?)
+            let permit = session.shared_connection().await;
+            let rows = session.fetch_rows(request).await?.data;
+            drop(permit);
+            Ok(session.report_polled(Polled::Coordinates(rows)).await?)
         };
         if let Err(reason) = timer.finish(session, outcome.await).await {
             return reason;
@@ -236,7 +251,7 @@ async fn raft_configuration(session: &AgentSession, servers_changed: &Notify, is
 }
 
 /// Autopilot's view of the servers, and from time to time its configuration. Polled on both kinds of agent.
-pub(crate) async fn autopilot(session: &AgentSession) -> ConnectionError {
+async fn autopilot(session: &AgentSession) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::Autopilot, 2 * SECOND);
     for poll in 0_u64.. {
         let outcome = async {
@@ -269,7 +284,8 @@ pub(crate) async fn autopilot(session: &AgentSession) -> ConnectionError {
 }
 
 fn decode<T: DeserializeOwned>(value: Value) -> Result<T, RequestError> {
-    serde_json::from_value(value).map_err(|_| RequestError::Endpoint(PollError::Failed))
+    // `from_value` would compile a second decoder for the type.
+    serde_json::from_slice(value.to_string().as_bytes()).map_err(|_| RequestError::Endpoint(PollError::Failed))
 }
 
 /// Consul: Go encodes an empty list as null.
@@ -360,7 +376,7 @@ pub(crate) async fn registrations(session: &AgentSession) -> ConnectionError {
 }
 
 /// Watches all health checks. Polled on both kinds of agent.
-pub(crate) async fn checks(session: &AgentSession) -> ConnectionError {
+async fn checks(session: &AgentSession) -> ConnectionError {
     let is_recorded = session.catalog_wanted().await == CatalogPurpose::Recording;
     let mut query = BlockingQuery::new(session, Source::Checks);
     loop {

@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use shared_api::operator::{OperatorHealth, ServerHealth};
 use shared_client::{Client, Error};
 use shared_text::t;
@@ -37,25 +39,28 @@ pub enum Unconfirmed {
 }
 
 /// Returns as soon as there is the wanted evidence, and fails if there is none within [`LIMIT`].
-pub async fn take(client: &Client, wanted: Wanted) -> Result<(), Unconfirmed> {
-    let began = Instant::now();
-    let mut roll = Roll::default();
-    loop {
-        let asked = began.elapsed();
-        let attempt = async {
-            if wanted != Wanted::Spare(0) {
-                roll.call(&health(client).await?, asked, wanted)?;
+pub fn take(client: &Client, wanted: Wanted) -> BoxFuture<'_, Result<(), Unconfirmed>> {
+    async move {
+        let began = Instant::now();
+        let mut roll = Roll::default();
+        loop {
+            let asked = began.elapsed();
+            let attempt = async {
+                if wanted != Wanted::Spare(0) {
+                    roll.call(&health(client).await?, asked, wanted)?;
+                }
+                // Any token may ask for this short list.
+                client.get("/v1/catalog/service/consul").query("consistent", "").within(REQUEST_TIMEOUT).send().await?;
+                Ok(())
+            };
+            let result = attempt.await;
+            if result.is_ok() || began.elapsed() >= LIMIT {
+                return result;
             }
-            // Any token may ask for this short list.
-            client.get("/v1/catalog/service/consul").query("consistent", "").within(REQUEST_TIMEOUT).send().await?;
-            Ok(())
-        };
-        let result = attempt.await;
-        if result.is_ok() || began.elapsed() >= LIMIT {
-            return result;
+            sleep(PERIOD).await;
         }
-        sleep(PERIOD).await;
     }
+    .boxed()
 }
 
 async fn health(client: &Client) -> Result<OperatorHealth, Error> {

@@ -5,8 +5,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use console_ui::connection::{ConnectionError, Identity, Route};
-use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use serde_json::Value;
@@ -39,15 +40,18 @@ pub struct Sample {
     pub(crate) peer: Option<SocketAddr>,
 }
 
-pub async fn sample(client: &Client, limit: Duration) -> Result<Sample, ConnectionError> {
-    let answer = client.get("/v1/agent/self").within(limit).send().await.map_err(|error| classify(&error))?;
-    // With `HTTP_PROXY`, the connection ends at a proxy that goes where the URL says.
-    let literal = address::host(client.address()).parse().ok().map(|ip| SocketAddr::new(ip, client.port()));
-    let peer = literal.or(answer.peer_address()).filter(|_| !address::is_ssh(client.address()));
-    let response: Value = answer.json().await.map_err(|error| classify(&error))?;
-    let identity = parse_identity(&response)
-        .ok_or_else(|| ConnectionError::NotAnAgent("/v1/agent/self has no datacenter".to_owned()))?;
-    Ok(Sample { identity, response, peer })
+pub fn sample(client: &Client, limit: Duration) -> BoxFuture<'_, Result<Sample, ConnectionError>> {
+    async move {
+        let answer = client.get("/v1/agent/self").within(limit).send().await.map_err(|error| classify(&error))?;
+        // With `HTTP_PROXY`, the connection ends at a proxy that goes where the URL says.
+        let literal = address::host(client.address()).parse().ok().map(|ip| SocketAddr::new(ip, client.port()));
+        let peer = literal.or(answer.peer_address()).filter(|_| !address::is_ssh(client.address()));
+        let response: Value = answer.json().await.map_err(|error| classify(&error))?;
+        let identity = parse_identity(&response)
+            .ok_or_else(|| ConnectionError::NotAnAgent("/v1/agent/self has no datacenter".to_owned()))?;
+        Ok(Sample { identity, response, peer })
+    }
+    .boxed()
 }
 
 /// The route of the client's address, and the first agent that answered.

@@ -15,12 +15,12 @@ use crate::blocking_query::BlockingQuery;
 const SELECTION_DELAY: Duration = Duration::from_millis(80);
 
 /// `select` returns what is selected, `request` the request for it.
-pub(crate) async fn follow<'s, K: PartialEq, T: DeserializeOwned + Default + Send + 'static>(
+pub(crate) async fn follow<'s, K: PartialEq + Sync, T: DeserializeOwned + Default + Send + 'static>(
     session: &'s AgentSession,
     mut query: BlockingQuery,
     select: impl Fn(&CatalogWatch) -> Option<K>,
     request: impl Fn(&K) -> Request<'s>,
-    to_polled: impl Fn(&K, T) -> Polled,
+    to_polled: impl Fn(&K, T) -> Polled + Sync,
 ) -> ConnectionError {
     let mut interest = session.interest();
     let mut current: Option<K> = None;

@@ -58,7 +58,9 @@ pub(crate) async fn instance_counts(session: &AgentSession) -> ConnectionError {
                 let request = session.get(&path(name)).query("stale", "");
                 let _permit = session.shared_connection().await;
                 let rows = session.fetch_rows(request).await?;
-                Ok(session.report_rows(rows, |entries| Polled::Instances { service: name.clone(), entries }).await?)
+                Ok(session
+                    .report_rows(rows.map(|entries| Polled::Instances { service: name.clone(), entries }))
+                    .await?)
             };
             if let Err(reason) = timer.finish(session, outcome.await).await {
                 return reason;

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use console_ui::connection::{ConnectionError, Identity, Route};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use shared_api::address;
 use shared_client::Client;
 
@@ -28,29 +30,32 @@ impl Vantage {
     }
 
     /// `known` are the nodes that have answered at this address before, if it was a balancer.
-    pub async fn find(client: &Client, known: &BTreeSet<String>) -> Result<Self, ConnectionError> {
-        if let Some(datacenter) = address::datacenter(client.address()) {
-            return Ok(Self::of_datacenter(client, datacenter).await);
+    pub fn find<'a>(client: &'a Client, known: &'a BTreeSet<String>) -> BoxFuture<'a, Result<Self, ConnectionError>> {
+        async move {
+            if let Some(datacenter) = address::datacenter(client.address()) {
+                return Ok(Self::of_datacenter(client, datacenter).await);
+            }
+            if let Some(node) = address::node(client.address()) {
+                let is_balancer = matches!(route::find(&client.gateway()).await?, (Route::Balancer(_), _));
+                let client = if is_balancer { client.for_balanced_node(node) } else { client.clone() };
+                return Ok(Self { client, route: Route::Proxy, intermediary: None });
+            }
+            let (route, first) = route::find(client).await?;
+            let mut nodes = match route {
+                Route::Balancer(nodes) => nodes,
+                Route::Proxy if !known.is_empty() => BTreeSet::from([first.identity.node.clone()]),
+                route => return Ok(Self { route, ..Self::of_one_agent(client.clone()) }),
+            };
+            nodes.extend(known.iter().take(NODES_MAX).cloned());
+            let route = Route::Balancer(nodes);
+            let Identity { node, datacenter, version, .. } = first.identity;
+            if route::takes_node_names(client, &node).await? {
+                return Ok(Self { client: client.for_balanced_node(&node), route, intermediary: None });
+            }
+            let intermediary = Identity { node: name(client), datacenter, version, ..Identity::default() };
+            Ok(Self { client: client.clone(), route, intermediary: Some(intermediary) })
         }
-        if let Some(node) = address::node(client.address()) {
-            let is_balancer = matches!(route::find(&client.gateway()).await?, (Route::Balancer(_), _));
-            let client = if is_balancer { client.for_balanced_node(node) } else { client.clone() };
-            return Ok(Self { client, route: Route::Proxy, intermediary: None });
-        }
-        let (route, first) = route::find(client).await?;
-        let mut nodes = match route {
-            Route::Balancer(nodes) => nodes,
-            Route::Proxy if !known.is_empty() => BTreeSet::from([first.identity.node.clone()]),
-            route => return Ok(Self { route, ..Self::of_one_agent(client.clone()) }),
-        };
-        nodes.extend(known.iter().take(NODES_MAX).cloned());
-        let route = Route::Balancer(nodes);
-        let Identity { node, datacenter, version, .. } = first.identity;
-        if route::takes_node_names(client, &node).await? {
-            return Ok(Self { client: client.for_balanced_node(&node), route, intermediary: None });
-        }
-        let intermediary = Identity { node: name(client), datacenter, version, ..Identity::default() };
-        Ok(Self { client: client.clone(), route, intermediary: Some(intermediary) })
+        .boxed()
     }
 
     async fn of_datacenter(client: &Client, datacenter: &str) -> Self {

@@ -2,6 +2,7 @@
 //! the editor and file permissions.
 
 pub mod clock;
+pub mod executor;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]

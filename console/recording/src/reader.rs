@@ -9,6 +9,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+use console_client::json;
 use console_ui::connection::{AgentId, ConnectionState};
 use console_ui::model::event_log::EventLog;
 use console_ui::model::history::{Chapter, History, Retention, Step, StepFilter};
@@ -190,7 +191,7 @@ impl Recording {
                     at,
                     polled: Polled::Checks(rows) | Polled::CheckChanges { changed: rows, .. },
                     ..
-                }) = is_wanted.then(|| serde_json::from_slice(line).ok()).flatten()
+                }) = is_wanted.then(|| json::message(line).ok()).flatten()
                 else {
                     continue;
                 };
@@ -320,7 +321,7 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
         if is_picture && !is_first && header.continues {
             continue;
         }
-        match serde_json::from_slice::<Msg>(line) {
+        match json::message(line) {
             Ok(msg) => {
                 let at = msg.at().unwrap_or(model.now);
                 if !is_picture && at.micros_since(sampled) >= SECOND_US {

@@ -7,6 +7,7 @@ use color_eyre::eyre::{Result, bail};
 use console_client::headless::Target;
 use console_config::configuration::{self, Configuration};
 use console_config::options::Options;
+use console_platform::executor::Executor;
 use console_terminal::main_loop::{self, Closed, Launch, Next};
 use shared_api::address;
 use shared_client::{Client, Settings};
@@ -350,8 +351,8 @@ fn prepare(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
     }
     let mut failures = Vec::new();
     for agent in by_ssh {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        if let Err(failure) = runtime.block_on(Client::new(agent)?.log_in()) {
+        let executor = Executor::new()?;
+        if let Err(failure) = executor.block_on(Client::new(agent)?.log_in()) {
             failures.push(format!("{}: {failure}", agent.address));
         }
     }

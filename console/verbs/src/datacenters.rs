@@ -4,6 +4,7 @@ use color_eyre::eyre::{Result, WrapErr, bail};
 use console_client::datacenters::{self, REQUEST_LIMIT};
 use console_client::headless::Target;
 use console_config::options::Options;
+use console_platform::executor::Executor;
 use console_ui::model::discovery::Discover;
 use shared_api::address;
 use shared_client::{Client, Settings};
@@ -18,9 +19,9 @@ pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Re
         bail!("datacenters takes one service at most");
     }
     let Some(agent) = target.agents.first() else { bail!("no agent is configured") };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+    let executor = Executor::new()?;
     let reading = async { datacenters::read(&Client::new(agent)?.gateway(), &arguments.concat(), REQUEST_LIMIT).await };
-    let all = runtime.block_on(reading).wrap_err_with(|| format!("list the datacenters at {}", agent.address))?;
+    let all = executor.block_on(reading).wrap_err_with(|| format!("list the datacenters at {}", agent.address))?;
     let lines = datacenters::lines(&all);
     let text = if is_json {
         format!("{:#}\n", serde_json::json!(all))
@@ -40,10 +41,10 @@ fn may_connect(options: &Options, agent: &Settings) -> bool {
 pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
     let Some(name) = &options.datacenter else { return Ok(given) };
     let Some(agent) = given.first() else { return Ok(given) };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
+    let executor = Executor::new()?;
     let listing = async { Client::new(agent)?.get("/v1/catalog/datacenters").within(REQUEST_LIMIT).json().await };
     let names: Vec<String> =
-        runtime.block_on(listing).wrap_err_with(|| format!("list the datacenters at {}", agent.address))?;
+        executor.block_on(listing).wrap_err_with(|| format!("list the datacenters at {}", agent.address))?;
     match names.iter().position(|known| known == name) {
         Some(0) if address::datacenter(&agent.address).is_none() => return Ok(given),
         Some(0) => return Ok(given.iter().map(|agent| agent.at(address::gateway(&agent.address))).collect()),
@@ -51,8 +52,8 @@ pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Sett
         None => bail!("there is no datacenter {name:?}; {} knows {}", agent.address, format::clean(&names.join(", "))),
     }
     if may_connect(options, agent) {
-        let servers = runtime.block_on(datacenters::servers(agent, name, REQUEST_LIMIT)).unwrap_or_default();
-        if runtime.block_on(datacenters::is_any_in_reach(&servers, name, REQUEST_LIMIT)) {
+        let servers = executor.block_on(datacenters::servers(agent, name, REQUEST_LIMIT)).unwrap_or_default();
+        if executor.block_on(datacenters::is_any_in_reach(&servers, name, REQUEST_LIMIT)) {
             return Ok(servers);
         }
     }

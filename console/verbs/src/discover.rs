@@ -2,9 +2,10 @@
 
 use std::fmt::Write;
 
-use color_eyre::eyre::{Result, WrapErr, bail};
+use color_eyre::eyre::{Result, bail};
 use console_client::discovery;
 use console_client::headless::{Observer, Target};
+use console_platform::executor::Executor;
 use console_ui::connection::ConnectionError;
 use console_ui::model::Agent;
 use console_ui::model::discovery::{Discover, unconnected};
@@ -29,8 +30,8 @@ pub fn report(target: &Target, is_json: bool) -> Result<Report> {
     let Some(agent) = agents.iter().find(|agent| Some(&agent.address) == address.as_ref()) else {
         bail!("no agent is configured");
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
-    let servers = runtime.block_on(discovery::find(agent, unconnected(&model), with_token));
+    let executor = Executor::new()?;
+    let servers = executor.block_on(discovery::find(agent, unconnected(&model), with_token));
     let code = if servers.iter().all(|server| server.error.is_none()) { 0 } else { 2 };
     if is_json {
         let rows = servers.iter().map(|server| {

@@ -1,8 +1,9 @@
 //! `console why`: whether a token has a permission, and which of its policies decides.
 
-use color_eyre::eyre::{Result, WrapErr, bail};
+use color_eyre::eyre::{Result, bail};
 use console_client::headless::Target;
 use console_client::jobs;
+use console_platform::executor::Executor;
 use console_ui::job::Job;
 use serde_json::json;
 use shared_cluster::mark::Mark;
@@ -17,8 +18,8 @@ pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Re
     };
     let Some(agent) = target.agents.first() else { bail!("no agent is configured") };
     let job = Job::ExplainToken { accessor: accessor.clone(), question: permission.join(" ") };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
-    let outcome = runtime.block_on(jobs::run(agent, job, &jobs::NewKey::default()));
+    let executor = Executor::new()?;
+    let outcome = executor.block_on(jobs::run(agent, job, &jobs::NewKey::default()));
     let is_granted = match outcome.first() {
         Some((Mark::Failed, error)) => bail!("{}", clean(error)),
         first => first.is_some_and(|(mark, _)| *mark == Mark::Good),

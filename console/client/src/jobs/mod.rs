@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use console_platform::secret_file;
 use console_ui::job::{InstanceAt, Job, Outcome};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 pub use keyring::NewKey;
 use serde_json::{Value, json};
 use shared_client::{Client, Settings};
@@ -51,55 +53,56 @@ fn describe(error: &shared_client::Error) -> String {
     }
 }
 
-pub async fn run(settings: &Settings, job: Job, new_key: &NewKey) -> Outcome {
+pub fn run<'a>(settings: &'a Settings, job: Job, new_key: &'a NewKey) -> BoxFuture<'a, Outcome> {
+    try_run(settings, job, new_key).unwrap_or_else(|error| vec![(Mark::Failed, error.to_string())]).boxed()
+}
+
+async fn try_run(settings: &Settings, job: Job, new_key: &NewKey) -> Result<Outcome, JobError> {
     let good = |text| vec![(Mark::Good, text)];
-    let outcome = async {
-        let client = Client::new(settings)?;
-        Ok::<_, JobError>(match job {
-            Job::AuthorizeTransfer => {
-                if !permissions::may_write_any(&client, &[("operator", "")]).await? {
-                    let text = t!("the token lacks operator:write, which the transfer of the leadership needs");
-                    return Err(JobError::Refused(text.to_owned()));
-                }
-                Vec::new()
+    let client = Client::new(settings)?;
+    Ok(match job {
+        Job::AuthorizeTransfer => {
+            if !permissions::may_write_any(&client, &[("operator", "")]).await? {
+                let text = t!("the token lacks operator:write, which the transfer of the leadership needs");
+                return Err(JobError::Refused(text.to_owned()));
             }
-            Job::RollCall => match roll_call::take(&client, Wanted::All).await {
-                Ok(()) => Vec::new(),
-                Err(unconfirmed) => vec![(Mark::Quiet, unconfirmed.to_string())],
-            },
-            Job::Transfer { to } => {
-                client.post("/v1/operator/raft/transfer-leader").query("id", to).send().await?;
-                good(t!("the leadership is transferred").to_owned())
+            Vec::new()
+        }
+        Job::RollCall => match roll_call::take(&client, Wanted::All).await {
+            Ok(()) => Vec::new(),
+            Err(unconfirmed) => vec![(Mark::Quiet, unconfirmed.to_string())],
+        },
+        Job::Transfer { to } => {
+            client.post("/v1/operator/raft/transfer-leader").query("id", to).send().await?;
+            good(t!("the leadership is transferred").to_owned())
+        }
+        Job::Exec { command, node, address, limit_us, is_attached } => {
+            good(exec::run(&command, &node, &address, Duration::from_micros(limit_us), is_attached).await?)
+        }
+        Job::Snapshot { file } => good(snapshot(&client, file).await?),
+        Job::Keyring(step) => good(keyring::run(&client, step, new_key).await?),
+        Job::Deregister(instances) => {
+            let mut outcome = Vec::new();
+            for instance in &instances {
+                outcome.push(match deregister(settings, &client, instance).await {
+                    Ok(how) => (Mark::Good, format!("{}/{}: {how}", instance.node, instance.id)),
+                    Err(error) => (Mark::Failed, format!("{}/{}: {error}", instance.node, instance.id)),
+                });
             }
-            Job::Exec { command, node, address, limit_us, is_attached } => {
-                good(exec::run(&command, &node, &address, Duration::from_micros(limit_us), is_attached).await?)
-            }
-            Job::Snapshot { file } => good(snapshot(&client, file).await?),
-            Job::Keyring(step) => good(keyring::run(&client, step, new_key).await?),
-            Job::Deregister(instances) => {
-                let mut outcome = Vec::new();
-                for instance in &instances {
-                    outcome.push(match deregister(settings, &client, instance).await {
-                        Ok(how) => (Mark::Good, format!("{}/{}: {how}", instance.node, instance.id)),
-                        Err(error) => (Mark::Failed, format!("{}/{}: {error}", instance.node, instance.id)),
-                    });
-                }
-                outcome
-            }
-            Job::CopyKeys { from, to, removes } => good(keys::copy(&client, &from, &to, removes).await?),
-            Job::ExportKeys { from, file } => good(keys::export(&client, &from, &file).await?),
-            Job::Undo(change) => good(keys::undo(&client, change).await?),
-            Job::EndSession { id } => {
-                client.put(&format!("/v1/session/destroy/{id}")).send().await?;
-                good(t!("the session has ended").to_owned())
-            }
-            Job::Datacenters { service } => {
-                datacenters::lines(&datacenters::read(&client, &service, datacenters::REQUEST_LIMIT).await?)
-            }
-            Job::ExplainToken { accessor, question } => explain::run(&client, &accessor, &question).await?,
-        })
-    };
-    outcome.await.unwrap_or_else(|error| vec![(Mark::Failed, error.to_string())])
+            outcome
+        }
+        Job::CopyKeys { from, to, removes } => good(keys::copy(&client, &from, &to, removes).await?),
+        Job::ExportKeys { from, file } => good(keys::export(&client, &from, &file).await?),
+        Job::Undo(change) => good(keys::undo(&client, change).await?),
+        Job::EndSession { id } => {
+            client.put(&format!("/v1/session/destroy/{id}")).send().await?;
+            good(t!("the session has ended").to_owned())
+        }
+        Job::Datacenters { service } => {
+            datacenters::lines(&datacenters::read(&client, &service, datacenters::REQUEST_LIMIT).await?)
+        }
+        Job::ExplainToken { accessor, question } => explain::run(&client, &accessor, &question).await?,
+    })
 }
 
 /// Never overwrites a file.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use console_client::agent_self::parse_identity;
 use console_client::request_error::{classify, summary};
-use console_client::{catalog_members, metrics, past_events};
+use console_client::{catalog_members, json, metrics, past_events};
 use console_platform::clock;
 use console_ui::connection::ConnectionError;
 use console_ui::model::member::serf_status;
@@ -43,7 +43,7 @@ pub(super) struct Contact<'a> {
 /// Reads `/v1/agent/self`, and the members. Fails if nothing answers.
 pub(super) async fn contact(api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
     let mut contact = first_contact(api).await?;
-    contact.members = contact.api.get("/v1/agent/members").json().await.ok();
+    contact.members = json::members(contact.api.get("/v1/agent/members")).await.ok();
     // The token may read members, and not the agent.
     let host = contact.api.client.host();
     if let Some(member) =
@@ -83,7 +83,7 @@ pub(super) async fn contact_member<'a>(
         Ok(mut contact) if contact.api.node == member.name => {
             describe(&mut contact.facts, member);
             if contact.facts.is_server == Some(true) && !contact.agent_self.is_null() {
-                contact.members = contact.api.get("/v1/agent/members").json().await.ok();
+                contact.members = json::members(contact.api.get("/v1/agent/members")).await.ok();
             }
             return Some(contact);
         }

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use console_client::datacenters;
+use console_client::{datacenters, json};
 use console_ui::model::discovery::Discover;
 use futures_util::future::join_all;
 use serde_json::Value;
 use shared_api::acl::{Link, Token};
 use shared_api::address;
 use shared_api::login::BindingRule;
-use shared_api::operator::KeyringResponse;
 use shared_client::Settings;
 use shared_cluster::diagnosis::{Binding, Datacenter, ExpiringToken, Keyring, Logins, Survey};
 use shared_time::WallTime;
@@ -56,7 +55,7 @@ async fn hidden_rows(Contact { api, agent_self, .. }: &Contact<'_>) {
         return;
     }
     let reads_all = |token: &Token| token.policies.iter().any(|it| READ_ALL.contains(&it.name.as_str()));
-    match api.get("/v1/acl/token/self").json::<Token>().await {
+    match json::token(api.get("/v1/acl/token/self")).await {
         Ok(token) if reads_all(&token) => {}
         Err(error) if error.status() == Some(401) => {}
         _ => {
@@ -75,7 +74,7 @@ async fn keyring(Contact { api, agent_self, .. }: &Contact<'_>) -> Option<Keyrin
     if agent_self["Stats"]["serf_lan"]["encrypted"] == "false" {
         return None;
     }
-    let pools = api.get("/v1/operator/keyring").query("local-only", true).json::<Vec<KeyringResponse>>().await;
+    let pools = json::keyring(api.get("/v1/operator/keyring").query("local-only", true)).await;
     if matches!(&pools, Err(shared_client::Error::Status { body, .. }) if body.contains("against a server")) {
         api.run.gaps.borrow_mut().add(
             "gossip keys",
@@ -95,7 +94,7 @@ async fn tokens(Contact { api, agent_self, .. }: &Contact<'_>) -> Vec<ExpiringTo
     if agent_self["DebugConfig"]["ACLsEnabled"] == false {
         return Vec::new();
     }
-    let tokens = api.get("/v1/acl/tokens").query("stale", "").json::<Vec<Token>>().await;
+    let tokens = json::tokens(api.get("/v1/acl/tokens").query("stale", "")).await;
     let tokens = api.or_gap("tokens", "acl:read", tokens).unwrap_or_default();
     // Programs that log in renew their tokens themselves.
     let expiring = tokens.into_iter().filter(|token| token.auth_method.is_empty()).filter_map(|token| {
@@ -114,7 +113,7 @@ async fn logins(Contact { api, agent_self, .. }: &Contact<'_>) -> Logins {
         Ok::<_, shared_client::Error>(links.into_iter().map(|link| link.name).collect())
     };
     let all = async {
-        let rules: Vec<BindingRule> = api.get("/v1/acl/binding-rules").query("stale", "").json().await?;
+        let rules: Vec<BindingRule> = json::binding_rules(api.get("/v1/acl/binding-rules").query("stale", "")).await?;
         if rules.is_empty() {
             return Ok(Logins::default());
         }

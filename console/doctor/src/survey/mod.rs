@@ -16,12 +16,14 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use color_eyre::eyre::{Result, WrapErr, bail};
+use color_eyre::eyre::{Result, bail};
 use console_client::headless::Target;
+use console_client::json;
 use console_client::member_status::{ALIVE, LEFT};
 use console_client::request_error::{classify, summary};
 use console_client::vantage::Vantage;
 use console_platform::clock;
+use console_platform::executor::Executor;
 use console_ui::model::discovery::Discover;
 use futures_util::future::{join_all, try_join_all};
 pub use gaps::{Gaps, NOT_CHECKED};
@@ -110,8 +112,8 @@ impl AgentApi<'_> {
 
 /// Fails if none of the given agents answers.
 pub fn take(target: &Target, depth: Depth) -> Result<Surveyed> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().wrap_err("start the runtime")?;
-    runtime.block_on(async {
+    let executor = Executor::new()?;
+    executor.block_on(async {
         let vantages = try_join_all(target.agents.iter().map(reach::given)).await?;
         let run = Run {
             depth,
@@ -157,7 +159,7 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<(Sur
     };
     errors.iter().for_each(|(address, error)| run.gaps.borrow_mut().add_unreachable(address, &classify(error)));
     let at_limit = std::mem::take(&mut survey.agents);
-    let nodes: Option<Vec<Node>> = here.api.get("/v1/catalog/nodes").query("stale", "").json().await.ok();
+    let nodes: Option<Vec<Node>> = json::nodes(here.api.get("/v1/catalog/nodes").query("stale", "")).await.ok();
     let known: HashSet<&str> = contacts.iter().map(|(_, contact)| contact.api.node.as_str()).collect();
     let chosen = choose(run, target.discover, here, &known, nodes.as_deref().unwrap_or_default());
     let others = chosen.into_iter().map(|member| async move {

@@ -362,13 +362,18 @@ fn order<R: Rows>(model: &Model, settings: &TableSettings) -> Vec<usize> {
         }
         return order;
     };
-    let mut keyed: Vec<(SortKey<'_>, &R::Row, usize)> =
-        order.iter().filter_map(|at| R::row(model, *at).map(|row| (column.sort_key(model, row), row, *at))).collect();
+    let rows: Vec<(usize, &R::Row)> = order.iter().filter_map(|at| Some((*at, R::row(model, *at)?))).collect();
+    let mut keyed: Vec<_> = rows.iter().map(|(_, row)| column.sort_key(model, row)).zip(0..).collect();
+    sort(&mut keyed, settings.reversed, &|one, other| R::tie(rows[one].1, rows[other].1));
+    keyed.into_iter().map(|(_, position)| rows[position].0).collect()
+}
+
+/// Sorts positions by their keys, then by `tie`. Has no type parameter, so that all lists share its code.
+fn sort(keyed: &mut [(SortKey<'_>, usize)], is_reversed: bool, tie: &dyn Fn(usize, usize) -> Ordering) {
     // A stable sort keeps the order of equal keys. If the rows have theirs already, comparing the keys is enough.
-    if keyed.is_sorted_by(|(_, one, _), (_, other, _)| R::tie(one, other).is_le()) {
-        keyed.sort_by(|(a, ..), (b, ..)| a.compare(b, settings.reversed));
+    if keyed.is_sorted_by(|(_, one), (_, other)| tie(*one, *other).is_le()) {
+        keyed.sort_by(|(a, _), (b, _)| a.compare(b, is_reversed));
     } else {
-        keyed.sort_by(|(a, one, _), (b, other, _)| a.compare(b, settings.reversed).then_with(|| R::tie(one, other)));
+        keyed.sort_by(|(a, one), (b, other)| a.compare(b, is_reversed).then_with(|| tie(*one, *other)));
     }
-    keyed.into_iter().map(|(.., at)| at).collect()
 }
