@@ -124,5 +124,6 @@ fn status_outlasts_a_balancer_that_has_not_noticed_a_dead_agent_yet() {
         _ => hashicorp(request),
     });
     let (_, text) = run_without_terminal(&[], &["status", "--no-discover", "--addr", &fake.address]);
-    assert!(text.contains("leader  127.0.9.1:8300"), "{text}");
+    // Both are the same server. Without a member list, either can appear.
+    assert!(text.contains("leader  127.0.9.1:8300") || text.contains("leader  srv-1"), "{text}");
 }
