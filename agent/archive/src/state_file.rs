@@ -129,7 +129,7 @@ pub enum RecordError {
     #[error(transparent)]
     Read(#[from] io::Error),
     #[error(transparent)]
-    Decode(#[from] rmp_serde::decode::Error),
+    Decode(#[from] agent_codec::DecodeError),
     #[error(transparent)]
     Invalid(#[from] InvalidRecord),
     #[error("a node has no name")]
@@ -228,7 +228,7 @@ pub(super) fn decode_record(kind: u8, value: &[u8]) -> Result<Record, RecordErro
 }
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, RecordError> {
-    Ok(rmp_serde::from_slice(value)?)
+    Ok(agent_codec::decode(value)?)
 }
 
 /// Appends the bytes of one value to `out`. Memory grows as bytes arrive, so that a forged length allocates nothing.
@@ -342,7 +342,7 @@ impl<W: Write> StateWriter<W> {
     }
 
     fn encode(&mut self, value: &impl Serialize) -> io::Result<()> {
-        rmp_serde::encode::write_named(&mut self.buffer, value).map_err(io::Error::other)?;
+        agent_codec::append(value, &mut self.buffer);
         self.out.write_all(&self.buffer)?;
         self.buffer.clear();
         Ok(())

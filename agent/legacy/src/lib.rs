@@ -25,7 +25,7 @@ pub enum Error {
     TooManyValues,
     /// The data has a variant that those releases lack, or is damaged.
     #[error("earlier versions cannot read this: {0}")]
-    Tagged(#[from] rmp_serde::decode::Error),
+    Tagged(#[from] agent_codec::DecodeError),
     #[error("earlier versions do not know the field `{0}`")]
     Field(String),
     #[error(transparent)]

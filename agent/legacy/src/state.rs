@@ -20,13 +20,16 @@ const LOCK: u8 = 13;
 /// The first byte of a `Record::Staged`, after which the records are those of another state.
 const STAGED: u8 = 19;
 
+/// Boxed, so that the translation is compiled in this package alone.
+type Records<'a> = Box<dyn Iterator<Item = Result<Vec<u8>, Error>> + 'a>;
+
 /// Whether records are positional. A tagged one begins with a map or a string, whose markers have the highest bit.
 pub fn is_positional(records: &[u8]) -> bool {
     records.get(4).is_some_and(|first| *first < 0x80)
 }
 
 /// Returns the tagged records, without their lengths. Takes them all at once, because a lock follows its key.
-pub fn upgrade(records: &[u8]) -> Result<impl Iterator<Item = Result<Vec<u8>, Error>>, Error> {
+pub fn upgrade(records: &[u8]) -> Result<Records<'_>, Error> {
     let (mut locks, mut lock_records, mut state) = (HashMap::new(), 0, 0);
     for bytes in split(records) {
         let bytes = bytes?;
@@ -40,7 +43,7 @@ pub fn upgrade(records: &[u8]) -> Result<impl Iterator<Item = Result<Vec<u8>, Er
     }
     let mut state = 0;
     let mut rest = split(records).filter(|bytes| !bytes.as_ref().is_ok_and(|bytes| bytes.starts_with(&[LOCK])));
-    Ok(std::iter::from_fn(move || {
+    Ok(Box::new(std::iter::from_fn(move || {
         let record = rest.next().map(|bytes| read_positional(bytes?, usize::MAX));
         if matches!(record, None | Some(Ok(Record::End { .. }))) && !std::mem::take(&mut locks).is_empty() {
             return Some(Err(Error::Damaged("a lock of an unknown key")));
@@ -57,11 +60,11 @@ pub fn upgrade(records: &[u8]) -> Result<impl Iterator<Item = Result<Vec<u8>, Er
             }
             agent_codec::encode(&record)
         }))
-    }))
+    })))
 }
 
 /// Translates tagged records until `input` ends.
-pub fn downgrade(mut input: impl Read, mut out: impl Write) -> Result<(), Error> {
+pub fn downgrade(mut input: &mut dyn Read, mut out: &mut dyn Write) -> Result<(), Error> {
     let (mut locks, mut lock_records, mut bytes) = (BTreeSet::new(), 0, Vec::new());
     while read_exactly(&mut input, 4, &mut bytes)? {
         let length = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);

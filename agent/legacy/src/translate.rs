@@ -8,7 +8,6 @@ use postcard::de_flavors::{Flavor, Slice};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_ignored::Path;
 
 use crate::Error;
 
@@ -43,12 +42,10 @@ pub(crate) fn write_positional(value: &impl Serialize, head: Vec<u8>) -> Result<
 
 /// Fails at a field that `T` lacks, unless `may_omit` accepts its name.
 pub(crate) fn read_tagged<T: DeserializeOwned>(bytes: &[u8], may_omit: fn(&str) -> bool) -> Result<T, Error> {
-    let mut lost = None;
-    let value = serde_ignored::deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes), |path| match path {
-        Path::Map { key, .. } if !may_omit(&key) => lost = Some(key),
-        _ => {}
-    })?;
-    lost.map_or(Ok(value), |field| Err(Error::Field(field)))
+    agent_codec::decode_known(bytes, may_omit).map_err(|error| match error.unknown_field() {
+        Some(field) => Error::Field(field.to_owned()),
+        None => error.into(),
+    })
 }
 
 /// A record whose fields differ between the encodings. It is read in either and then holds the other one.

@@ -105,14 +105,14 @@ fn measure(bytes: &[u8]) -> Result<Option<(u64, u64)>, Malformed> {
 /// A message that does not have the expected shape.
 #[derive(Debug, thiserror::Error)]
 #[error("msgpack decode error: {0}")]
-pub struct DecodeError(rmp_serde::decode::Error);
+pub struct DecodeError(agent_codec::DecodeError);
 
 pub fn decode<T: DeserializeOwned>(message: &[u8]) -> Result<T, DecodeError> {
     decode_with(PhantomData, message)
 }
 
 pub fn decode_with<'de, S: DeserializeSeed<'de>>(seed: S, message: &'de [u8]) -> Result<S::Value, DecodeError> {
-    seed.deserialize(&mut rmp_serde::Deserializer::from_read_ref(message)).map_err(DecodeError)
+    agent_codec::decode_seed(seed, message).map_err(DecodeError)
 }
 
 pub fn encode(value: &(impl Serialize + ?Sized)) -> Vec<u8> {
@@ -122,7 +122,7 @@ pub fn encode(value: &(impl Serialize + ?Sized)) -> Vec<u8> {
 }
 
 fn append(bytes: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
-    rmp_serde::encode::write_named(bytes, value).expect("a Vec accepts every byte, and all lengths are known");
+    agent_codec::append(value, bytes);
 }
 
 /// Splits the first value off.
@@ -191,7 +191,7 @@ fn list_header(count: usize) -> [u8; 5] {
     [0xdd, a, b, c, d]
 }
 
-/// Writes a struct field by field. It has 15 at most.
+/// Writes a struct field by field.
 pub struct StructWriter(Vec<u8>);
 
 impl Default for StructWriter {
@@ -202,7 +202,7 @@ impl Default for StructWriter {
 
 impl StructWriter {
     pub fn field(mut self, name: &str, value: &(impl Serialize + ?Sized)) -> Self {
-        self.0[0] += 1;
+        self.count_field();
         append(&mut self.0, name);
         append(&mut self.0, value);
         self
@@ -210,7 +210,7 @@ impl StructWriter {
 
     /// Adds a value that is MessagePack already.
     pub fn encoded_field(mut self, name: &str, value: &[u8]) -> Self {
-        self.0[0] += 1;
+        self.count_field();
         append(&mut self.0, name);
         self.0.extend_from_slice(value);
         self
@@ -225,6 +225,15 @@ impl StructWriter {
 
     pub fn finish(self) -> Vec<u8> {
         self.0
+    }
+
+    /// The head of a map has one byte for up to 15 fields, and three for more.
+    fn count_field(&mut self) {
+        match &mut self.0[..] {
+            [marker @ 0x80..0x8f, ..] => *marker += 1,
+            [0xde, high, low, ..] => [*high, *low] = (u16::from_be_bytes([*high, *low]) + 1).to_be_bytes(),
+            _ => drop(self.0.splice(..1, [0xde, 0, 16])),
+        }
     }
 }
 
@@ -298,6 +307,16 @@ impl<'de> Visitor<'de> for AnyValue {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+
+    #[test]
+    fn a_struct_may_have_any_number_of_fields() {
+        for count in [0, 15, 16, 17, 300] {
+            let written =
+                (0..count).fold(StructWriter::default(), |out, number| out.field(&number.to_string(), &number));
+            let expected: Map<_, _> = (0..count).map(|number| (number.to_string(), number.into())).collect();
+            assert_eq!(written.finish(), encode(&expected));
+        }
+    }
 
     #[test]
     fn a_field_is_replaced_wherever_it_occurs_and_the_others_stay() {

@@ -34,9 +34,9 @@ pub enum RestoreError {
 
 /// Translates a piece for servers of earlier versions. Its sender must do that: all servers get the
 /// same bytes, because the checksum of a restore is part of the state.
-pub fn downgrade_piece(records: &[u8]) -> Result<Bytes, agent_legacy::Error> {
+pub fn downgrade_piece(mut records: &[u8]) -> Result<Bytes, agent_legacy::Error> {
     let mut piece = Vec::new();
-    agent_legacy::state::downgrade(records, &mut piece)?;
+    agent_legacy::state::downgrade(&mut records, &mut piece)?;
     Ok(piece.into())
 }
 

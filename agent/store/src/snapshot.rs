@@ -237,7 +237,7 @@ pub(super) fn downgrade(mut input: impl Read, mut out: impl Write) -> Result<(),
     out.write_all(&format.to_le_bytes())?;
     match is_positional {
         true => drop(io::copy(&mut input, &mut out)?),
-        false => agent_legacy::state::downgrade(input, &mut out)?,
+        false => agent_legacy::state::downgrade(&mut input, &mut out)?,
     }
     Ok(out.flush()?)
 }
