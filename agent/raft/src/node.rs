@@ -224,7 +224,7 @@ impl Raft {
             ) => Some(*last_index),
             _ => None,
         };
-        let proposal = Proposal { at: self.entry_time(), command };
+        let proposal = Proposal { at: self.entry_time(), command: command.into() };
         let start = clock::now();
         let written = tokio::select! {
             biased;

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use agent_store::command::{Command, Outcome};
+use agent_store::command::{EncodedCommand, Outcome};
 use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 use serde::{Deserialize, Serialize};
 use shared_events::RaftPeer;
@@ -75,7 +75,7 @@ pub(crate) struct Peer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proposal {
     pub(crate) at: WallTime,
-    pub(crate) command: Command,
+    pub(crate) command: EncodedCommand,
 }
 
 impl fmt::Display for Proposal {

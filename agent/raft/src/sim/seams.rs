@@ -124,7 +124,7 @@ fn judge() -> Option<Arc<Mutex<Judge>>> {
 /// Returns the command of an entry for the judge.
 pub(crate) fn command(payload: &Payload) -> Option<Command> {
     match payload {
-        Payload::Normal(proposal) if is_here() => Some(proposal.command.clone()),
+        Payload::Normal(proposal) if is_here() => Some(proposal.command.clone().into_command()),
         _ => None,
     }
 }

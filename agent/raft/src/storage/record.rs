@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use agent_legacy::log::Record as Legacy;
-use agent_store::command::Command;
+use agent_store::command::EncodedCommand;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
@@ -48,13 +48,13 @@ fn decode<T: DeserializeOwned>(what: &'static str, legacy: Legacy, encoded: Enco
 #[derive(Serialize)]
 struct ProposalRef<'a> {
     at_micros: i64,
-    command: &'a Command,
+    command: &'a EncodedCommand,
 }
 
 #[derive(Deserialize)]
 struct ProposalRecord {
     at_micros: i64,
-    command: Command,
+    command: EncodedCommand,
 }
 
 pub(crate) fn write_proposal(proposal: &Proposal, into: Vec<u8>) -> Vec<u8> {

@@ -151,7 +151,7 @@ impl RaftStateMachine<Config> for StateMachine {
                     // Concurrent writes may be appended in another order than that in which they got their times.
                     self.at = self.at.max(proposal.at);
                     let (outcome, changes) =
-                        self.store.apply(consul_index(entry.log_id.index), self.at, proposal.command);
+                        self.store.apply(consul_index(entry.log_id.index), self.at, proposal.command.into_command());
                     match &mut all_changes {
                         Some(all) => all.merge(changes),
                         None => all_changes = Some(changes),

@@ -2,7 +2,7 @@
 //! and `request` send them, `server` answers. The names of their fields and variants are on the wire; golden
 //! bytes in the tests hold them.
 
-use agent_store::command::Command;
+use agent_store::command::EncodedCommand;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
@@ -97,7 +97,7 @@ struct EntryRecord {
 #[derive(Debug, Serialize, Deserialize)]
 enum PayloadRecord {
     Blank,
-    Command { at_micros: i64, command: Command },
+    Command { at_micros: i64, command: EncodedCommand },
     Membership(MembershipRecord),
 }
 
@@ -308,7 +308,7 @@ mod tests {
 
     use agent_legacy::rpc::{downgrade_request, downgrade_response, upgrade_request, upgrade_response};
     use agent_rpc::payload;
-    use agent_store::command::KvCommand;
+    use agent_store::command::{Command, KvCommand};
 
     use super::*;
     use crate::types::{Membership, Peer};
@@ -352,7 +352,7 @@ mod tests {
         check_golden(Message::Vote((&request).into()), &format!("0105{id}0001040700"));
         check_golden(Message::PreVote((&request).into()), &format!("0205{id}0001040700"));
         let set = KvCommand::Set { key: "k".to_owned(), value: b"v"[..].into(), flags: 0 };
-        let command = Payload::Normal(Proposal { at: WallTime::from_micros(2), command: Command::Kv(set) });
+        let command = Payload::Normal(Proposal { at: WallTime::from_micros(2), command: Command::Kv(set).into() });
         let append = AppendEntriesRequest::<Config> {
             vote: Vote::new_committed(5, ServerId(3)),
             prev_log_id: Some(at(4, 7)),

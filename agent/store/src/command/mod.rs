@@ -5,6 +5,7 @@
 //! one says so in [`Command::format`], and the leader refuses it until every server reads that format.
 
 mod acl;
+mod encoded;
 mod txn;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ pub use self::acl::{
     ANONYMOUS_TOKEN, AclBuiltin, AclCommand, AclDraft, AclOutcome, AclReference, AclRoleDraft, AclTokenDraft,
     AdoptedAcl, LoginCommand, MANAGEMENT_POLICY, READ_ONLY_POLICY, Replicated,
 };
+pub use self::encoded::EncodedCommand;
 pub use self::txn::{TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult};
 pub use super::record::{
     AclPolicyFields, AutopilotFields, CheckFields, CheckStatus, CheckTiming, LOCK_DELAY_MAX, NodeFields,

@@ -89,7 +89,7 @@ fn membership() -> Membership {
 
 fn proposal() -> Proposal {
     let command = Command::Kv(KvCommand::Set { key: "k".to_owned(), value: b"v"[..].into(), flags: 42 });
-    Proposal { at: WallTime::from_micros(1_700_000_000_000_001), command }
+    Proposal { at: WallTime::from_micros(1_700_000_000_000_001), command: command.into() }
 }
 
 fn carried() -> CarriedState {

@@ -30,7 +30,10 @@ fn id(term: u64, index: u64) -> LogId {
 pub(super) fn set(term: u64, index: u64, bytes: usize) -> Entry {
     let value = vec![u8::try_from(index % 251).expect("small"); bytes];
     let command = Command::Kv(KvCommand::Set { key: format!("key/{index}"), value: value.into(), flags: index });
-    Entry { log_id: id(term, index), payload: Payload::Normal(Proposal { at: WallTime::from_micros(7), command }) }
+    Entry {
+        log_id: id(term, index),
+        payload: Payload::Normal(Proposal { at: WallTime::from_micros(7), command: command.into() }),
+    }
 }
 
 fn blank(term: u64, index: u64) -> Entry {
