@@ -93,7 +93,8 @@ pub enum Target {
 pub type Run<'a> = Pin<Box<dyn Future<Output = Output> + 'a>>;
 
 /// All commands, sorted by name.
-pub const COMMANDS: &[Entry] = &[
+// A constant would be compiled, with all commands, in the package that uses it.
+pub static COMMANDS: &[Entry] = &[
     Entry::Group(&acl::GROUP),
     Entry::Command(&offline::AGENT),
     Entry::Group(&catalog::GROUP),

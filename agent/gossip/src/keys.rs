@@ -11,6 +11,7 @@ use agent_swim::key_query::{KeyAction, KeyReply, key_query};
 use agent_swim::query::QueryResult;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::keyring::{KEYS_MAX, Key, KeySizeError, Keyring};
@@ -199,10 +200,17 @@ pub enum KeyError {
 
 impl Gossip {
     /// Applies the action on every member of the pool. `key` is in base64, and empty for a list.
-    pub async fn keys(&self, action: KeyAction, key: &str, relay_factor: u8) -> Result<KeyReport, KeyError> {
-        let key = decode(key)?;
-        let params: QueryParams = key_query(action, &key, relay_factor);
-        Ok(KeyReport::new(self.query(params).await?))
+    pub fn keys<'a>(
+        &'a self,
+        action: KeyAction,
+        key: &'a str,
+        relay_factor: u8,
+    ) -> BoxFuture<'a, Result<KeyReport, KeyError>> {
+        Box::pin(async move {
+            let key = decode(key)?;
+            let params: QueryParams = key_query(action, &key, relay_factor);
+            Ok(KeyReport::new(self.query(params).await?))
+        })
     }
 }
 

@@ -40,6 +40,7 @@ use agent_swim::timing::Timing;
 use agent_swim::{ForceLeaveRefusal, Output, Stats, Swim};
 pub use coordinates::Distances;
 use driver::{Driver, DriverParts};
+use futures_util::future::BoxFuture;
 use keyring::Keyring;
 use keys::KeyOperations;
 use log_lines::Scope;
@@ -154,64 +155,66 @@ pub struct Gossip {
 
 impl Gossip {
     /// Binds UDP and TCP, and starts the pool's task with this agent as the only member.
-    pub async fn open(
+    pub fn open(
         options: Options,
         tasks: &Tasks,
         member_events: mpsc::Sender<MemberEvent>,
-    ) -> Result<Self, OpenError> {
-        check_sizes(&options)?;
-        let (udp, listener) = bind(&options)?;
-        let bound = listener.local_addr().unwrap_or(options.bind);
-        let port = if options.advertise_port == 0 { bound.port() } else { options.advertise_port };
-        let advertised = SocketAddr::new(options.advertise, port);
-        let scope = Scope::new(options.pool, options.server);
-        let keyring = Arc::clone(&options.keyring);
-        if !keyring.is_on() && log_lines::is_public(options.advertise) {
-            log_lines::public_address(scope);
-        }
-        let snapshot = match &options.snapshot {
-            Some(options) => snapshot::load(options, scope).await,
-            None => PoolSnapshot::default(),
-        };
-        let previous_nodes = Arc::new(snapshot.previous_nodes(&options.name));
-        let (swim, initial_output) = new_swim(&options, advertised, snapshot.clocks);
-        // The list has this agent from the start.
-        let (members_sender, members) = watch::channel(Arc::new(swim.member_states()));
-        let (stats_sender, stats) = watch::channel(swim.stats());
-        let (requests_sender, requests) = mpsc::channel(REQUESTS_MAX);
-        let snapshot_writer = options
-            .snapshot
-            .map(|options| snapshot::start(options, snapshot, scope, members.clone(), stats.clone(), tasks));
-        let parts = DriverParts {
-            swim,
-            initial_output,
-            scope,
-            key_operations: KeyOperations::new(Arc::clone(&keyring), options.keyring_file, scope),
-            serf_events: SerfEventSender::new(scope, options.serf_events),
-            keyring: Arc::clone(&keyring),
-            udp,
-            listener,
-            local: bound.ip(),
-            members: members_sender,
-            stats: stats_sender,
-            member_events,
-            requests,
-        };
-        Driver::start(parts, tasks).await;
-        let (pool, name, local, admission) = (options.pool, options.name, bound, options.admission);
-        Ok(Self {
-            pool,
-            scope,
-            local,
-            keyring,
-            requests: requests_sender,
-            members,
-            stats,
-            name,
-            advertised,
-            admission,
-            snapshot_writer,
-            previous_nodes,
+    ) -> BoxFuture<'_, Result<Self, OpenError>> {
+        Box::pin(async move {
+            check_sizes(&options)?;
+            let (udp, listener) = bind(&options)?;
+            let bound = listener.local_addr().unwrap_or(options.bind);
+            let port = if options.advertise_port == 0 { bound.port() } else { options.advertise_port };
+            let advertised = SocketAddr::new(options.advertise, port);
+            let scope = Scope::new(options.pool, options.server);
+            let keyring = Arc::clone(&options.keyring);
+            if !keyring.is_on() && log_lines::is_public(options.advertise) {
+                log_lines::public_address(scope);
+            }
+            let snapshot = match &options.snapshot {
+                Some(options) => snapshot::load(options, scope).await,
+                None => PoolSnapshot::default(),
+            };
+            let previous_nodes = Arc::new(snapshot.previous_nodes(&options.name));
+            let (swim, initial_output) = new_swim(&options, advertised, snapshot.clocks);
+            // The list has this agent from the start.
+            let (members_sender, members) = watch::channel(Arc::new(swim.member_states()));
+            let (stats_sender, stats) = watch::channel(swim.stats());
+            let (requests_sender, requests) = mpsc::channel(REQUESTS_MAX);
+            let snapshot_writer = options
+                .snapshot
+                .map(|options| snapshot::start(options, snapshot, scope, members.clone(), stats.clone(), tasks));
+            let parts = DriverParts {
+                swim,
+                initial_output,
+                scope,
+                key_operations: KeyOperations::new(Arc::clone(&keyring), options.keyring_file, scope),
+                serf_events: SerfEventSender::new(scope, options.serf_events),
+                keyring: Arc::clone(&keyring),
+                udp,
+                listener,
+                local: bound.ip(),
+                members: members_sender,
+                stats: stats_sender,
+                member_events,
+                requests,
+            };
+            Driver::start(parts, tasks).await;
+            let (pool, name, local, admission) = (options.pool, options.name, bound, options.admission);
+            Ok(Self {
+                pool,
+                scope,
+                local,
+                keyring,
+                requests: requests_sender,
+                members,
+                stats,
+                name,
+                advertised,
+                admission,
+                snapshot_writer,
+                previous_nodes,
+            })
         })
     }
 
@@ -232,32 +235,34 @@ impl Gossip {
 
     /// Joins `host`, `host:port` or `[v6]:port`; without a port, the pool's own is used.
     /// Consul: the agent's log lines.
-    pub async fn join(&self, addresses: Vec<String>) -> JoinOutcome {
-        let list = format!("[{}]", addresses.join(", "));
-        match self.pool {
-            Pool::Lan => tracing::info!(target: "agent", lan_addresses = %list, "(LAN) joining"),
-            Pool::Wan => tracing::info!(target: "agent", wan_addresses = %list, "(WAN) joining"),
-        }
-        // In parallel, so that one address without an answer does not delay the others.
-        let attempts = addresses.iter().map(|address| self.join_one(address));
-        let mut joined = JoinOutcome::default();
-        for outcome in futures_util::future::join_all(attempts).await {
-            joined.contacted += outcome.contacted;
-            joined.errors.extend(outcome.errors);
-            joined.foreign_server = joined.foreign_server.or(outcome.foreign_server);
-        }
-        let number_of_nodes = joined.contacted;
-        match (self.pool, joined.contacted, joined.error_text()) {
-            (Pool::Lan, 0, Some(error)) => {
-                tracing::warn!(target: "agent", number_of_nodes, error = %error, "(LAN) couldn't join");
+    pub fn join(&self, addresses: Vec<String>) -> BoxFuture<'_, JoinOutcome> {
+        Box::pin(async move {
+            let list = format!("[{}]", addresses.join(", "));
+            match self.pool {
+                Pool::Lan => tracing::info!(target: "agent", lan_addresses = %list, "(LAN) joining"),
+                Pool::Wan => tracing::info!(target: "agent", wan_addresses = %list, "(WAN) joining"),
             }
-            (Pool::Wan, 0, Some(error)) => {
-                tracing::warn!(target: "agent", number_of_nodes, error = %error, "(WAN) couldn't join");
+            // In parallel, so that one address without an answer does not delay the others.
+            let attempts = addresses.iter().map(|address| self.join_one(address));
+            let mut joined = JoinOutcome::default();
+            for outcome in futures_util::future::join_all(attempts).await {
+                joined.contacted += outcome.contacted;
+                joined.errors.extend(outcome.errors);
+                joined.foreign_server = joined.foreign_server.or(outcome.foreign_server);
             }
-            (Pool::Lan, ..) => tracing::info!(target: "agent", number_of_nodes, "(LAN) joined"),
-            (Pool::Wan, ..) => tracing::info!(target: "agent", number_of_nodes, "(WAN) joined"),
-        }
-        joined
+            let number_of_nodes = joined.contacted;
+            match (self.pool, joined.contacted, joined.error_text()) {
+                (Pool::Lan, 0, Some(error)) => {
+                    tracing::warn!(target: "agent", number_of_nodes, error = %error, "(LAN) couldn't join");
+                }
+                (Pool::Wan, 0, Some(error)) => {
+                    tracing::warn!(target: "agent", number_of_nodes, error = %error, "(WAN) couldn't join");
+                }
+                (Pool::Lan, ..) => tracing::info!(target: "agent", number_of_nodes, "(LAN) joined"),
+                (Pool::Wan, ..) => tracing::info!(target: "agent", number_of_nodes, "(WAN) joined"),
+            }
+            joined
+        })
     }
 
     async fn join_one(&self, text: &str) -> JoinOutcome {

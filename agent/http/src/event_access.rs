@@ -48,9 +48,7 @@ impl StreamAccess {
         if of_events.into_iter().all(|resource| self.token.reads_all(resource)) {
             return true;
         }
-        let data = frame.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"data: "));
-        let event = data.and_then(|data| serde_json::from_slice::<Event>(data).ok());
-        event.is_none_or(|event| may_read(&event, &self.token))
+        agent_stream::event_in(frame).is_none_or(|event| may_read(&event, &self.token))
     }
 }
 

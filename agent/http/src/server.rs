@@ -13,6 +13,7 @@ use axum::body::Body;
 use axum::http::header::{CONNECTION, EXPECT, HeaderValue};
 use axum::response::Response;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -53,13 +54,22 @@ const REFUSAL: &str = "Your IP is issuing too many concurrent connections, pleas
 const LOCAL_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Serves connections of `listener` until the task group ends. Over TLS if `https` is given.
-pub async fn serve(listener: TcpListener, context: Arc<Context>, https: Option<Https>, tasks: Tasks) {
-    serve_accepted(|| sockets::accept(&listener), context, https, tasks).await;
+pub fn serve(
+    listener: TcpListener,
+    context: Arc<Context>,
+    https: Option<Https>,
+    tasks: Tasks,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        serve_accepted(|| sockets::accept(&listener), context, https, tasks).await;
+    })
 }
 
 /// Serves connections of a Unix socket until the task group ends, then removes its file.
-pub async fn serve_unix(socket: UnixSocket, context: Arc<Context>, tasks: Tasks) {
-    serve_accepted(|| async { (socket.accept().await, LOCAL_PEER) }, context, None, tasks).await;
+pub fn serve_unix(socket: UnixSocket, context: Arc<Context>, tasks: Tasks) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        serve_accepted(|| async { (socket.accept().await, LOCAL_PEER) }, context, None, tasks).await;
+    })
 }
 
 async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(

@@ -12,6 +12,7 @@ use agent_backend::{Backend, CacheControl, Cached, ExecutedQuery, QueryExecution
 use agent_gossip::Gossip;
 use agent_store::command::PreparedQueryFields;
 use agent_store::query::{InstanceHealth, PreparedQuery};
+use futures_util::future::BoxFuture;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
@@ -96,10 +97,12 @@ impl PreparedQueries {
         Ok(Executed { query, instances: Vec::new(), datacenter, failovers: 0, known_leader, last_contact_ms })
     }
 
-    pub async fn execute(&self, execution: Execution<'_>) -> Result<Executed, Error> {
-        let mut executed = self.find_instances(execution).await?;
-        self.backend.translate(&executed.datacenter, &mut executed.instances);
-        Ok(executed)
+    pub fn execute<'a>(&'a self, execution: Execution<'a>) -> BoxFuture<'a, Result<Executed, Error>> {
+        Box::pin(async move {
+            let mut executed = self.find_instances(execution).await?;
+            self.backend.translate(&executed.datacenter, &mut executed.instances);
+            Ok(executed)
+        })
     }
 
     /// Like [`Self::execute`], with the last result in the agent cache. Consul: all clients with one token share it.

@@ -11,6 +11,7 @@ use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_store::Store;
 use agent_store::command::{Command, Outcome, RestoreCommand};
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::{Instant as _, ReadPolicy, ServerState, SnapshotPolicy};
@@ -111,15 +112,17 @@ impl Raft {
 
     /// Like [`Raft::open`], but without the election, for a caller that has to be ready to lead first. Other servers
     /// reach this one once [`Raft::handler`] is served.
-    pub async fn prepare(
+    pub fn prepare(
         options: Options,
         pool: Pool,
         tasks: &Tasks,
         notices: mpsc::Sender<Notice>,
         on_applied: OnApplied,
-    ) -> Result<Self, OpenError> {
-        let storage = open::open(&options, tasks).await?;
-        Self::prepare_on(storage, options, pool, tasks, notices, on_applied).await
+    ) -> BoxFuture<'_, Result<Self, OpenError>> {
+        Box::pin(async move {
+            let storage = open::open(&options, tasks).await?;
+            Self::prepare_on(storage, options, pool, tasks, notices, on_applied).await
+        })
     }
 
     /// [`Raft::prepare`] on storage that was just opened.
@@ -186,70 +189,78 @@ impl Raft {
     }
 
     /// Starts an election now if this server is the only voter: no other server can lead or refuse its vote.
-    pub async fn start_first_election(&self) -> Result<(), OpenError> {
-        let inner = &self.inner;
-        if inner.first_step == FirstStep::Follow {
-            return Ok(());
-        }
-        inner.observed.elections.set_cause("the only voter");
-        match &inner.first_step {
-            // openraft then starts the election itself.
-            FirstStep::Initialize(members) => inner.core.initialize(members.clone()).await.map_err(|e| e.to_string()),
-            FirstStep::Elect | FirstStep::Follow => inner.core.trigger().elect(false).await.map_err(|e| e.to_string()),
-        }
-        .map_err(|e| OpenError::Refused(format!("stand for election: {e}")))
+    pub fn start_first_election(&self) -> BoxFuture<'_, Result<(), OpenError>> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            if inner.first_step == FirstStep::Follow {
+                return Ok(());
+            }
+            inner.observed.elections.set_cause("the only voter");
+            match &inner.first_step {
+                // openraft then starts the election itself.
+                FirstStep::Initialize(members) => {
+                    inner.core.initialize(members.clone()).await.map_err(|e| e.to_string())
+                }
+                FirstStep::Elect | FirstStep::Follow => {
+                    inner.core.trigger().elect(false).await.map_err(|e| e.to_string())
+                }
+            }
+            .map_err(|e| OpenError::Refused(format!("stand for election: {e}")))
+        })
     }
 
     /// Replicates and applies a command. Returns its index (Consul's count) and the store's outcome.
-    pub async fn write(&self, command: Command) -> Result<(u64, Outcome), WriteError> {
-        let inner = &self.inner;
-        // openraft stops while it waits for the disk, so this server may still appear to lead.
-        if inner.log.is_slow() && !self.has_lease() {
-            return Err(WriteError::NotLeader);
-        }
-        let permit = inner.in_flight.acquire_many(command_size(&command).min(IN_FLIGHT_BYTES_MAX)).await;
-        let _permit = permit.map_err(|_| WriteError::NotLeader)?;
-        let mut stall = inner.stall.clone();
-        if let Some(cause) = stall.borrow_and_update().as_ref() {
-            metrics::counter!("quorate.raft.refused_no_space").increment(1);
-            return Err(WriteError::NoSpace(format!("{cause}; nothing was written")));
-        }
-        let in_flight = IN_FLIGHT_BYTES_MAX as usize - inner.in_flight.available_permits();
-        if let Err(reason) = inner.log.has_space(in_flight as u64, Duration::ZERO).await {
-            return Err(self.no_space(&reason));
-        }
-        let restored_index = match &command {
-            Command::Restore(
-                RestoreCommand::Commit { last_index, .. } | RestoreCommand::CommitInSecondary { last_index, .. },
-            ) => Some(*last_index),
-            _ => None,
-        };
-        let proposal = Proposal { at: self.entry_time(), command: command.into() };
-        let start = clock::now();
-        let written = tokio::select! {
-            biased;
-            written = inner.core.client_write(proposal) => written,
-            Ok(cause) = stall.wait_for(Option::is_some) => {
-                return Err(WriteError::Unknown(cause.as_deref().unwrap_or_default().to_owned()));
+    pub fn write(&self, command: Command) -> BoxFuture<'_, Result<(u64, Outcome), WriteError>> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            // openraft stops while it waits for the disk, so this server may still appear to lead.
+            if inner.log.is_slow() && !self.has_lease() {
+                return Err(WriteError::NotLeader);
             }
-        };
-        match written {
-            Ok(written) => {
-                inner.applies.increment(1);
-                inner.commit_time.record(clock::now().since(start).as_secs_f64() * 1_000.0);
-                // Reported here and not by the state machine, which applies the entry again after a restart.
-                if let (Some(index), Outcome::Done) = (restored_index, &written.data) {
-                    send_notice(&inner.notices, Notice::Raft(RaftEvent::SnapshotRestored { index }));
+            let permit = inner.in_flight.acquire_many(command_size(&command).min(IN_FLIGHT_BYTES_MAX)).await;
+            let _permit = permit.map_err(|_| WriteError::NotLeader)?;
+            let mut stall = inner.stall.clone();
+            if let Some(cause) = stall.borrow_and_update().as_ref() {
+                metrics::counter!("quorate.raft.refused_no_space").increment(1);
+                return Err(WriteError::NoSpace(format!("{cause}; nothing was written")));
+            }
+            let in_flight = IN_FLIGHT_BYTES_MAX as usize - inner.in_flight.available_permits();
+            if let Err(reason) = inner.log.has_space(in_flight as u64, Duration::ZERO).await {
+                return Err(self.no_space(&reason));
+            }
+            let restored_index = match &command {
+                Command::Restore(
+                    RestoreCommand::Commit { last_index, .. } | RestoreCommand::CommitInSecondary { last_index, .. },
+                ) => Some(*last_index),
+                _ => None,
+            };
+            let proposal = Proposal { at: self.entry_time(), command: command.into() };
+            let start = clock::now();
+            let written = tokio::select! {
+                biased;
+                written = inner.core.client_write(proposal) => written,
+                Ok(cause) = stall.wait_for(Option::is_some) => {
+                    return Err(WriteError::Unknown(cause.as_deref().unwrap_or_default().to_owned()));
                 }
-                Ok((consul_index(written.log_id.index), written.data))
+            };
+            match written {
+                Ok(written) => {
+                    inner.applies.increment(1);
+                    inner.commit_time.record(clock::now().since(start).as_secs_f64() * 1_000.0);
+                    // Reported here and not by the state machine, which applies the entry again after a restart.
+                    if let (Some(index), Outcome::Done) = (restored_index, &written.data) {
+                        send_notice(&inner.notices, Notice::Raft(RaftEvent::SnapshotRestored { index }));
+                    }
+                    Ok((consul_index(written.log_id.index), written.data))
+                }
+                // openraft returns this only before it appends.
+                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(WriteError::NotLeader),
+                Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => {
+                    Err(WriteError::Unknown("another server became the leader".to_owned()))
+                }
+                Err(error) => Err(WriteError::Unknown(error.to_string())),
             }
-            // openraft returns this only before it appends.
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(WriteError::NotLeader),
-            Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => {
-                Err(WriteError::Unknown("another server became the leader".to_owned()))
-            }
-            Err(error) => Err(WriteError::Unknown(error.to_string())),
-        }
+        })
     }
 
     fn no_space(&self, NoSpace { reason, remedy }: &NoSpace) -> WriteError {
@@ -263,14 +274,16 @@ impl Raft {
 
     /// Returns once [`Raft::store`] has everything that was acknowledged before the call, and this server was the
     /// leader after the call began.
-    pub async fn barrier(&self) -> Result<(), WriteError> {
-        match self.inner.core.ensure_linearizable(ReadPolicy::ReadIndex).await {
-            Ok(_) => Ok(()),
-            Err(RaftError::APIError(
-                LinearizableReadError::ForwardToLeader(_) | LinearizableReadError::QuorumNotEnough(_),
-            )) => Err(WriteError::NotLeader),
-            Err(error) => Err(WriteError::Unknown(error.to_string())),
-        }
+    pub fn barrier(&self) -> BoxFuture<'_, Result<(), WriteError>> {
+        Box::pin(async move {
+            match self.inner.core.ensure_linearizable(ReadPolicy::ReadIndex).await {
+                Ok(_) => Ok(()),
+                Err(RaftError::APIError(
+                    LinearizableReadError::ForwardToLeader(_) | LinearizableReadError::QuorumNotEnough(_),
+                )) => Err(WriteError::NotLeader),
+                Err(error) => Err(WriteError::Unknown(error.to_string())),
+            }
+        })
     }
 
     /// Whether a majority acknowledged this leader so recently that no other server can lead.
@@ -299,8 +312,8 @@ impl Raft {
 
     /// Has the leader execute `operation`, on any server. Waits up to `hold` while there is no leader or another change
     /// is under way.
-    pub async fn operate(&self, operation: Operation, hold: Duration) -> Result<String, ChangeError> {
-        forward::operate(&self.inner.reconfiguration, operation, hold).await
+    pub fn operate(&self, operation: Operation, hold: Duration) -> BoxFuture<'_, Result<String, ChangeError>> {
+        Box::pin(async move { forward::operate(&self.inner.reconfiguration, operation, hold).await })
     }
 
     /// Changes of the configuration and the leadership, for the leader.
@@ -324,13 +337,15 @@ impl Raft {
     }
 
     /// Stops Raft on this server, which stays in the configuration.
-    pub async fn shutdown(&self) {
-        self.inner.stopping.cancel();
-        self.inner.log.stop_waiting();
-        if let Err(error) = self.inner.core.shutdown().await {
-            tracing::error!(target: "agent.server.raft", %error, "raft did not stop in order");
-        }
-        self.inner.log.close().await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.inner.stopping.cancel();
+            self.inner.log.stop_waiting();
+            if let Err(error) = self.inner.core.shutdown().await {
+                tracing::error!(target: "agent.server.raft", %error, "raft did not stop in order");
+            }
+            self.inner.log.close().await;
+        })
     }
 
     /// Answers the Raft messages of other servers.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use agent_runtime::clock;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use shared_time::Moment;
@@ -97,32 +98,34 @@ struct Header {
 
 impl Pool {
     /// Calls a method of Consul's RPC at `address`, with a time limit of `within`. `arguments` are MessagePack.
-    pub async fn call_consul(
-        &self,
+    pub fn call_consul<'a>(
+        &'a self,
         address: SocketAddr,
-        method: &str,
+        method: &'a str,
         arguments: Vec<u8>,
         within: Duration,
-    ) -> Result<ConsulAnswer, Error> {
-        let never = |reason| Error::NeverSent { address, reason };
-        if arguments.len() > FRAME_BYTES_MAX {
-            return Err(never(Unsent::TooLarge(arguments.len())));
-        }
-        let permit = Arc::clone(&self.inner.consul.calls).try_acquire_owned().map_err(|_| {
-            metrics::counter!("quorate.rpc.over_limit").increment(1);
-            never(Unsent::TooMany(CALLS_MAX))
-        })?;
-        let (answered, answer) = oneshot::channel();
-        let (pool, stop, method) = (self.clone(), self.inner.tasks.token(), method.to_owned());
-        self.inner.tasks.spawn("consul call", async move {
-            let call = pool.complete_consul_call(address, &method, arguments, within);
-            if let Some(answer) = stop.run_until_cancelled(call).await {
-                // The caller may have given up.
-                let _ = answered.send(answer);
+    ) -> BoxFuture<'a, Result<ConsulAnswer, Error>> {
+        Box::pin(async move {
+            let never = |reason| Error::NeverSent { address, reason };
+            if arguments.len() > FRAME_BYTES_MAX {
+                return Err(never(Unsent::TooLarge(arguments.len())));
             }
-            drop(permit);
-        });
-        answer.await.unwrap_or(Err(Error::Closed(address)))
+            let permit = Arc::clone(&self.inner.consul.calls).try_acquire_owned().map_err(|_| {
+                metrics::counter!("quorate.rpc.over_limit").increment(1);
+                never(Unsent::TooMany(CALLS_MAX))
+            })?;
+            let (answered, answer) = oneshot::channel();
+            let (pool, stop, method) = (self.clone(), self.inner.tasks.token(), method.to_owned());
+            self.inner.tasks.spawn("consul call", async move {
+                let call = pool.complete_consul_call(address, &method, arguments, within);
+                if let Some(answer) = stop.run_until_cancelled(call).await {
+                    // The caller may have given up.
+                    let _ = answered.send(answer);
+                }
+                drop(permit);
+            });
+            answer.await.unwrap_or(Err(Error::Closed(address)))
+        })
     }
 
     async fn complete_consul_call(
@@ -146,37 +149,50 @@ impl Pool {
     }
 
     /// Calls `AutoEncrypt.Sign` on a server of either program, on a connection of its own.
-    pub async fn request_certificate(&self, address: SocketAddr, arguments: Vec<u8>) -> Result<ConsulAnswer, Error> {
-        let undialled = |error| Error::NeverSent { address, reason: Unsent::Dial(error) };
-        let call = async {
-            // The request has a token, so it is never sent in plain text.
-            let tls =
-                self.inner.certificates.anonymous().ok_or(DialError::Tls("set ca_file".into())).map_err(undialled)?;
-            let opened = open_stream(address, self.inner.source, Some(tls), &[ConsulProtocol::AutoEncrypt as u8]).await;
-            let mut stream = opened.map_err(undialled)?.into_whole();
-            let answer = exchange(&mut stream, AUTO_ENCRYPT_SIGN, arguments).await;
-            let _ = stream.shutdown().await;
-            answer.ok_or(Error::Closed(address))
-        };
-        timeout(SIGNING_TIME_MAX, call).await.unwrap_or(Err(Error::TimedOut(address)))
+    pub fn request_certificate(
+        &self,
+        address: SocketAddr,
+        arguments: Vec<u8>,
+    ) -> BoxFuture<'_, Result<ConsulAnswer, Error>> {
+        Box::pin(async move {
+            let undialled = |error| Error::NeverSent { address, reason: Unsent::Dial(error) };
+            let call = async {
+                // The request has a token, so it is never sent in plain text.
+                let tls = self
+                    .inner
+                    .certificates
+                    .anonymous()
+                    .ok_or(DialError::Tls("set ca_file".into()))
+                    .map_err(undialled)?;
+                let opened =
+                    open_stream(address, self.inner.source, Some(tls), &[ConsulProtocol::AutoEncrypt as u8]).await;
+                let mut stream = opened.map_err(undialled)?.into_whole();
+                let answer = exchange(&mut stream, AUTO_ENCRYPT_SIGN, arguments).await;
+                let _ = stream.shutdown().await;
+                answer.ok_or(Error::Closed(address))
+            };
+            timeout(SIGNING_TIME_MAX, call).await.unwrap_or(Err(Error::TimedOut(address)))
+        })
     }
 
     /// Opens a connection for the transfer of a snapshot, and sends the request, which is MessagePack.
-    pub async fn open_consul_snapshot(
-        &self,
+    pub fn open_consul_snapshot<'a>(
+        &'a self,
         address: SocketAddr,
-        request: &[u8],
-    ) -> Result<Box<dyn ByteStream>, DialError> {
-        let dialled = timeout(DIAL_MAX, self.open_consul(address, ConsulProtocol::Snapshot)).await;
-        let mut stream = dialled.unwrap_or(Err(DialError::TimedOut(DIAL_MAX)))?.into_whole();
-        stream.write_all(request).await.map_err(dial_error)?;
-        stream.flush().await.map_err(dial_error)?;
-        Ok(stream)
+        request: &'a [u8],
+    ) -> BoxFuture<'a, Result<Box<dyn ByteStream>, DialError>> {
+        Box::pin(async move {
+            let dialled = timeout(DIAL_MAX, self.open_consul(address, ConsulProtocol::Snapshot)).await;
+            let mut stream = dialled.unwrap_or(Err(DialError::TimedOut(DIAL_MAX)))?.into_whole();
+            stream.write_all(request).await.map_err(dial_error)?;
+            stream.flush().await.map_err(dial_error)?;
+            Ok(stream)
+        })
     }
 
     /// Opens a connection to one of HashiCorp's servers if there is none.
-    pub async fn reach_consul(&self, address: SocketAddr) -> Result<(), DialError> {
-        self.consul_connection(address).await.map(drop)
+    pub fn reach_consul(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), DialError>> {
+        Box::pin(async move { self.consul_connection(address).await.map(drop) })
     }
 
     async fn open_consul_stream(&self, address: SocketAddr) -> Result<(YamuxStream, Connection), Unsent> {

@@ -212,18 +212,18 @@ impl Store {
     }
 
     /// Writes a snapshot of the whole state.
-    pub fn dump(&self, out: impl Write) -> io::Result<()> {
-        snapshot::dump(self, out)
+    pub fn dump(&self, mut out: impl Write) -> io::Result<()> {
+        snapshot::dump(self, &mut out)
     }
 
     /// Reads a snapshot written by [`Store::dump`]. When its view is published, watches must be notified with
     /// [`Changes::everything`].
-    pub fn load(input: impl Read) -> Result<Self, LoadError> {
-        snapshot::load(input)
+    pub fn load(mut input: impl Read) -> Result<Self, LoadError> {
+        snapshot::load(&mut input)
     }
 
     /// Copies a snapshot in the encoding that servers of earlier versions read. Fails if they cannot hold the state.
-    pub fn downgrade(input: impl Read, out: impl Write) -> Result<(), LoadError> {
-        snapshot::downgrade(input, out)
+    pub fn downgrade(mut input: impl Read, mut out: impl Write) -> Result<(), LoadError> {
+        snapshot::downgrade(&mut input, &mut out)
     }
 }

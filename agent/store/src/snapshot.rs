@@ -141,7 +141,7 @@ impl<W: Write> Records<W> {
     }
 }
 
-pub(super) fn dump(store: &Store, mut out: impl Write) -> io::Result<()> {
+pub(super) fn dump(store: &Store, mut out: &mut dyn Write) -> io::Result<()> {
     out.write_all(&MAGIC)?;
     let format = u16::try_from(store.format.0).map_err(io::Error::other)?;
     out.write_all(&format.to_le_bytes())?;
@@ -228,7 +228,7 @@ fn read_header(mut input: impl Read) -> Result<(bool, u16), LoadError> {
     Ok((magic != MAGIC, format))
 }
 
-pub(super) fn downgrade(mut input: impl Read, mut out: impl Write) -> Result<(), LoadError> {
+pub(super) fn downgrade(mut input: &mut dyn Read, mut out: &mut dyn Write) -> Result<(), LoadError> {
     let (is_positional, format) = read_header(&mut input)?;
     if u32::from(format) > agent_legacy::STATE_FORMAT {
         return Err(LoadError::TooNew(format));
@@ -242,7 +242,7 @@ pub(super) fn downgrade(mut input: impl Read, mut out: impl Write) -> Result<(),
     Ok(out.flush()?)
 }
 
-pub(super) fn load(mut input: impl Read) -> Result<Store, LoadError> {
+pub(super) fn load(mut input: &mut dyn Read) -> Result<Store, LoadError> {
     let (is_positional, format) = read_header(&mut input)?;
     let mut buffer = Vec::new();
     if !is_positional {

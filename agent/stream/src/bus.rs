@@ -47,11 +47,16 @@ struct Frame {
     text: Bytes,
 }
 
+/// Decodes the event of a frame. None for the frames that structure a stream.
+pub fn event_in(frame: &[u8]) -> Option<Event> {
+    let data = frame.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"data: "))?;
+    serde_json::from_slice(data).ok()
+}
+
 impl Frame {
     /// The event. Buffers keep only its text.
     fn event(&self) -> Option<Event> {
-        let data = self.text.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"data: "))?;
-        serde_json::from_slice(data).ok()
+        event_in(&self.text)
     }
 }
 

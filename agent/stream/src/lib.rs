@@ -11,6 +11,6 @@ pub mod relay;
 pub mod session_events;
 pub mod snapshot;
 
-pub use bus::{Bus, Filter, Item, Reader, Subscription};
+pub use bus::{Bus, Filter, Item, Reader, Subscription, event_in};
 pub use pump::Sources;
 pub use relay::Relay;

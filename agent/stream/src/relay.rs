@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::bus::{Bus, Filter, Item};
+use crate::bus::event_in;
 
 /// Far above a request with the most tokens.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
@@ -96,12 +97,6 @@ async fn resolve(backend: &Backend, secrets: &[Secret]) -> Vec<Arc<Authorizer>> 
         tokens.extend(backend.with_sent_token(secret).authorizer().await);
     }
     tokens
-}
-
-/// None for the frames that structure a stream.
-fn event_in(frame: &[u8]) -> Option<Event> {
-    let data = frame.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"data: "))?;
-    serde_json::from_slice(data).ok()
 }
 
 async fn answer(bus: &Bus, request: EventsRequest, is_readable: impl Fn(&Bytes) -> bool) -> HandlerResult {
@@ -275,7 +270,7 @@ impl Relay {
         for item in items {
             let sse::Item::Frame(frame) = item else { continue };
             // Framing events and events of later versions do not parse and are skipped.
-            if let Ok(event) = serde_json::from_str::<Event>(&frame.data)
+            if let Ok(event) = serde_json::from_slice::<Event>(frame.data.as_bytes())
                 && (RELAYED_KINDS.contains(&event.body.kind()) || FREQUENT_KINDS.contains(&event.body.kind()))
             {
                 self.bus.relay(event);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use agent_rpc::{Error, Pool, Priority, Service};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant as _, ServerState};
@@ -118,12 +119,14 @@ impl Reconfiguration {
         self.change(ChangeMembers::SetNodes(node(id, name, address))).await
     }
 
-    pub async fn remove(&self, id: Uuid) -> Result<(), ChangeError> {
-        let id = ServerId::from(id);
-        let membership = self.core.metrics().borrow_watched().membership_config.clone();
-        let is_voter = membership.voter_ids().any(|voter| voter == id);
-        let ids = BTreeSet::from([id]);
-        self.change(if is_voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) }).await
+    pub fn remove(&self, id: Uuid) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move {
+            let id = ServerId::from(id);
+            let membership = self.core.metrics().borrow_watched().membership_config.clone();
+            let is_voter = membership.voter_ids().any(|voter| voter == id);
+            let ids = BTreeSet::from([id]);
+            self.change(if is_voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) }).await
+        })
     }
 
     /// Keeps this server from starting elections after it was removed: it never learns of its removal from the log.
@@ -131,55 +134,63 @@ impl Reconfiguration {
         self.core.runtime_config().elect(false);
     }
 
-    async fn change(&self, change: ChangeMembers<ServerId, Peer>) -> Result<(), ChangeError> {
-        let metrics = self.core.metrics().borrow_watched().clone();
-        // A removed leader keeps leading until the transfer is complete, but only its successor may change the
-        // configuration.
-        if metrics.membership_config.membership().get_node(&metrics.id).is_none() {
-            return Err(ChangeError::NotLeader);
-        }
-        let changed = timeout(CHANGE_TIMEOUT, self.core.change_membership(change, false)).await;
-        match changed {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(ChangeError::NotLeader),
-            Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
-                ChangeMembershipError::InProgress(_),
-            )))) => Err(ChangeError::Busy),
-            Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => {
-                Err(ChangeError::Refused(error.to_string()))
+    fn change(&self, change: ChangeMembers<ServerId, Peer>) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move {
+            let metrics = self.core.metrics().borrow_watched().clone();
+            // A removed leader keeps leading until the transfer is complete, but only its successor may change the
+            // configuration.
+            if metrics.membership_config.membership().get_node(&metrics.id).is_none() {
+                return Err(ChangeError::NotLeader);
             }
-            Ok(Err(error)) => Err(ChangeError::Unknown(error.to_string())),
-            Err(_) => Err(ChangeError::Unknown(format!("no answer from Raft within {CHANGE_TIMEOUT:?}"))),
-        }
+            let changed = timeout(CHANGE_TIMEOUT, self.core.change_membership(change, false)).await;
+            match changed {
+                Ok(Ok(_)) => Ok(()),
+                Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(ChangeError::NotLeader),
+                Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                    ChangeMembershipError::InProgress(_),
+                )))) => Err(ChangeError::Busy),
+                Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => {
+                    Err(ChangeError::Refused(error.to_string()))
+                }
+                Ok(Err(error)) => Err(ChangeError::Unknown(error.to_string())),
+                Err(_) => Err(ChangeError::Unknown(format!("no answer from Raft within {CHANGE_TIMEOUT:?}"))),
+            }
+        })
     }
 
     /// Transfers the leadership to `to`, or to the voter with the longest log. Returns the new leader's name once it
     /// leads.
-    pub async fn transfer_leadership(&self, to: Option<Uuid>) -> Result<String, ChangeError> {
-        let before = self.core.metrics().borrow_watched().clone();
-        if before.state != ServerState::Leader {
-            return Err(ChangeError::NotLeader);
-        }
-        let voters: Vec<ServerId> = before.membership_config.voter_ids().filter(|id| *id != before.id).collect();
-        let target = self.successor(&voters, to.map(ServerId::from)).await?;
-        self.core.trigger().transfer_leader(target).await.map_err(|error| ChangeError::Refused(error.to_string()))?;
-        let mut state = self.state.clone();
-        let own = before.id.to_string();
-        let has_other_leader = |s: &RaftState| s.leader_id.as_ref().is_some_and(|id| *id != own);
-        let changed = timeout(TRANSFER_TIMEOUT, state.wait_for(has_other_leader)).await;
-        match changed {
-            Ok(Ok(state)) => {
-                let leader = state.leader_id.as_ref().and_then(|id| id.parse::<Uuid>().ok()).map(ServerId::from);
-                let name = leader.map(|id| self.peers.name_of(id)).unwrap_or_default();
-                if to.is_some() && leader != Some(target) {
-                    let target = self.peers.name_of(target);
-                    return Err(ChangeError::Refused(format!("{name} became the leader instead of {target}")));
-                }
-                Ok(name)
+    pub fn transfer_leadership(&self, to: Option<Uuid>) -> BoxFuture<'_, Result<String, ChangeError>> {
+        Box::pin(async move {
+            let before = self.core.metrics().borrow_watched().clone();
+            if before.state != ServerState::Leader {
+                return Err(ChangeError::NotLeader);
             }
-            Ok(Err(_)) => Err(ChangeError::Unknown("this agent is stopping".to_owned())),
-            Err(_) => Err(ChangeError::Unknown(format!("no other leader within {TRANSFER_TIMEOUT:?}"))),
-        }
+            let voters: Vec<ServerId> = before.membership_config.voter_ids().filter(|id| *id != before.id).collect();
+            let target = self.successor(&voters, to.map(ServerId::from)).await?;
+            self.core
+                .trigger()
+                .transfer_leader(target)
+                .await
+                .map_err(|error| ChangeError::Refused(error.to_string()))?;
+            let mut state = self.state.clone();
+            let own = before.id.to_string();
+            let has_other_leader = |s: &RaftState| s.leader_id.as_ref().is_some_and(|id| *id != own);
+            let changed = timeout(TRANSFER_TIMEOUT, state.wait_for(has_other_leader)).await;
+            match changed {
+                Ok(Ok(state)) => {
+                    let leader = state.leader_id.as_ref().and_then(|id| id.parse::<Uuid>().ok()).map(ServerId::from);
+                    let name = leader.map(|id| self.peers.name_of(id)).unwrap_or_default();
+                    if to.is_some() && leader != Some(target) {
+                        let target = self.peers.name_of(target);
+                        return Err(ChangeError::Refused(format!("{name} became the leader instead of {target}")));
+                    }
+                    Ok(name)
+                }
+                Ok(Err(_)) => Err(ChangeError::Unknown("this agent is stopping".to_owned())),
+                Err(_) => Err(ChangeError::Unknown(format!("no other leader within {TRANSFER_TIMEOUT:?}"))),
+            }
+        })
     }
 
     /// `to`, or the one of `voters` with the longest log, if it answers. A transfer to a dead server would leave the
