@@ -12,13 +12,13 @@ use shared_acl::{Access, Authorizer, Resource};
 use shared_api::ca::{Authority, Configuration, IssuedCert, Roots};
 use shared_time::{Moment, WallTime};
 
-use super::calls::Call;
-use super::calls::ca::{ConfigurationRead, RootList};
-use super::expected::Expected;
-use super::local_server::{LocalServer, refused};
-use super::route::AttemptError;
-use super::wire::{Request, Response};
-use super::{Backend, Cached, Error, ReadOptions, Reply, Throttled};
+use crate::calls::Call;
+use crate::calls::ca::{ConfigurationRead, RootList};
+use crate::routing::route::AttemptError;
+use crate::server::{LocalServer, refused};
+use crate::wire::expected::Expected;
+use crate::wire::{Request, Response};
+use crate::{Backend, Cached, Error, ReadOptions, Reply, Throttled};
 
 /// Consul: how long a request waits for its turn by `CSRMaxPerSecond`.
 const TURN_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -26,7 +26,7 @@ const TURN_WAIT_MAX: Duration = Duration::from_millis(500);
 const DISABLED: &str = "Connect must be enabled in order to use this endpoint";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum CaRequest {
+pub(crate) enum CaRequest {
     /// Creates the CA unless it exists. Anybody may ask, as anybody may read its roots.
     Create,
     Configure(Box<Configuration>),
@@ -37,7 +37,7 @@ pub(super) enum CaRequest {
 }
 
 #[derive(Default)]
-pub(super) struct Signing {
+pub(crate) struct Signing {
     /// The configuration of a new CA. Not set: `connect.enabled` is false.
     initial: OnceLock<Configuration>,
     /// The last part of `server.DATACENTER.DOMAIN`.
@@ -118,7 +118,7 @@ impl Backend {
 
 impl LocalServer {
     /// `token` is none if it may do everything.
-    pub(super) async fn execute_ca(
+    pub(crate) async fn execute_ca(
         &self,
         request: &CaRequest,
         token: Option<&Authorizer>,

@@ -8,13 +8,13 @@ use agent_store::command::{AclCommand, Command, LoginCommand, Outcome};
 use shared_acl::{Access, Authorizer, Denial, Scope};
 use shared_api::login::AuthMethod;
 
-use super::authority::CaRequest;
-use super::wire::Request;
-use super::writes::{change, session};
+use crate::authority::CaRequest;
+use crate::wire::Request;
+use crate::writes::{change, session};
 
 /// Whether a request may be executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(crate) enum Decision {
     Allowed,
     Denied(Denial),
     /// The permissions depend on something that does not exist.
@@ -25,7 +25,7 @@ pub(super) enum Decision {
 
 impl Decision {
     /// For the commands that only the leader proposes, for itself.
-    pub(super) fn internal() -> Self {
+    pub(crate) fn internal() -> Self {
         Self::Denied(Denial::default())
     }
 }
@@ -37,7 +37,7 @@ impl From<Result<(), Denial>> for Decision {
 }
 
 /// Whether anybody may ask, even with a token that does not exist.
-pub(super) fn is_public(request: &Request) -> bool {
+pub(crate) fn is_public(request: &Request) -> bool {
     match request {
         // Consul: anybody may know the addresses of the servers.
         Request::RaftPeers { .. } | Request::Replication => true,
@@ -48,12 +48,12 @@ pub(super) fn is_public(request: &Request) -> bool {
     }
 }
 
-pub(super) fn is_bootstrap(request: &Request) -> bool {
+pub(crate) fn is_bootstrap(request: &Request) -> bool {
     matches!(request, Request::Write(Command::Acl(command)) if matches!(**command, AclCommand::Bootstrap { .. }))
 }
 
 /// Whether it is a login for a global token, or sets an auth method that makes them.
-pub(super) fn makes_global_logins(request: &Request, view: &Store) -> bool {
+pub(crate) fn makes_global_logins(request: &Request, view: &Store) -> bool {
     let is_global = |method: &AuthMethod| method.token_locality == "global";
     match request {
         Request::Login(login) => view.auth_method(&login.auth_method).is_some_and(|method| is_global(&method)),
@@ -65,7 +65,7 @@ pub(super) fn makes_global_logins(request: &Request, view: &Store) -> bool {
 }
 
 /// Decides about every request but reads.
-pub(super) fn decide(request: &Request, view: &Store, token: &Authorizer) -> Decision {
+pub(crate) fn decide(request: &Request, view: &Store, token: &Authorizer) -> Decision {
     match request {
         Request::Write(command) => change(command).authorize(view, token),
         // Public.

@@ -4,62 +4,33 @@
 //! through Raft; a client agent forwards to a server. Nothing here depends on the caller. Start reading at [`calls`], the
 //! table of reads, and at [`Backend::call`].
 
-mod access_control;
-#[cfg(test)]
-mod access_control_tests;
-pub mod agent_tokens;
+pub mod acl;
 mod authority;
 mod authorization;
 mod cache;
-mod call;
 pub mod calls;
-mod compatibility;
 mod consul;
-mod consul_requests;
-mod credentials;
 mod encoded_rows;
-mod exchange;
-mod expected;
-mod failure;
-mod federation;
 pub mod id;
-mod identity;
 pub mod incoming;
-pub mod keyring;
-mod latencies;
 mod leaves;
-mod local_server;
 mod logins;
+pub mod operations;
 mod options;
-mod permission;
-mod permission_watch;
 mod query_execution;
 pub mod query_rules;
-mod rate_limit;
-mod released;
 mod replication;
 mod reply_cache;
-mod request_limits;
-mod route;
-mod secondary;
-mod server_pool;
-mod server_rotation;
+mod routing;
+mod server;
 mod session_deadlines;
 mod session_timers;
-mod session_ttl;
 mod snapshot;
 mod snapshot_export;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
-mod token_expansion;
-mod token_expiry;
-pub mod token_offers;
-mod tokens;
-pub mod topology;
-mod translation;
-mod watches;
 mod wire;
 pub mod writes;
 
@@ -81,28 +52,28 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use uuid::Uuid;
 
-pub use self::access_control::{AccessControl, AccessSettings, READER_TOKENS_MAX};
+use self::acl::identity::Identity;
+pub use self::acl::permission_watch::PermissionWatch;
+pub use self::acl::resolver::{AccessControl, AccessSettings, READER_TOKENS_MAX};
+pub use self::acl::token_expansion::synthetic_policy;
 use self::cache::Cache;
 pub use self::cache::{CacheControl, Cached};
 use self::calls::Read;
-pub use self::consul_requests::EXECUTE_REMOTE;
 pub use self::encoded_rows::{Encoded, SharedRow};
-use self::identity::Identity;
 use self::leaves::Leaves;
-use self::local_server::LocalServer;
+pub use self::operations::prepared_query::EXECUTE_REMOTE;
 pub use self::options::Options;
-pub use self::permission_watch::PermissionWatch;
 pub use self::query_execution::{ExecutedQuery, QueryExecution};
-pub use self::rate_limit::RateLimit;
 pub use self::reply_cache::Rendering;
-pub use self::request_limits::{RequestLimits, Throttled};
-use self::route::Origin;
-pub use self::secondary::{PRIMARY_TAG, Primary};
-pub use self::server_pool::ServerPool;
+pub use self::routing::rate_limit::RateLimit;
+use self::routing::route::Origin;
+pub use self::routing::secondary::{PRIMARY_TAG, Primary};
+pub use self::routing::server_pool::ServerPool;
+use self::server::LocalServer;
+pub use self::server::request_limits::{RequestLimits, Throttled};
+pub use self::server::watches::{WAITING_MAX, WatchCounts, Watches};
 pub use self::session_timers::{ActiveTimers, SessionTimers};
 pub use self::snapshot::{RestoreError, SnapshotReader};
-pub use self::token_expansion::synthetic_policy;
-pub use self::watches::{WAITING_MAX, WatchCounts, Watches};
 use self::wire::{Envelope, Request, Response};
 
 /// Consul adds a random part of a wait, up to this fraction of it, so that equal queries do not return together.

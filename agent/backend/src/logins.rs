@@ -14,12 +14,12 @@ use shared_api::acl::{NodeIdentity, ServiceIdentity, TemplateVariables, Template
 use shared_api::login::{AuthMethod, BindingRule, Login};
 use uuid::Uuid;
 
-use super::expected::Expected;
-use super::local_server::{LocalServer, refused};
-use super::rate_limit::{RateLimit, TokenBucket};
-use super::route::AttemptError;
-use super::wire::{Request, Response};
-use super::{Backend, Error, Throttled};
+use crate::routing::rate_limit::{RateLimit, TokenBucket};
+use crate::routing::route::AttemptError;
+use crate::server::{LocalServer, refused};
+use crate::wire::expected::Expected;
+use crate::wire::{Request, Response};
+use crate::{Backend, Error, Throttled};
 
 /// A login needs no token. This is above a large deployment in which every task starts at once.
 const RATE: RateLimit = RateLimit { per_second: Some(2_000.0), burst: 10_000 };
@@ -31,7 +31,7 @@ const META_BYTES_MAX: usize = 4 << 10;
 /// A validator, and the version of the method that it was made for.
 type Known = (Arc<AuthMethod>, Arc<Validator>);
 
-pub(super) struct Logins {
+pub(crate) struct Logins {
     /// By the name of the method. They keep the keys that they have fetched.
     validators: Mutex<HashMap<String, Known>>,
     rate: Mutex<TokenBucket>,
@@ -78,7 +78,7 @@ impl Backend {
 
 impl LocalServer {
     /// Validates what the state cannot, and fills in what an update leaves out.
-    pub(super) async fn complete(&self, command: &LoginCommand) -> Result<LoginCommand, AttemptError> {
+    pub(crate) async fn complete(&self, command: &LoginCommand) -> Result<LoginCommand, AttemptError> {
         Ok(match command.clone() {
             LoginCommand::SetMethod(method) => LoginCommand::SetMethod(self.complete_method(method).await?),
             LoginCommand::CreateRule(rule) => LoginCommand::CreateRule(self.complete_rule(rule, false)?),
@@ -119,7 +119,7 @@ impl LocalServer {
         Ok(rule)
     }
 
-    pub(super) async fn login(&self, login: &Login) -> Result<Response, AttemptError> {
+    pub(crate) async fn login(&self, login: &Login) -> Result<Response, AttemptError> {
         let start = clock::now();
         if !self.logins.rate.lock().take(start) {
             metrics::counter!("quorate.acl.login_over_limit").increment(1);

@@ -15,10 +15,10 @@ use shared_time::backoff;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use crate::access_control::or_anonymous;
+use crate::acl::resolver::or_anonymous;
 use crate::calls::acl::{PolicyList, RoleList, TokenList, TokenRead};
 use crate::calls::replication::{PolicyBatch, TokenBatch};
-use crate::local_server::LocalServer;
+use crate::server::LocalServer;
 use crate::wire::Request;
 use crate::{Backend, Error, Primary, ReadOptions, Reply};
 
@@ -176,7 +176,7 @@ impl Backend {
 
     /// How the leader's replication goes.
     pub async fn replication(&self) -> Result<Replication, Error> {
-        match self.is_server() && !self.is_far() && !self.is_secondary() {
+        match self.is_server() && !self.is_remote() && !self.is_secondary() {
             true => Ok(Replication::default()),
             false => self.send(Request::Replication).await,
         }
@@ -303,7 +303,7 @@ impl Replicator<'_> {
             }
         };
         while !is_linked(&self.server.store()) {
-            sleep(crate::call::RETRY_PAUSE).await;
+            sleep(crate::routing::execute::RETRY_PAUSE).await;
         }
     }
 

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_that_gets_no_turn_is_refused_and_cached_replies_need_none() {
+    async fn a_request_that_gets_no_permit_is_refused_and_cached_replies_need_none() {
         let cache = ReplyCache::default();
         get(&cache, "k", 1, "a").await;
         cache.turns.forget_permits(usize::MAX);

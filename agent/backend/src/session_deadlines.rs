@@ -18,7 +18,7 @@ const TTL_FACTOR: u32 = 2;
 const EXPIRED_MAX: usize = 256;
 
 #[derive(Debug, Default)]
-pub(super) struct SessionDeadlines {
+pub(crate) struct SessionDeadlines {
     /// This server leads.
     is_active: bool,
     queue: BTreeSet<(Moment, Uuid)>,
@@ -29,20 +29,20 @@ pub(super) struct SessionDeadlines {
 
 impl SessionDeadlines {
     /// Begins a leadership: from now on it follows [`Self::apply`]. The caller adds the existing sessions.
-    pub(super) fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         *self = Self { is_active: true, ..Self::default() };
     }
 
-    pub(super) fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.is_active
     }
 
-    pub(super) fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         *self = Self::default();
     }
 
     /// Adds sessions that existed before.
-    pub(super) fn add_existing<'a>(&mut self, now: Moment, sessions: impl Iterator<Item = &'a Session>) {
+    pub(crate) fn add_existing<'a>(&mut self, now: Moment, sessions: impl Iterator<Item = &'a Session>) {
         for session in sessions {
             if !self.deadlines.contains_key(&session.fields.id) {
                 self.set(now, session);
@@ -51,7 +51,7 @@ impl SessionDeadlines {
     }
 
     /// Follows the notices of applied commands. Returns whether the next deadline is earlier than before.
-    pub(super) fn apply(&mut self, now: Moment, notices: &[SessionNotice]) -> bool {
+    pub(crate) fn apply(&mut self, now: Moment, notices: &[SessionNotice]) -> bool {
         if !self.is_active {
             return false;
         }
@@ -70,7 +70,7 @@ impl SessionDeadlines {
     }
 
     /// False when the session is being ended: it was not renewed in time.
-    pub(super) fn renew(&mut self, now: Moment, session: &Session) -> bool {
+    pub(crate) fn renew(&mut self, now: Moment, session: &Session) -> bool {
         if self.expiring.contains(&session.fields.id) {
             return false;
         }
@@ -81,17 +81,17 @@ impl SessionDeadlines {
     }
 
     /// The next deadline.
-    pub(super) fn next(&self) -> Option<Moment> {
+    pub(crate) fn next(&self) -> Option<Moment> {
         self.queue.first().map(|(at, _)| *at)
     }
 
     /// The sessions with a deadline.
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.deadlines.len()
     }
 
     /// Takes sessions whose deadline is over. They cannot be renewed until [`Self::retry`].
-    pub(super) fn take_expired(&mut self, now: Moment) -> Vec<Uuid> {
+    pub(crate) fn take_expired(&mut self, now: Moment) -> Vec<Uuid> {
         let expired: Vec<Uuid> =
             self.queue.iter().take_while(|(at, _)| *at <= now).take(EXPIRED_MAX).map(|(_, id)| *id).collect();
         for id in &expired {
@@ -102,14 +102,14 @@ impl SessionDeadlines {
     }
 
     /// Forgets sessions that were ended.
-    pub(super) fn finish(&mut self, ids: &[Uuid]) {
+    pub(crate) fn finish(&mut self, ids: &[Uuid]) {
         for id in ids {
             self.expiring.remove(id);
         }
     }
 
     /// Puts sessions back that could not be ended.
-    pub(super) fn retry(&mut self, at: Moment, ids: &[Uuid]) {
+    pub(crate) fn retry(&mut self, at: Moment, ids: &[Uuid]) {
         for id in ids.iter().filter(|id| self.expiring.contains(id)) {
             self.queue.insert((at, *id));
             self.deadlines.insert(*id, at);

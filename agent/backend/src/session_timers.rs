@@ -11,7 +11,7 @@ use shared_time::Moment;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-use super::session_deadlines::SessionDeadlines;
+use crate::session_deadlines::SessionDeadlines;
 
 /// Clones share the deadlines.
 #[derive(Clone, Default)]
@@ -25,7 +25,7 @@ struct Inner {
 }
 
 impl SessionTimers {
-    pub(super) fn on_applied(&self, store: &Store, changes: &Changes) {
+    pub(crate) fn on_applied(&self, store: &Store, changes: &Changes) {
         if changes.notices.is_empty() && !changes.everything {
             return;
         }
@@ -43,7 +43,7 @@ impl SessionTimers {
     }
 
     /// Starts the TTL again. False when the session is being ended.
-    pub(super) fn renew(&self, session: &Session) -> bool {
+    pub(crate) fn renew(&self, session: &Session) -> bool {
         self.0.deadlines.lock().renew(clock::now(), session)
     }
 

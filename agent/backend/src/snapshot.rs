@@ -18,12 +18,12 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-use super::call::RETRY_PAUSE;
-use super::consul::ArchiveStream;
-use super::expected::Expected;
-use super::route::AttemptError;
-use super::wire::{Request, Response};
-use super::{Backend, Consistency, Error, Reply};
+use crate::consul::ArchiveStream;
+use crate::routing::execute::RETRY_PAUSE;
+use crate::routing::route::AttemptError;
+use crate::wire::expected::Expected;
+use crate::wire::{Request, Response};
+use crate::{Backend, Consistency, Error, Reply};
 
 /// Protects the memory of the servers: a small archive can unpack to a huge state.
 const STATE_BYTES_MAX: u64 = 4 << 30;
@@ -61,9 +61,9 @@ impl SnapshotReader {
 }
 
 /// An archive that the server with this ID has begun to write.
-pub(super) struct OpenedSnapshot {
-    pub(super) server: Uuid,
-    pub(super) id: Uuid,
+pub(crate) struct OpenedSnapshot {
+    pub(crate) server: Uuid,
+    pub(crate) id: Uuid,
 }
 
 /// Reads the archive of one of our servers, be it this one, in chunks that can be read again.

@@ -34,7 +34,7 @@ const EXPORTS_MAX: usize = 8;
 type Chunk = Result<Option<Bytes>, ExportError>;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum ExportError {
+pub(crate) enum ExportError {
     #[error("{EXPORTS_MAX} snapshots are being saved already, try again later")]
     TooMany,
     #[error("the snapshot was read too slowly: save it again")]
@@ -48,7 +48,7 @@ pub(super) enum ExportError {
 
 /// The snapshots that are being read from this server.
 #[derive(Clone, Default)]
-pub(super) struct Exports(Arc<Mutex<BTreeMap<Uuid, Arc<Reading>>>>);
+pub(crate) struct Exports(Arc<Mutex<BTreeMap<Uuid, Arc<Reading>>>>);
 
 struct Reading {
     last_read: Mutex<Moment>,
@@ -67,7 +67,7 @@ struct Position {
 
 impl Exports {
     /// Starts to write the archive of a view. Returns the ID for [`Self::read`] and the index of the last change.
-    pub(super) async fn open(&self, view: Arc<Store>, raft: &RaftState) -> Result<(Uuid, u64), ExportError> {
+    pub(crate) async fn open(&self, view: Arc<Store>, raft: &RaftState) -> Result<(Uuid, u64), ExportError> {
         let id = Uuid::new_v4();
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
         let position = Position { chunks, next: 0, last: Ok(None) };
@@ -100,7 +100,7 @@ impl Exports {
     }
 
     /// Returns the chunk with this number, which is the next or the last one again.
-    pub(super) async fn read(&self, id: Uuid, number: u32) -> Chunk {
+    pub(crate) async fn read(&self, id: Uuid, number: u32) -> Chunk {
         let reading = self.0.lock().get(&id).cloned().ok_or(ExportError::TooSlow)?;
         let mut position = reading.position.lock().await;
         *reading.last_read.lock() = clock::now();
@@ -118,7 +118,7 @@ impl Exports {
     }
 
     /// Ends the reading of a snapshot.
-    pub(super) fn close(&self, id: Uuid) {
+    pub(crate) fn close(&self, id: Uuid) {
         self.0.lock().remove(&id);
     }
 }

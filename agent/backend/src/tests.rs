@@ -3,11 +3,11 @@
 use agent_store::command::{CheckFields, Command, Deregistration, NodeFields, Outcome, Registration};
 use agent_store::query::KvEntry;
 
-use super::calls::Call;
-use super::calls::catalog::CatalogNode;
-use super::calls::kv::{KvGet, KvList};
-use super::testing::{Server, set, soon};
-use super::*;
+use crate::calls::Call;
+use crate::calls::catalog::CatalogNode;
+use crate::calls::kv::{KvGet, KvList};
+use crate::testing::{Server, set, soon};
+use crate::*;
 
 fn get(key: &str) -> KvGet {
     KvGet { key: key.to_owned() }
@@ -48,13 +48,13 @@ async fn a_hold_timeout_of_zero_still_allows_one_attempt() {
 }
 
 #[tokio::test]
-async fn a_write_that_gets_no_turn_is_refused_and_the_agents_own_needs_none() {
+async fn a_write_that_gets_no_permit_is_refused_and_the_agents_own_needs_none() {
     let options = Options { rpc_hold_timeout: Duration::from_millis(50), ..Options::default() };
     let server = Server::open(true, options).await;
     soon(server.raft.state().wait_for(|state| state.confirmed)).await.expect("a leader");
     let (local, client) = (server.backend.local.clone().expect("a server"), server.backend.with_sent_token(""));
     let mut turns = Vec::new();
-    while let Ok(turn) = local.write_turn(agent_runtime::clock::now()).await {
+    while let Ok(turn) = local.write_permit(agent_runtime::clock::now()).await {
         turns.push(turn);
     }
     assert!(client.write(set("a", "1")).await.is_err_and(|error| error.is_throttled_by_one()));

@@ -63,7 +63,7 @@ static METHODS: &[(&str, Handler)] = methods![
     "FederationState.List"               => mesh_replication::federation_states,
     "Intention.List"                     => mesh_replication::intentions,
     "Internal.EventFire"                 => methods::fire_event,
-    agent_backend::keyring::METHOD       => operator::keyring,
+    agent_backend::operations::keyring::METHOD       => operator::keyring,
     "Internal.ServiceDump"               => methods::service_dump,
     writes::kv::APPLY                    => methods::write_key,
     writes::operator::SET_AUTOPILOT      => operator::set_autopilot,
@@ -103,7 +103,7 @@ pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Answered
     let answering = if let Some(handler) = find(GLOBAL) {
         handler(context, incoming)
     } else {
-        if incoming.backend.is_far() {
+        if incoming.backend.is_remote() {
             return incoming.forward(&incoming.backend, method).await;
         }
         if ["ACL.PolicyResolve", "ACL.RoleResolve"].contains(&method) && incoming.backend.lacks_tokens() {

@@ -104,7 +104,7 @@ impl LiveSettings {
 
     /// Whether the agent cache answers. A server has the state of its own datacenter.
     fn uses_cache(&self, backend: &Backend) -> bool {
-        self.use_cache && (!backend.is_server() || backend.is_far())
+        self.use_cache && (!backend.is_server() || backend.is_remote())
     }
 
     fn has_recursors(&self) -> bool {

@@ -1,6 +1,6 @@
 //! `/v1/agent/token/…`: sets the tokens that this agent uses itself.
 
-use agent_backend::agent_tokens::TokenKind;
+use agent_backend::acl::agent_tokens::TokenKind;
 use axum::response::Response;
 use shared_go::unmarshal::{Decoding, Struct, TEXT, field};
 

@@ -207,7 +207,7 @@ impl ApiRequest {
         if let Err(no_path) = self.backend.check_path() {
             return no_path.into();
         }
-        if self.backend.is_leader() && !self.backend.is_far() {
+        if self.backend.is_leader() && !self.backend.is_remote() {
             return error;
         }
         let is_refused_token = error.is_refused_token();

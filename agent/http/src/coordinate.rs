@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use agent_backend::{Consistency, topology};
+use agent_backend::Consistency;
+use agent_backend::operations::topology;
 use agent_gossip::Distances;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -28,8 +29,8 @@ fn check_coordinates_enabled(request: &ApiRequest) -> Result<(), Error> {
 
 /// Waits as the blocking parameters ask, then returns the coordinates of all nodes.
 async fn entries(request: &ApiRequest, params: ReadParams) -> Result<(QueryMeta, Vec<CoordinateEntry>), Error> {
-    if request.backend.is_far() {
-        let reading = request.stop.run_until_cancelled(request.backend.far_coordinates(params.to_options()));
+    if request.backend.is_remote() {
+        let reading = request.stop.run_until_cancelled(request.backend.remote_coordinates(params.to_options()));
         let reply = reading.await.ok_or(Error::ShuttingDown)??;
         return Ok((QueryMeta::of_gossip(reply.index, reply.known_leader), reply.answer));
     }
@@ -136,7 +137,7 @@ pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorRes
     // Consul: updates for an unknown segment are ignored without an error.
     require_node(&request, update.str("Node"), Access::Write).await?;
     let node = if update.text("Segment").is_empty() { update.text("Node") } else { String::new() };
-    if request.backend.is_far() {
+    if request.backend.is_remote() {
         request.backend.send_coordinate(&node, &coordinate).await?;
         Ok(response::empty())
     } else if request.context.lan.set_coordinate(node, coordinate).await {
@@ -149,7 +150,7 @@ pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorRes
 /// Distances from the node that `?near=` names. None without the parameter, or if the node has no coordinate.
 pub(super) async fn near(request: &ApiRequest) -> Option<Distances> {
     // Consul: nodes of two datacenters have no distance.
-    let name = match request.params.non_empty("near").filter(|_| !request.backend.is_far())? {
+    let name = match request.params.non_empty("near").filter(|_| !request.backend.is_remote())? {
         "_agent" => &request.context.node_name,
         name => name,
     };

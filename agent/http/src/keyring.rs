@@ -2,7 +2,7 @@
 //!
 //! Only servers are in both pools, so client agents reject requests.
 
-use agent_backend::keyring::KeyringOperation;
+use agent_backend::operations::keyring::KeyringOperation;
 use agent_swim::key_query::KeyAction;
 use axum::http::Method;
 use axum::response::Response;

@@ -339,7 +339,7 @@ async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &Request
         && let Some(error) = unsupported_scope(endpoint, &request.params)
     {
         Err(error.into())
-    } else if method_index.is_some() && request.backend.is_far() && endpoint.is_local() {
+    } else if method_index.is_some() && request.backend.is_remote() && endpoint.is_local() {
         Err(Error::NotForwarded { path: endpoint.path, datacenter: request.backend.datacenter().to_owned() }.into())
     } else if method_index.is_some() && !may_write(&request.context.allow_write_from, method, log.peer) {
         Err(Error::WriteRestricted.into())

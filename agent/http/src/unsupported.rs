@@ -31,7 +31,7 @@ async fn empty_table(request: &ApiRequest, body: &(impl Serialize + Sync)) -> Re
 }
 
 fn require_own_datacenter(request: &ApiRequest) -> Result<(), ErrorResponse> {
-    if request.backend.is_far() {
+    if request.backend.is_remote() {
         // The table may not be empty there.
         request.backend.check_path().map_err(|error| ErrorResponse::with_query_meta(error.into()))?;
         return Err(Error::NotImplemented("reads of the service mesh in other datacenters").into());

@@ -59,7 +59,7 @@ pub(super) async fn fire(mut request: ApiRequest) -> Result<Response, ErrorRespo
         }
         error => error,
     })?;
-    let fired = match request.backend.is_far() {
+    let fired = match request.backend.is_remote() {
         true => {
             let event = event.identified();
             request.backend.fire_event(&event.name, event.to_bytes().into()).await?;

@@ -29,7 +29,7 @@ mod web_view;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use agent_backend::agent_tokens::AgentTokens;
+use agent_backend::acl::agent_tokens::AgentTokens;
 use agent_config::{Config, VERSION};
 use agent_discovery::RetryJoin;
 use agent_raft::Raft;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use agent_backend::agent_tokens::AgentTokens;
+use agent_backend::acl::agent_tokens::AgentTokens;
 use agent_config::{Config, FileStamps, Settings};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_telemetry::Telemetry;

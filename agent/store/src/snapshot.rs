@@ -141,7 +141,7 @@ impl<W: Write> Records<W> {
     }
 }
 
-pub(super) fn dump(store: &Store, mut out: &mut dyn Write) -> io::Result<()> {
+pub(super) fn dump(store: &Store, out: &mut dyn Write) -> io::Result<()> {
     out.write_all(&MAGIC)?;
     let format = u16::try_from(store.format.0).map_err(io::Error::other)?;
     out.write_all(&format.to_le_bytes())?;

@@ -8,8 +8,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::{Cached, Slot, count_fetch_error, count_read};
-use crate::call::RETRY_PAUSE;
 use crate::calls::Call;
+use crate::routing::execute::RETRY_PAUSE;
 use crate::{Backend, Error, ReadOptions, Reply};
 
 /// An entry that nobody has read for this long is dropped.
@@ -79,7 +79,7 @@ impl Backend {
     /// Returns when the entry may no longer be served.
     async fn refresh<C: Call<Reply: Sync>>(&self, call: C, slot: &Slot, states: &watch::Sender<State<C::Reply>>) {
         // Only its replies tell that a remote datacenter still accepts the token.
-        let token_ttl = self.access.settings().filter(|_| self.is_far()).map(|it| it.ttl.max(FAILURE_PAUSE));
+        let token_ttl = self.access.settings().filter(|_| self.is_remote()).map(|it| it.ttl.max(FAILURE_PAUSE));
         let wait = token_ttl.unwrap_or_default();
         // The next server may have another history, in which the same index stands for another reply. So a blocking
         // query is not retried, and a read that does not block follows each failure.

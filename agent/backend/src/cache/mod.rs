@@ -19,9 +19,10 @@ use serde::Serialize;
 use shared_acl::{Authorizer, DownPolicy};
 use shared_time::Moment;
 
-pub use self::revalidation::CacheControl;
-use crate::access_control::digest;
+use crate::acl::resolver::digest;
 use crate::{Backend, Error, Reply};
+
+pub use self::revalidation::CacheControl;
 
 /// Each may hold a blocking query on a server. Beyond it, the least recently used one is dropped.
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("not 0");
@@ -112,14 +113,14 @@ impl Backend {
             cache: self.cache.clone(),
             key: digest(payload::encode(&(request, &*self.secret(), self.datacenter()))),
             is_unrestricted: authorizer.as_ref().is_some_and(|it| Arc::ptr_eq(it, &self.access.unrestricted())),
-            needs_servers: self.is_far() && down_policy == Some(DownPolicy::Deny),
+            needs_servers: self.is_remote() && down_policy == Some(DownPolicy::Deny),
             authorizer,
         })
     }
 
     /// The permissions in this datacenter, so that a revocation counts also while a remote one is down.
     async fn cache_authorizer(&self) -> Result<Option<Arc<Authorizer>>, Error> {
-        if !self.is_far() {
+        if !self.is_remote() {
             return self.authorizer().await.map(Some);
         }
         Ok(self.clone().in_datacenter(self.servers.datacenter()).authorizer().await.ok())

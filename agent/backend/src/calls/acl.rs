@@ -13,11 +13,11 @@ use shared_time::WallTime;
 use uuid::Uuid;
 
 use super::{Attempt, Composed, ConsulMethod, Read, calls};
+use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, Server, reply, unsupported};
 use crate::incoming::{Answered, Incoming, MethodError};
-use crate::permission::Permission;
-use crate::route::AttemptError;
-use crate::secondary::Home;
+use crate::routing::route::AttemptError;
+use crate::routing::secondary::AnsweredBy;
 use crate::{Error, ReadOptions, Reply, id};
 
 calls!(
@@ -36,10 +36,10 @@ impl Read for TokenRead {
     type Reply = Option<AclTokenRow>;
     const METHOD: &'static str = "ACL.TokenRead";
 
-    fn home(&self) -> Home<'_> {
+    fn answered_by(&self) -> AnsweredBy<'_> {
         match self {
-            Self::Accessor(_) => Home::Tokens,
-            Self::Secret(secret) => Home::Secret(secret.as_str()),
+            Self::Accessor(_) => AnsweredBy::Tokens,
+            Self::Secret(secret) => AnsweredBy::Secret(secret.as_str()),
         }
     }
 
@@ -136,8 +136,8 @@ impl Read for TokenList {
     type Reply = Vec<AclTokenRow>;
     const METHOD: &'static str = "ACL.TokenList";
 
-    fn home(&self) -> Home<'_> {
-        Home::Tokens
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        AnsweredBy::Tokens
     }
 
     fn permission(&self) -> Permission<'_> {
@@ -247,8 +247,8 @@ impl Read for ResolveToken {
     type Reply = Option<Arc<AclIdentity>>;
     const METHOD: &'static str = "Quorate.ResolveToken";
 
-    fn home(&self) -> Home<'_> {
-        Home::Secret(self.secret.as_str())
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        AnsweredBy::Secret(self.secret.as_str())
     }
 
     fn permission(&self) -> Permission<'_> {

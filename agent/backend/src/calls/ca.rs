@@ -7,9 +7,9 @@ use shared_acl::ReadFilter;
 use shared_api::ca::{Configuration, Roots};
 
 use super::{ConsulMethod, Read, calls};
+use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, reply};
 use crate::incoming::{Answered, Incoming, Meta};
-use crate::permission::Permission;
 use crate::{Error, Reply};
 
 calls!(methods: [RootList, ConfigurationRead], composed: []);

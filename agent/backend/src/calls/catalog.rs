@@ -14,10 +14,11 @@ use shared_api::catalog as api;
 
 use super::health::ConnectHealth;
 use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
+use crate::acl::permission::{Permission, reads_node, reads_service};
 use crate::consul::{ReplyError, Server, reply};
 use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
-use crate::permission::{Permission, reads_node, reads_service};
-use crate::{Error, ReadOptions, Reply, translation};
+use crate::routing::translation;
+use crate::{Error, ReadOptions, Reply};
 
 calls!(methods: [ListNodes, ListServices, ServiceNodes, NodeInfo, NodeDump], composed: [AtAddress, CatalogNode, MatchingServices]);
 

@@ -14,10 +14,11 @@ use shared_api::prepared_query::ServiceQuery;
 
 use super::catalog::{CatalogNode, ServiceArgs, has_tags, with_node_meta, with_nodes};
 use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
+use crate::acl::permission::{Permission, reads_node, reads_service};
 use crate::consul::{ReplyError, Server, reply};
 use crate::incoming::{Answered, Incoming, Meta, MethodError, RowFilter};
-use crate::permission::{Permission, reads_node, reads_service};
-use crate::{Encoded, Error, ReadOptions, Reply, query_rules, translation};
+use crate::routing::translation;
+use crate::{Encoded, Error, ReadOptions, Reply, query_rules};
 
 calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: [ConnectHealth]);
 

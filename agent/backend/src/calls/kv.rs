@@ -11,9 +11,9 @@ use shared_api::encoding::ByteString;
 use shared_api::kv::KvPair;
 
 use super::{ConsulMethod, Read, calls, none_if_empty, retained};
+use crate::acl::permission::{Permission, reads_key};
 use crate::consul::{ReplyError, reply};
 use crate::incoming::{Answered, Incoming};
-use crate::permission::{Permission, reads_key};
 use crate::{Error, Reply};
 
 calls!(methods: [KvGet, KvList, KvKeys], composed: []);

@@ -14,8 +14,8 @@ use super::catalog::{NodeDump, NodeInfo};
 use super::kv::KvList;
 use super::session::SessionList;
 use super::{Attempt, Composed, Read, calls};
+use crate::acl::permission::{Permission, reads_key, reads_node, reads_service, reads_session};
 use crate::consul::{ReplyError, Server};
-use crate::permission::{Permission, reads_key, reads_node, reads_service, reads_session};
 use crate::{Error, ReadOptions};
 
 calls!(methods: [], composed: [ListQuery]);

@@ -11,10 +11,10 @@ use uuid::Uuid;
 
 use super::acl::AclArgs;
 use super::{ConsulMethod, Read, calls};
+use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, reply};
 use crate::incoming::{Answered, Incoming};
-use crate::permission::Permission;
-use crate::secondary::Home;
+use crate::routing::secondary::AnsweredBy;
 use crate::{Error, Reply, id};
 
 calls!(methods: [MethodRead, MethodList, RuleRead, RuleList], composed: []);
@@ -27,8 +27,8 @@ impl Read for MethodRead {
     type Reply = Option<Arc<AuthMethod>>;
     const METHOD: &'static str = "ACL.AuthMethodRead";
 
-    fn home(&self) -> Home<'_> {
-        Home::Logins
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        AnsweredBy::Logins
     }
 
     fn permission(&self) -> Permission<'_> {
@@ -77,8 +77,8 @@ impl Read for MethodList {
     type Reply = Vec<AuthMethod>;
     const METHOD: &'static str = "ACL.AuthMethodList";
 
-    fn home(&self) -> Home<'_> {
-        Home::Logins
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        AnsweredBy::Logins
     }
 
     fn permission(&self) -> Permission<'_> {
@@ -121,8 +121,8 @@ impl Read for RuleRead {
     type Reply = Option<Arc<BindingRule>>;
     const METHOD: &'static str = "ACL.BindingRuleRead";
 
-    fn home(&self) -> Home<'_> {
-        Home::Logins
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        AnsweredBy::Logins
     }
 
     fn permission(&self) -> Permission<'_> {
@@ -166,8 +166,8 @@ impl Read for RuleList {
     type Reply = Vec<Arc<BindingRule>>;
     const METHOD: &'static str = "ACL.BindingRuleList";
 
-    fn home(&self) -> Home<'_> {
-        Home::Logins
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        AnsweredBy::Logins
     }
 
     fn permission(&self) -> Permission<'_> {

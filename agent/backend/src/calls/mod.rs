@@ -35,12 +35,12 @@ use shared_acl::ReadFilter;
 use shared_api::prepared_query::ServiceQuery;
 use shared_time::WallTime;
 
+use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, Server};
-use crate::exchange::Reading;
 use crate::incoming::{Answered, Incoming};
-use crate::permission::Permission;
-use crate::route::{AttemptError, Origin};
-use crate::secondary::Home;
+use crate::routing::exchange::Reading;
+use crate::routing::route::{AttemptError, Origin};
+use crate::routing::secondary::AnsweredBy;
 use crate::wire::Response;
 use crate::{Backend, Error, LazyAnswer, ReadOptions, Reply};
 
@@ -96,8 +96,8 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
     fn drop_expired(&self, _reply: &mut Self::Reply, _now: WallTime) {}
 
     /// The datacenter that answers it when a secondary is asked.
-    fn home(&self) -> Home<'_> {
-        Home::Here
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        AnsweredBy::ThisDatacenter
     }
 
     /// Replaces the addresses of nodes and services by their WAN addresses.

@@ -12,9 +12,9 @@ use shared_acl::{Denial, ReadFilter};
 use shared_api::operator::{AutopilotConfiguration, ServiceUsage};
 
 use super::{ConsulMethod, Read, calls};
+use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, reply};
 use crate::incoming::{Answered, Incoming, MethodError};
-use crate::permission::Permission;
 use crate::{Backend, Error, ReadOptions, Reply};
 
 calls!(methods: [AutopilotGet, Usage], composed: []);

@@ -12,9 +12,9 @@ use shared_api::prepared_query as api;
 use uuid::Uuid;
 
 use super::{Attempt, Composed, ConsulMethod, Read, calls};
+use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, Server, or_absent, reply};
 use crate::incoming::{Answered, Incoming, Meta, MethodError};
-use crate::permission::Permission;
 use crate::{Error, ReadOptions, Reply, id};
 
 calls!(methods: [QueryGet, QueryList], composed: [QueryResolve]);

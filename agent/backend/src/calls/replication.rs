@@ -14,10 +14,10 @@ use uuid::Uuid;
 
 use super::acl::{AclArgs, without_secret};
 use super::{Attempt, Composed, ConsulMethod, Read, calls};
+use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, Server, reply, unsupported};
 use crate::incoming::{Answered, Incoming};
-use crate::permission::Permission;
-use crate::route::AttemptError;
+use crate::routing::route::AttemptError;
 use crate::{Error, ReadOptions, Reply};
 
 calls!(methods: [PolicyBatch, TokenBatch], composed: [MeshRecords]);

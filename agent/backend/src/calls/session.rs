@@ -11,9 +11,9 @@ use shared_api::session as api;
 use uuid::Uuid;
 
 use super::{ConsulMethod, Read, calls, retained};
+use crate::acl::permission::{Permission, reads_session};
 use crate::consul::{ReplyError, reply};
 use crate::incoming::{Answered, Incoming, Meta, MethodError};
-use crate::permission::{Permission, reads_session};
 use crate::{Error, Reply, id};
 
 calls!(methods: [SessionGet, SessionList, NodeSessions], composed: []);

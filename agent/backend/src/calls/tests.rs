@@ -27,7 +27,7 @@ use super::prepared_query::{QueryGet, QueryList, QueryResolve};
 use super::session::{NodeSessions, SessionGet, SessionList};
 use super::txn::ReadOnlyTxn;
 use super::*;
-use crate::exchange::{Exchange, Reading};
+use crate::routing::exchange::{Exchange, Reading};
 use crate::testing::{Server, set};
 use crate::wire::{CALL_FORMAT, Request, TOKEN_FORMAT};
 

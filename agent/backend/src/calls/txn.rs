@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource};
 
 use super::{Attempt, Composed, Read, calls, retained};
+use crate::acl::permission::{Permission, reads_key, reads_node, reads_service};
 use crate::consul::{Server, transaction};
-use crate::permission::{Permission, reads_key, reads_node, reads_service};
 use crate::{Error, ReadOptions, Reply};
 
 calls!(methods: [], composed: [ReadOnlyTxn]);

@@ -14,8 +14,8 @@ use tokio::time::timeout;
 
 use super::reply::to_millis;
 use super::{MethodCall, Server};
-use crate::failure::classify_consul_error;
-use crate::route::AttemptError;
+use crate::routing::failure::classify_consul_error;
+use crate::routing::route::AttemptError;
 use crate::{Error, Reply};
 
 const SAVE: u8 = 0;

@@ -23,24 +23,25 @@ use shared_api::coordinate::Coordinate;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-pub(super) use self::archive::ArchiveStream;
+use crate::calls::acl::TokenRead;
+use crate::calls::prepared_query::none_if_missing;
+use crate::calls::session::{SessionGet, decode_sessions};
+use crate::calls::{ConsulMethod, Read};
+use crate::routing::failure::{classify_consul_error, classify_rpc_error};
+use crate::routing::route::AttemptError;
+use crate::wire::{Request, Response, options};
+use crate::writes::{Change, change};
+use crate::{Consistency, Error, ReadOptions, Reply};
+
+pub(crate) use self::archive::ArchiveStream;
 pub(crate) use self::reply::ReplyError;
-use super::calls::acl::TokenRead;
-use super::calls::prepared_query::none_if_missing;
-use super::calls::session::{SessionGet, decode_sessions};
-use super::calls::{ConsulMethod, Read};
-use super::failure::{classify_consul_error, classify_rpc_error};
-use super::route::AttemptError;
-use super::wire::{Request, Response, options};
-use super::writes::{Change, change};
-use super::{Consistency, Error, ReadOptions, Reply};
 
 /// The permissions with which a server executes a call, and the datacenter, which every call names.
 #[derive(Clone, Copy)]
-pub(super) struct Caller<'a> {
-    pub(super) datacenter: &'a str,
+pub(crate) struct Caller<'a> {
+    pub(crate) datacenter: &'a str,
     /// Empty: the anonymous token.
-    pub(super) token: &'a str,
+    pub(crate) token: &'a str,
 }
 
 impl Caller<'_> {
@@ -83,18 +84,18 @@ pub(crate) fn unsupported(what: &str) -> Error {
 }
 
 /// Whether the server at `address` answers within this time.
-pub(super) async fn responds(connections: &agent_rpc::Pool, address: SocketAddr, within: Duration) -> bool {
+pub(crate) async fn responds(connections: &agent_rpc::Pool, address: SocketAddr, within: Duration) -> bool {
     let arguments = StructWriter::default().finish();
     timeout(within, connections.call_consul(address, "Status.Ping", arguments, within)).await.is_ok_and(|r| r.is_ok())
 }
 
 /// One of HashiCorp's servers, for one request.
 pub struct Server<'a> {
-    pub(super) connections: &'a agent_rpc::Pool,
-    pub(super) address: SocketAddr,
-    pub(super) caller: Caller<'a>,
+    pub(crate) connections: &'a agent_rpc::Pool,
+    pub(crate) address: SocketAddr,
+    pub(crate) caller: Caller<'a>,
     /// The time limit of each call.
-    pub(super) within: Duration,
+    pub(crate) within: Duration,
 }
 
 impl Server<'_> {
@@ -124,7 +125,7 @@ impl Server<'_> {
     }
 
     /// Executes a write or the request of an operator.
-    pub(super) async fn execute(&self, request: &Request) -> Result<Response, AttemptError> {
+    pub(crate) async fn execute(&self, request: &Request) -> Result<Response, AttemptError> {
         match request {
             // Consul's servers do not tell the index.
             Request::Write(command) => Ok(Response::Written { index: 0, outcome: self.write(change(command)).await? }),
@@ -152,7 +153,7 @@ impl Server<'_> {
         }
     }
 
-    pub(super) async fn update_coordinate(&self, node: &str, coordinate: &Coordinate) -> Result<(), AttemptError> {
+    pub(crate) async fn update_coordinate(&self, node: &str, coordinate: &Coordinate) -> Result<(), AttemptError> {
         let arguments = self.caller.arguments().field("Node", node).field("Coord", coordinate);
         self.call(MethodCall::new("Coordinate.Update", arguments)).await.map(drop)
     }

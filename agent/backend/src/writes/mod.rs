@@ -22,7 +22,7 @@ use uuid::Uuid;
 use crate::Error;
 use crate::authorization::Decision;
 use crate::consul::{Caller, MethodCall, ReplyError};
-use crate::expected::Expected;
+use crate::wire::expected::Expected;
 
 /// A write with the type of its reply, for [`Backend::apply`](crate::Backend::apply).
 pub trait Write {

@@ -6,7 +6,7 @@ mod today;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_backend::agent_tokens::AgentTokens;
+use agent_backend::acl::agent_tokens::AgentTokens;
 use agent_backend::testing::{PATIENCE, Server, soon};
 use agent_backend::{AccessControl, AccessSettings, Options, ServerPool};
 use agent_rpc::Limits;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::agent_tokens::AgentTokens;
+use agent_backend::acl::agent_tokens::AgentTokens;
 use agent_backend::{AccessControl, AccessSettings};
 use agent_store::command::{
     AclBuiltin, AclCommand, AclDraft, AclPolicyFields, AclReference, AclTokenDraft, CheckFields, CheckStatus, Command,

@@ -1,0 +1,23 @@
+//! The token of a request to another server.
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+/// The token with whose permissions a request is sent.
+pub(crate) struct Credentials {
+    /// Empty: the anonymous token.
+    pub(crate) secret: Arc<str>,
+    pub(crate) execution: Option<Execution>,
+    /// This agent has access control: the request must not go to a server of an earlier version, which has none.
+    pub(crate) is_required: bool,
+}
+
+/// The execution of a prepared query that has a token of its own. That one reads the service, and its secret stays on
+/// the servers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Execution {
+    pub(crate) query: Uuid,
+    /// The name that was asked for, from which a server derives the service of a template.
+    pub(crate) name: Arc<str>,
+}

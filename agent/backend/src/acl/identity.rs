@@ -1,0 +1,274 @@
+//! The identity behind the requests of a [`Backend`]: the agent itself, or a client with a token.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use agent_store::Store;
+use agent_store::command::{PreparedQueryFields, Secret};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use shared_acl::{Authorizer, DefaultPolicy};
+use shared_api::prepared_query::ServiceQuery;
+use tokio::sync::watch;
+
+use crate::acl::agent_tokens::AgentTokens;
+use crate::acl::credentials::{Credentials, Execution};
+use crate::acl::permission::{Extent, Permission};
+use crate::acl::resolver::AccessControl;
+use crate::incoming::MethodError;
+use crate::routing::secondary::Resolved;
+use crate::{Backend, Error, ReadOptions, query_rules};
+
+#[derive(Clone)]
+pub(crate) enum Identity {
+    /// The agent itself. On this server it may do everything; other servers judge it by the agent's token.
+    Agent,
+    /// The agent itself, with no more permissions than its token has.
+    AgentToken,
+    /// A client without a token: the agent's `default` token counts, or else the anonymous one.
+    NoToken,
+    /// A client of DNS: the agent's `dns` token counts, or else the same as without a token.
+    Dns,
+    /// The secret of a token. Empty: the anonymous one.
+    Token(Arc<str>),
+    /// A token that executes a prepared query, whose own token counts for its service.
+    Execution { execution: Execution, token: Arc<str> },
+}
+
+impl Identity {
+    /// The identity behind a request of another agent.
+    pub(crate) fn sent(token: &str, execution: Option<Execution>) -> Self {
+        match execution {
+            Some(execution) => Self::Execution { execution, token: token.into() },
+            None => Self::Token(token.into()),
+        }
+    }
+
+    /// The secret that other servers get. Empty: that of the anonymous token.
+    pub(crate) fn secret(&self, access: &AccessControl) -> Arc<str> {
+        let tokens = || access.tokens().current();
+        match self {
+            Self::Agent | Self::AgentToken => tokens().for_agent().into(),
+            Self::NoToken => tokens().default.as_str().into(),
+            Self::Dns => tokens().for_dns().into(),
+            Self::Token(secret) | Self::Execution { token: secret, .. } => Arc::clone(secret),
+        }
+    }
+}
+
+/// An identity with what decides about its permissions on this server.
+#[derive(Clone, Copy)]
+pub(crate) struct Permissions<'a>(Option<(&'a Identity, &'a AccessControl)>, Option<&'a Resolved>);
+
+/// How much of a reply a caller gets.
+pub(crate) enum Grant {
+    Whole,
+    /// The rows that the token may read. A prepared query delegates its token only for the instances of its `selection`.
+    Part {
+        token: Arc<Authorizer>,
+        selection: Option<Box<ServiceQuery>>,
+    },
+}
+
+impl<'a> Permissions<'a> {
+    /// Everything is allowed.
+    pub(crate) const ALL: Self = Self(None, None);
+
+    pub(crate) fn with(self, resolved: &'a Resolved) -> Self {
+        Self(self.0, Some(resolved))
+    }
+
+    /// None: everything is allowed.
+    pub(crate) fn authorizer(self, view: &Store) -> Result<Option<Arc<Authorizer>>, Error> {
+        let Some((identity, access)) = self.0 else { return Ok(None) };
+        let resolved = self.1.and_then(|it| it.own.clone());
+        resolved.map_or_else(|| access.resolve(view, &identity.secret(access)), |token| Ok(Some(token)))
+    }
+
+    /// Decides about a read.
+    pub(crate) fn grant(self, view: &Store, permission: Permission<'_>) -> Result<Grant, Error> {
+        let (Some((_, access)), false) = (self.0, permission == Permission::Public) else { return Ok(Grant::Whole) };
+        if let Permission::Instances(service) = permission
+            && let Some(delegating) = self.delegating_query(view, service)
+            && let Some(token) = self
+                .1
+                .and_then(|it| it.delegated.clone())
+                .map_or_else(|| access.resolve(view, &delegating.token), |it| Ok(Some(it)))?
+        {
+            return Ok(Grant::Part { token, selection: Some(Box::new(delegating.service)) });
+        }
+        let Some(token) = self.authorizer(view)? else { return Ok(Grant::Whole) };
+        match permission.extent(&token, access.settings().is_some_and(|settings| settings.needs_list))? {
+            Extent::Whole => Ok(Grant::Whole),
+            Extent::Part => Ok(Grant::Part { token, selection: None }),
+        }
+    }
+
+    /// The prepared query that delegates its token for a read of `service`, as it is executed.
+    fn delegating_query(self, view: &Store, service: &str) -> Option<PreparedQueryFields> {
+        let (Identity::Execution { execution: Execution { query: id, name }, .. }, _) = self.0? else { return None };
+        let query = view.prepared_query(*id).filter(|query| !query.fields.token.is_empty())?;
+        let fields = &query.fields;
+        if !fields.is_template() {
+            return (fields.service.service == service).then(|| fields.clone());
+        }
+        // Earlier versions send no name. These guesses find that of most templates.
+        let rest = fields.variable_part(service).unwrap_or(service);
+        let names = [name.to_string(), format!("{}{rest}", fields.name), rest.to_owned()];
+        let is_its = |name: &String| view.resolve_prepared_query(name).is_some_and(|found| found.fields.id == *id);
+        let mut rendered = names.into_iter().filter(is_its).filter_map(|name| query_rules::render(fields, &name).ok());
+        rendered.find(|rendered| rendered.service.service == service)
+    }
+
+    /// Whether the first token belongs to another datacenter.
+    pub(crate) fn is_secondary(self) -> bool {
+        self.0.is_some_and(|(_, access)| access.primary().is_some())
+    }
+}
+
+impl Backend {
+    pub(crate) fn permissions(&self) -> Permissions<'_> {
+        match self.identity {
+            _ if self.access.settings().is_none() => Permissions::ALL,
+            Identity::Agent => Permissions::ALL,
+            Identity::AgentToken
+            | Identity::NoToken
+            | Identity::Dns
+            | Identity::Token(_)
+            | Identity::Execution { .. } => Permissions(Some((&self.identity, &self.access)), None),
+        }
+    }
+
+    pub(crate) fn credentials(&self) -> Credentials {
+        let is_required = self.access.settings().is_some();
+        let execution = match &self.identity {
+            Identity::Execution { execution, .. } => Some(execution.clone()),
+            _ => None,
+        };
+        Credentials { secret: self.identity.secret(&self.access), execution, is_required }
+    }
+
+    /// The same backend with the permissions of a token. Empty: those of a client without one.
+    pub fn with_token(&self, secret: &str) -> Self {
+        let identity = if secret.is_empty() { Identity::NoToken } else { Identity::Token(secret.into()) };
+        Self { identity, ..self.clone() }
+    }
+
+    /// The same backend with the permissions of DNS queries.
+    pub fn for_dns(&self) -> Self {
+        Self { identity: Identity::Dns, ..self.clone() }
+    }
+
+    /// The same backend with the permissions of a token that another agent sent. Empty: the anonymous one.
+    pub fn with_sent_token(&self, secret: &str) -> Self {
+        Self { identity: Identity::sent(secret, None), ..self.clone() }
+    }
+
+    /// The secret that counts, be it the agent's own. Empty: that of the anonymous token.
+    pub fn secret(&self) -> Arc<str> {
+        self.identity.secret(&self.access)
+    }
+
+    /// The same backend with the permissions to read the service of a prepared query that the token executes under `name`.
+    pub fn executing(&self, query: &PreparedQueryFields, name: &str) -> Self {
+        let execution = (!query.token.is_empty()).then(|| Execution { query: query.id, name: name.into() });
+        Self { identity: Identity::sent(&self.secret(), execution), ..self.clone() }
+    }
+
+    /// Whether this is the agent's own work.
+    pub(crate) fn is_agent(&self) -> bool {
+        matches!(self.identity, Identity::Agent)
+    }
+
+    /// The same backend for the agent itself.
+    pub(crate) fn as_agent(&self) -> Self {
+        Self { identity: Identity::Agent, ..self.clone() }
+    }
+
+    /// The same backend with the permissions of the agent's own token, for work that others asked for.
+    pub fn with_agent_token(&self) -> Self {
+        Self { identity: Identity::AgentToken, ..self.clone() }
+    }
+
+    /// The permissions of the token on this agent. A client asks the servers, unless it remembers.
+    pub async fn authorizer(&self) -> Result<Arc<Authorizer>, Error> {
+        self.check_path()?;
+        if self.access.settings().is_none() || self.is_agent() {
+            return Ok(self.access.unrestricted());
+        }
+        if self.is_remote() {
+            return self.resolve_remotely().await;
+        }
+        let secret = self.identity.secret(&self.access);
+        if let Some(of_agent) = self.access.of_agent(&secret) {
+            return Ok(of_agent);
+        }
+        match &self.local {
+            Some(_)
+                if self.is_secondary()
+                    && let Some(token) = self.permissions_at_primary(&secret).boxed().await? =>
+            {
+                Ok(token)
+            }
+            Some(server) => {
+                let authorizer = self.access.resolve(&server.store(), &secret)?;
+                Ok(authorizer.unwrap_or_else(|| self.access.unrestricted()))
+            }
+            None => self.resolve_by_servers(&secret).await,
+        }
+    }
+
+    /// Boxed for the same reason as a [`Call`](crate::calls::Call).
+    fn resolve_by_servers<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<Arc<Authorizer>, Error>> {
+        self.access.resolve_by_servers(self, secret).boxed()
+    }
+
+    /// Resolves the permissions of the token in the datacenter that has the data.
+    fn resolve_remotely(&self) -> BoxFuture<'_, Result<Arc<Authorizer>, Error>> {
+        Box::pin(async move {
+            let call = self.access.call(&self.forwarded_token(), self.datacenter());
+            match self.call(call, ReadOptions::STALE).await {
+                Ok(reply) => Ok(self.access.compile(&*reply.answer.ok_or(Error::AclNotFound)?)),
+                Err(error) if error.to_string().ends_with(&MethodError::AclDisabled.to_string()) => {
+                    Ok(self.access.unrestricted())
+                }
+                Err(error) => Err(error),
+            }
+        })
+    }
+
+    /// The public ID of the token, for the log. Empty if nobody knows the token.
+    pub async fn accessor(&self) -> String {
+        match self.authorizer().await {
+            Ok(_) => self.access.accessor(&self.secret()),
+            Err(_) => String::new(),
+        }
+    }
+
+    /// Has a client ask the servers for the events of sessions and locks that this token may read.
+    pub fn follow_events(&self) {
+        if self.local.is_none() && self.has_access_control() {
+            self.access.add_reader_token(&self.secret());
+        }
+    }
+
+    /// The latest tokens of [`Self::follow_events`].
+    pub fn reader_tokens(&self) -> watch::Receiver<VecDeque<Secret>> {
+        self.access.reader_tokens()
+    }
+
+    /// The tokens that this agent uses itself.
+    pub fn agent_tokens(&self) -> &AgentTokens {
+        self.access.tokens()
+    }
+
+    /// Whether access control is on and refuses what no rule names.
+    pub fn denies_by_default(&self) -> bool {
+        self.access.settings().is_some_and(|settings| settings.default_policy == DefaultPolicy::Deny)
+    }
+
+    /// Whether access control is on.
+    pub fn has_access_control(&self) -> bool {
+        self.access.settings().is_some()
+    }
+}

@@ -1,0 +1,12 @@
+//! Tokens: who makes a request, and what that token may do.
+
+pub mod agent_tokens;
+pub(crate) mod credentials;
+pub(crate) mod identity;
+pub(crate) mod permission;
+pub(crate) mod permission_watch;
+pub(crate) mod resolver;
+#[cfg(test)]
+mod tests;
+pub(crate) mod token_expansion;
+pub(crate) mod token_offers;

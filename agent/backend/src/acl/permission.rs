@@ -1,0 +1,77 @@
+//! PURE: the permissions that reads need, and how much of a reply a token gets by them.
+
+use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource, Scope};
+
+/// The permission that a read needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permission<'a> {
+    /// Anybody may read, even with a token that does not exist.
+    Public,
+    /// Any token may read. The reply is filtered unless the token may read all of these resources.
+    Rows(&'static [Resource]),
+    /// As [`Self::CATALOG`], for the instances of this service. A prepared query for it delegates its token.
+    Instances(&'a str),
+    /// Any token may read, and the reply is always filtered.
+    PerOperation,
+    Key(&'a str),
+    /// The keys under this prefix, filtered. With `acl.enable_key_list_policy`, the prefix needs `list`.
+    KeyPrefix(&'a str),
+    /// `operator:read`.
+    Operator,
+    /// `operator:write`.
+    OperatorWrite,
+    /// `acl:read`. The reply is filtered without `acl:write`.
+    Acl,
+    /// Any token may read. The reply has secrets, and is filtered without `acl:write`.
+    Secrets,
+}
+
+/// How much of a reply a token gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    /// All such tokens may share the reply.
+    Whole,
+    Part,
+}
+
+impl Permission<'_> {
+    pub(crate) const CATALOG: Self = Self::Rows(&[Resource::Node, Resource::Service]);
+
+    /// `needs_list` is `acl.enable_key_list_policy`.
+    pub(crate) fn extent(self, token: &Authorizer, needs_list: bool) -> Result<Extent, Denial> {
+        match self {
+            Self::Key(key) => token.require(Resource::Key, key, Access::Read)?,
+            Self::KeyPrefix(prefix) if needs_list => token.require(Resource::Key, prefix, Access::List)?,
+            Self::Operator => token.require_scope(Scope::Operator, Access::Read)?,
+            Self::OperatorWrite => token.require_scope(Scope::Operator, Access::Write)?,
+            Self::Acl => token.require_scope(Scope::Acl, Access::Read)?,
+            _ => {}
+        }
+        let is_whole = match self {
+            Self::Public | Self::Key(_) | Self::Operator | Self::OperatorWrite => true,
+            Self::Rows(resources) => resources.iter().all(|resource| token.reads_all(*resource)),
+            Self::Instances(_) => return Self::CATALOG.extent(token, needs_list),
+            Self::PerOperation => false,
+            Self::KeyPrefix(prefix) => token.allows_all_below(Resource::Key, prefix, Access::Read),
+            Self::Acl | Self::Secrets => token.allows_scope(Scope::Acl, Access::Write),
+        };
+        Ok(if is_whole { Extent::Whole } else { Extent::Part })
+    }
+}
+
+pub(crate) fn reads_node(token: &ReadFilter<'_>, name: &str) -> bool {
+    token.reads(Resource::Node, name)
+}
+
+pub(crate) fn reads_service(token: &ReadFilter<'_>, name: &str) -> bool {
+    token.reads(Resource::Service, name)
+}
+
+pub(crate) fn reads_key(token: &ReadFilter<'_>, key: &str) -> bool {
+    token.reads(Resource::Key, key)
+}
+
+/// A session is read by the name of its node.
+pub(crate) fn reads_session(token: &ReadFilter<'_>, node: &str) -> bool {
+    token.reads(Resource::Session, node)
+}

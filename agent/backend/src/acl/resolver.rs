@@ -1,0 +1,445 @@
+//! Resolves tokens to what they may do.
+//!
+//! A server looks into its own state, and remembers the result until access control changes. A client asks a server,
+//! remembers the answer for a time, and goes by `acl.down_policy` when no server answers.
+
+use std::collections::VecDeque;
+use std::num::NonZeroUsize;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use agent_store::Store;
+use agent_store::command::{ANONYMOUS_TOKEN, Secret};
+use agent_store::query::AclIdentity;
+use lru::LruCache;
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+use shared_acl::{Authorizer, DefaultPolicy, Denial, DownPolicy, Holder, Rules};
+use shared_time::{Moment, WallTime};
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
+
+use crate::acl::agent_tokens::AgentTokens;
+use crate::acl::token_offers::TokenOffer;
+use crate::calls::Read;
+use crate::calls::acl::ResolveToken;
+use crate::routing::exchange::Reading;
+use crate::routing::route::AttemptError;
+use crate::{Backend, Error, Primary, ReadOptions};
+
+/// The secret of the token for requests without one.
+const ANONYMOUS: &str = "anonymous";
+const NO_CERTIFICATE: &str = "this client has no valid certificate (auto_encrypt), and cannot resolve tokens: \
+    give it a token that may write its node with `acl set-agent-token agent`";
+/// Tokens that are remembered. Beyond it, the least recently used one is forgotten.
+const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(4096).expect("not 0");
+/// How long a request on a client waits for the servers to say what its token may do.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+/// How many servers are asked for a token before a client goes by `acl.down_policy`.
+const ATTEMPTS_MAX: usize = 3;
+/// While no server answers, one request in this time asks again. The others do not wait.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// As many as there can be event streams. Beyond it, the oldest one is forgotten.
+pub const READER_TOKENS_MAX: usize = 256;
+
+/// The settings of access control that the backend needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AccessSettings {
+    pub default_policy: DefaultPolicy,
+    pub down_policy: DownPolicy,
+    /// How long a client remembers what the servers said of a token.
+    pub ttl: Duration,
+    /// `acl.enable_key_list_policy`
+    pub needs_list: bool,
+}
+
+/// Clones share what they remember.
+#[derive(Clone)]
+pub struct AccessControl(Arc<Inner>);
+
+struct Inner {
+    /// None: access control is off.
+    settings: Option<AccessSettings>,
+    node_name: String,
+    datacenter: String,
+    tokens: AgentTokens,
+    /// The permissions of the token that only this agent knows.
+    of_agent: Arc<Authorizer>,
+    unrestricted: Arc<Authorizer>,
+    remembered: Mutex<Remembered>,
+    /// The tokens of those who read events on this client.
+    reader_tokens: watch::Sender<VecDeque<Secret>>,
+    /// Open while this client asks for its certificate.
+    token_offers: Mutex<Option<mpsc::Sender<TokenOffer>>>,
+    /// Set on the servers of a secondary datacenter.
+    primary: OnceLock<Primary>,
+    tasks: Tasks,
+}
+
+struct Remembered {
+    /// By the digest of the secret: neither memory nor the time of a comparison tells of a secret.
+    tokens: LruCache<[u8; 32], Known>,
+    /// No server answered before.
+    retry_at: Option<Moment>,
+}
+
+#[derive(Clone)]
+struct Known {
+    identity: Arc<AclIdentity>,
+    authorizer: Arc<Authorizer>,
+    valid: Valid,
+}
+
+/// How long a remembered result counts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Valid {
+    /// On a server: as long as access control has this index.
+    At(u64),
+    /// On a client.
+    Until(Moment),
+}
+
+/// The result of asking the servers for a token.
+enum Lookup {
+    Decided(Result<Arc<Authorizer>, Error>),
+    /// No server answers, or none has a leader.
+    Down,
+    /// A server answered with another error, such as its rate limit. It may have been a denial, so it lets no unknown
+    /// token in, whatever `acl.down_policy` says.
+    Failed(Error),
+}
+
+impl Known {
+    /// Compiles the rules, unless they are those of `before`: most changes of access control concern other tokens.
+    fn new(identity: Arc<AclIdentity>, before: Option<Self>, default: DefaultPolicy, valid: Valid) -> Self {
+        let authorizer = match before {
+            Some(before) if before.identity == identity => before.authorizer,
+            _ => Arc::new(compile(&identity, default).held_by(holder(&identity))),
+        };
+        Self { identity, authorizer, valid }
+    }
+
+    fn authorizer(&self, now: WallTime) -> Result<Arc<Authorizer>, Error> {
+        match self.identity.expires_at {
+            Some(at) if at <= now.micros() => Err(Error::AclNotFound),
+            _ => Ok(Arc::clone(&self.authorizer)),
+        }
+    }
+}
+
+fn holder(identity: &AclIdentity) -> Holder {
+    if identity.accessor == ANONYMOUS_TOKEN {
+        Holder::Anonymous
+    } else {
+        Holder::Accessor(identity.accessor.to_string())
+    }
+}
+
+/// Combines the rules of a token. Rules that cannot be read deny everything, since they may have denied something.
+fn compile(identity: &AclIdentity, default: DefaultPolicy) -> Authorizer {
+    let policies: Result<Vec<_>, _> = identity.rules.iter().map(|text| Rules::parse_stored(text)).collect();
+    let Ok(mut rules) = policies else {
+        tracing::error!(target: "agent.acl", accessor = %identity.accessor, "the rules of a token are invalid: it may do nothing");
+        return Authorizer::new([], DefaultPolicy::Deny);
+    };
+    rules.extend(identity.service_identities.iter().map(|name| Rules::of_service(name)));
+    rules.extend(identity.node_identities.iter().map(|name| Rules::of_node(name)));
+    Authorizer::new(&rules, default)
+}
+
+/// The anonymous token until the state has it. The first leader with access control creates it, so while servers switch
+/// access control on in turn, the default policy decides for requests without a token.
+fn anonymous_without_policies(secret: &str) -> Option<Arc<AclIdentity>> {
+    let is_anonymous = secret.is_empty() || secret == ANONYMOUS;
+    is_anonymous.then(|| Arc::new(AclIdentity { accessor: ANONYMOUS_TOKEN, ..AclIdentity::default() }))
+}
+
+pub(crate) fn or_anonymous(secret: &str) -> &str {
+    if secret.is_empty() { ANONYMOUS } else { secret }
+}
+
+pub(crate) fn digest(secret: impl AsRef<[u8]>) -> [u8; 32] {
+    Sha256::digest(secret).into()
+}
+
+impl AccessControl {
+    /// `None`: everybody may do everything, and tokens are only passed on.
+    pub fn new(
+        settings: Option<AccessSettings>,
+        tokens: AgentTokens,
+        node_name: &str,
+        datacenter: &str,
+        tasks: &Tasks,
+    ) -> Self {
+        let remembered = Remembered { tokens: LruCache::new(TOKENS_MAX), retry_at: None };
+        Self(Arc::new(Inner {
+            settings,
+            node_name: node_name.to_owned(),
+            datacenter: datacenter.to_owned(),
+            tokens,
+            of_agent: Arc::new(Authorizer::new([&Rules::of_agent(node_name)], DefaultPolicy::Deny)),
+            unrestricted: Arc::new(Authorizer::unrestricted()),
+            remembered: Mutex::new(remembered),
+            reader_tokens: watch::Sender::default(),
+            token_offers: Mutex::default(),
+            primary: OnceLock::new(),
+            tasks: tasks.clone(),
+        }))
+    }
+
+    /// Access control that is off, for an agent without tokens.
+    pub fn off(tasks: &Tasks) -> Self {
+        Self::new(None, AgentTokens::new(&shared_acl::AclTokens::default()), "", "", tasks)
+    }
+
+    pub fn settings(&self) -> Option<&AccessSettings> {
+        self.0.settings.as_ref()
+    }
+
+    pub(crate) fn node_name(&self) -> &str {
+        &self.0.node_name
+    }
+
+    pub(crate) fn tasks(&self) -> &Tasks {
+        &self.0.tasks
+    }
+
+    pub(crate) fn tokens(&self) -> &AgentTokens {
+        &self.0.tokens
+    }
+
+    pub(crate) fn token_offers(&self) -> &Mutex<Option<mpsc::Sender<TokenOffer>>> {
+        &self.0.token_offers
+    }
+
+    pub(crate) fn reset_backoff(&self) {
+        self.0.remembered.lock().retry_at = None;
+    }
+
+    pub(crate) fn add_reader_token(&self, secret: &str) {
+        self.0.reader_tokens.send_if_modified(|tokens| {
+            let is_new = !tokens.iter().any(|known| shared_acl::is_same_secret(known.as_str(), secret));
+            if is_new {
+                tokens.push_front(secret.into());
+                tokens.truncate(READER_TOKENS_MAX);
+            }
+            is_new
+        });
+    }
+
+    pub(crate) fn reader_tokens(&self) -> watch::Receiver<VecDeque<Secret>> {
+        self.0.reader_tokens.subscribe()
+    }
+
+    pub(crate) fn unrestricted(&self) -> Arc<Authorizer> {
+        Arc::clone(&self.0.unrestricted)
+    }
+
+    /// The permissions of the token that only this agent knows, if `secret` is that one.
+    pub(crate) fn of_agent(&self, secret: &str) -> Option<Arc<Authorizer>> {
+        let known = &self.0.tokens.current().agent_master;
+        (!known.is_empty() && shared_acl::is_same_secret(known, secret)).then(|| Arc::clone(&self.0.of_agent))
+    }
+
+    /// The public ID of a token that was resolved before.
+    pub(crate) fn accessor(&self, secret: &str) -> String {
+        let remembered = self.0.remembered.lock();
+        remembered.tokens.peek(&digest(secret)).map_or_else(String::new, |known| known.identity.accessor.to_string())
+    }
+
+    pub(crate) fn follow(&self, primary: Primary) {
+        self.0.primary.get_or_init(|| primary);
+    }
+
+    pub(crate) fn primary(&self) -> Option<&Primary> {
+        self.0.primary.get()
+    }
+
+    pub(crate) fn call(&self, secret: &str, datacenter: &str) -> ResolveToken {
+        ResolveToken { secret: or_anonymous(secret).into(), datacenter: datacenter.to_owned() }
+    }
+
+    pub(crate) fn compile(&self, identity: &AclIdentity) -> Arc<Authorizer> {
+        let default = self.settings().map_or(DefaultPolicy::Deny, |settings| settings.default_policy);
+        Arc::new(compile(identity, default).held_by(holder(identity)))
+    }
+
+    /// Resolves a token by the state of this server. None: access control is off.
+    pub(crate) fn resolve(&self, view: &Store, secret: &str) -> Result<Option<Arc<Authorizer>>, Error> {
+        let Some(settings) = self.settings() else { return Ok(None) };
+        let (key, now, valid) = (digest(secret), clock::wall(), Valid::At(view.acl_index()));
+        let before = match self.0.remembered.lock().tokens.get(&key) {
+            Some(known) if known.valid == valid => return known.authorizer(now).map(Some),
+            other => other.cloned(),
+        };
+        if self.primary().is_some_and(|primary| !primary.is_copied(view)) {
+            return Err(Error::AclNotFound);
+        }
+        let found = self.call(secret, &self.0.datacenter).run(view);
+        // A server without the state does not know what the anonymous token is denied. Consul refuses too.
+        let fallback = || anonymous_without_policies(secret).filter(|_| !view.is_new());
+        let identity = found.or_else(fallback).ok_or(Error::AclNotFound)?;
+        let known = Known::new(identity, before, settings.default_policy, valid);
+        let authorizer = known.authorizer(now);
+        self.0.remembered.lock().tokens.put(key, known);
+        authorizer.map(Some)
+    }
+
+    /// Resolves a token on a client, or on a server that has to ask its primary.
+    pub(crate) async fn resolve_by_servers(&self, backend: &Backend, secret: &str) -> Result<Arc<Authorizer>, Error> {
+        let Some(settings) = self.settings().copied() else { return Ok(self.unrestricted()) };
+        let key = digest(secret);
+        let known = self.0.remembered.lock().tokens.get(&key).cloned();
+        if let Some(known) = &known {
+            let is_fresh = matches!(known.valid, Valid::Until(until) if clock::now() < until);
+            if !is_fresh && settings.down_policy == DownPolicy::AsyncCache {
+                self.refresh(backend, settings, secret);
+            }
+            if is_fresh || settings.down_policy == DownPolicy::AsyncCache {
+                return known.authorizer(clock::wall());
+            }
+        }
+        match (self.ask(backend, settings, secret).await, settings.down_policy, known) {
+            (Lookup::Decided(answer), ..) => answer,
+            (Lookup::Down, DownPolicy::Allow, _) => Ok(self.unrestricted()),
+            (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => {
+                Err(Denial::with_cause("no server resolves the token, and acl.down_policy is deny").into())
+            }
+            (Lookup::Down | Lookup::Failed(_), _, Some(known)) => known.authorizer(clock::wall()),
+            (Lookup::Down, _, None) if backend.servers.connections().lacks_certificate() => {
+                Err(Denial::with_cause(NO_CERTIFICATE).into())
+            }
+            (Lookup::Down, _, None) => Err(Error::AclNotFound),
+            (Lookup::Failed(error), _, None) => Err(error),
+        }
+    }
+
+    /// Asks for a remembered token in the background.
+    fn refresh(&self, backend: &Backend, settings: AccessSettings, secret: &str) {
+        // Until the answer is there, other requests do not ask too.
+        if let Some(known) = self.0.remembered.lock().tokens.get_mut(&digest(secret)) {
+            known.valid = Valid::Until(clock::now() + ANSWER_TIME_MAX);
+        }
+        let (access, backend, secret) = (self.clone(), backend.clone(), secret.to_owned());
+        self.0.tasks.spawn("refresh a token", async move {
+            access.ask(&backend, settings, &secret).await;
+        });
+    }
+
+    /// Asks the servers, and remembers their answer.
+    async fn ask(&self, backend: &Backend, settings: AccessSettings, secret: &str) -> Lookup {
+        {
+            let mut remembered = self.0.remembered.lock();
+            if remembered.retry_at.is_some_and(|at| clock::now() < at) {
+                return Lookup::Down;
+            }
+            if remembered.retry_at.is_some() {
+                remembered.retry_at = Some(clock::now() + RETRY_AFTER);
+            }
+        }
+        let answer = timeout(ANSWER_TIME_MAX, ask_each(backend, &self.call(secret, &self.0.datacenter))).await;
+        let identity = match answer.unwrap_or(Err(Error::NoServers)) {
+            Ok(identity) => identity.or_else(|| anonymous_without_policies(secret)),
+            Err(error) if matches!(error.origin(), Error::AclNotFound) => None,
+            // The client's own limit does not mean that the servers are down.
+            Err(Error::RateExceeded) => return Lookup::Decided(Err(Error::RateExceeded)),
+            Err(Error::NoServers) => {
+                self.0.remembered.lock().retry_at = Some(clock::now() + RETRY_AFTER);
+                return Lookup::Down;
+            }
+            Err(error) => {
+                self.0.remembered.lock().retry_at = None;
+                return Lookup::Failed(error);
+            }
+        };
+        let until = Valid::Until(clock::now() + settings.ttl);
+        let before = self.0.remembered.lock().tokens.peek(&digest(secret)).cloned();
+        let known = identity.map(|identity| Known::new(identity, before, settings.default_policy, until));
+        let authorizer = known.as_ref().map_or(Err(Error::AclNotFound), |known| known.authorizer(clock::wall()));
+        let mut remembered = self.0.remembered.lock();
+        remembered.retry_at = None;
+        match known {
+            Some(known) => remembered.tokens.put(digest(secret), known),
+            None => remembered.tokens.pop(&digest(secret)),
+        };
+        Lookup::Decided(authorizer)
+    }
+}
+
+/// Asks one server after the other. [`Error::NoServers`]: none can answer now.
+async fn ask_each(backend: &Backend, call: &ResolveToken) -> Result<Option<Arc<AclIdentity>>, Error> {
+    let Backend { servers, options, access, .. } = backend;
+    if access.primary().is_some() {
+        let reply = backend.in_primary()?.call(call.clone(), ReadOptions::STALE).await;
+        return reply.map(|reply| reply.answer).map_err(|error| match error {
+            Error::Remote(_) if !matches!(error.origin(), Error::NoLeader | Error::Unreachable(_)) => error,
+            Error::RateExceeded => error,
+            _ => Error::NoServers,
+        });
+    }
+    servers.first_known().await;
+    for _ in 0..servers.count().min(ATTEMPTS_MAX) {
+        match servers.send_to_any(&Reading { call, options: ReadOptions::STALE, shared: None }, None, options).await {
+            Ok(reply) => return Ok(reply.answer.evaluate()),
+            Err(AttemptError::Permanent(error)) => return Err(error),
+            Err(AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_)) => {}
+        }
+    }
+    Err(Error::NoServers)
+}
+
+#[cfg(test)]
+mod tests {
+    use shared_acl::{Access, Resource};
+
+    use super::*;
+
+    fn known(rules: &str, expires_at: Option<i64>, before: Option<Known>) -> Known {
+        let identity = AclIdentity { rules: vec![rules.to_owned()], expires_at, ..AclIdentity::default() };
+        Known::new(Arc::new(identity), before, DefaultPolicy::Allow, Valid::At(1))
+    }
+
+    #[test]
+    fn rules_that_cannot_be_read_deny_everything() {
+        let token = known(r#"key "a" {"#, None, None).authorizer(WallTime::from_micros(0)).expect("a token");
+        assert!(!token.allows(Resource::Key, "b", Access::Read));
+    }
+
+    #[test]
+    fn without_the_anonymous_token_the_default_policy_decides() {
+        for (default, expected) in [(DefaultPolicy::Allow, true), (DefaultPolicy::Deny, false)] {
+            let settings = AccessSettings {
+                default_policy: default,
+                down_policy: DownPolicy::ExtendCache,
+                ttl: Duration::from_secs(30),
+                needs_list: false,
+            };
+            let tokens = AgentTokens::new(&shared_acl::AclTokens::default());
+            let access = AccessControl::new(Some(settings), tokens, "one", "dc1", &Tasks::new());
+            let mut state = Store::default();
+            assert!(matches!(access.resolve(&state, ""), Err(Error::AclNotFound)), "a server without the state");
+            state.apply(1, WallTime::from_micros(1), crate::testing::set("a", "b"));
+            let token = access.resolve(&state, "").expect("no token").expect("access control");
+            assert_eq!(token.allows(Resource::Key, "a", Access::Write), expected, "{default:?}");
+            assert!(matches!(access.resolve(&state, "unknown"), Err(Error::AclNotFound)));
+        }
+    }
+
+    #[test]
+    fn a_token_is_unknown_from_its_expiration_on() {
+        let known = known("", Some(5), None);
+        assert!(known.authorizer(WallTime::from_micros(4)).is_ok());
+        assert!(matches!(known.authorizer(WallTime::from_micros(5)), Err(Error::AclNotFound)));
+    }
+
+    #[test]
+    fn equal_rules_are_compiled_once() {
+        let first = known("", None, None);
+        let same = known("", None, Some(first.clone()));
+        let other = known(r#"operator = "read""#, None, Some(first.clone()));
+        assert!(Arc::ptr_eq(&first.authorizer, &same.authorizer) && !Arc::ptr_eq(&first.authorizer, &other.authorizer));
+    }
+}

@@ -1,0 +1,73 @@
+//! Operations on the gossip keys of all pools. Keys of the WAN pool and of every LAN pool change together.
+
+use agent_gossip::Gossip;
+use agent_swim::key_query::KeyAction;
+use futures_util::future::join_all;
+use shared_api::operator::KeyringResponse;
+
+use crate::consul::reply;
+use crate::operations::prepared_query::garbage;
+use crate::{Backend, Error, ReadOptions};
+
+pub const METHOD: &str = "Internal.KeyringOperation";
+
+pub struct KeyringOperation<'a> {
+    pub action: KeyAction,
+    pub key: &'a str,
+    /// The number of members that relay a response.
+    pub relay_factor: u8,
+}
+
+impl KeyringOperation<'_> {
+    /// Consul: WAN first. A failure in one pool does not prevent the request to the others. `is_local`: only `lan`.
+    pub async fn run(&self, backend: &Backend, lan: &Gossip, is_local: bool) -> Vec<KeyringResponse> {
+        let wan = backend.federation().filter(|_| !is_local).map(|it| &it.wan);
+        let mut responses = self.run_here(backend.datacenter(), lan, wan).await;
+        let others = if is_local { Vec::new() } else { backend.datacenters().await.unwrap_or_default() };
+        let ask = |name: String| async move {
+            let failed = |error: Error| KeyringResponse {
+                datacenter: name.clone(),
+                error: error.to_string(),
+                ..KeyringResponse::default()
+            };
+            self.run_there(backend.clone().in_datacenter(&name)).await.unwrap_or_else(|error| vec![failed(error)])
+        };
+        responses.extend(join_all(others.into_iter().skip(1).map(ask)).await.into_iter().flatten());
+        responses
+    }
+
+    async fn run_there(&self, backend: Backend) -> Result<Vec<KeyringResponse>, Error> {
+        let operation = match self.action {
+            KeyAction::List => "list",
+            KeyAction::Install => "install",
+            KeyAction::Use => "use",
+            KeyAction::Remove => "remove",
+        };
+        let asking = backend.ask(METHOD, ReadOptions::default(), |out| {
+            out.field("Operation", operation)
+                .field("Key", self.key)
+                .field("RelayFactor", &self.relay_factor)
+                .field("Forwarded", &true)
+        });
+        Ok(reply::field(&asking.await?, "Responses").map_err(garbage)?.answer)
+    }
+
+    async fn run_here(&self, datacenter: &str, lan: &Gossip, wan: Option<&Gossip>) -> Vec<KeyringResponse> {
+        let mut responses = Vec::new();
+        for (wan, pool) in wan.map(|pool| (true, pool)).into_iter().chain([(false, lan)]) {
+            let of_pool = KeyringResponse { wan, datacenter: datacenter.to_owned(), ..KeyringResponse::default() };
+            responses.push(match pool.keys(self.action, self.key, self.relay_factor).await {
+                Ok(report) => KeyringResponse {
+                    error: report.error_text().unwrap_or_default(),
+                    messages: report.messages,
+                    keys: report.keys,
+                    primary_keys: report.primary_keys,
+                    num_nodes: report.nodes,
+                    ..of_pool
+                },
+                Err(error) => KeyringResponse { error: error.to_string(), ..of_pool },
+            });
+        }
+        responses
+    }
+}

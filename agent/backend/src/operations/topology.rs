@@ -1,0 +1,100 @@
+//! Datacenters and network coordinates. Consul's servers have these in their state; here they come from gossip.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use agent_gossip::Gossip;
+use agent_rpc::msgpack::decode;
+use shared_api::coordinate::{Coordinate, CoordinateEntry, DatacenterCoordinates};
+use shared_events::MemberStatus;
+use shared_events::consul_server::ConsulServer;
+
+use crate::calls::catalog::ListNodes;
+use crate::consul::reply;
+use crate::operations::prepared_query::garbage;
+use crate::{Backend, Error, ReadOptions, Reply};
+
+impl Backend {
+    /// The own datacenter, then the others by distance. A client gets the list of its server.
+    pub async fn datacenters(&self) -> Result<Vec<String>, Error> {
+        if !self.is_server() {
+            return decode(&self.ask("Catalog.ListDatacenters", ReadOptions::default(), |out| out).await?)
+                .map_err(garbage);
+        }
+        let own = self.servers.datacenter();
+        let Some(wan) = self.federation().map(|it| &it.wan) else { return Ok(vec![own.to_owned()]) };
+        let distances: HashMap<_, _> = wan.coordinates().await.members.into_iter().collect();
+        let members = wan.members().borrow().clone();
+        let here = distances.get(&format!("{}.{own}", self.access.node_name()));
+        let mut found: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
+        for server in members.iter().filter(|it| it.status != MemberStatus::Left).filter_map(ConsulServer::from_member)
+        {
+            let distance = here.zip(distances.get(&server.member.name)).map(|(here, there)| here.distance_to(there));
+            found.entry(server.tags.datacenter).or_default().push(distance.unwrap_or(f64::INFINITY));
+        }
+        found.remove(own);
+        let median = |(name, mut distances): (&str, Vec<f64>)| {
+            distances.sort_by(f64::total_cmp);
+            (distances[distances.len() / 2], name.to_owned())
+        };
+        let mut others: Vec<_> = found.into_iter().map(median).collect();
+        others.sort_by(|a, b| a.0.total_cmp(&b.0));
+        Ok(std::iter::once(own.to_owned()).chain(others.into_iter().map(|(_, name)| name)).collect())
+    }
+
+    /// The coordinates of the servers of all datacenters. A client asks its server.
+    pub async fn server_coordinates(&self) -> Result<Vec<DatacenterCoordinates>, Error> {
+        match self.federation() {
+            Some(federation) => Ok(server_coordinates(&federation.wan).await),
+            None if self.is_server() => Ok(Vec::new()),
+            None => {
+                let reply = self.ask("Coordinate.ListDatacenters", ReadOptions::default(), |out| out).await?;
+                decode(&reply).map(Option::unwrap_or_default).map_err(garbage)
+            }
+        }
+    }
+
+    /// The coordinates of the nodes of another datacenter that the token may read.
+    pub async fn remote_coordinates(&self, options: ReadOptions) -> Result<Reply<Vec<CoordinateEntry>>, Error> {
+        reply::field(&self.ask("Coordinate.ListNodes", options, |out| out).await?, "Coordinates").map_err(garbage)
+    }
+}
+
+/// The coordinates of all nodes, and their index.
+pub async fn node_coordinates(lan: &Gossip, backend: &Backend) -> (u64, Vec<CoordinateEntry>) {
+    let coordinates = lan.coordinates().await;
+    let mut all: BTreeMap<String, Coordinate> = coordinates.members.into_iter().collect();
+    if !coordinates.non_members.is_empty() {
+        let known = catalog_nodes(backend).await;
+        all.extend(coordinates.non_members.into_iter().filter(|(name, _)| known.contains(&name.to_lowercase())));
+    }
+    let entry = |(node, coord)| CoordinateEntry { node, segment: String::new(), coord };
+    (coordinates.index, all.into_iter().map(entry).collect())
+}
+
+/// Names of registered nodes in lower case. Only these have a coordinate without being members.
+async fn catalog_nodes(backend: &Backend) -> HashSet<String> {
+    match backend.call(ListNodes::default(), ReadOptions::STALE).await {
+        Ok(nodes) => nodes.answer.iter().map(|node| node.fields.name.to_lowercase()).collect(),
+        // Without a catalog, nodes outside the pool are omitted.
+        Err(_) => HashSet::new(),
+    }
+}
+
+/// The coordinates of the servers in a pool, by datacenter.
+async fn server_coordinates(pool: &Gossip) -> Vec<DatacenterCoordinates> {
+    let coordinates: HashMap<String, Coordinate> = pool.coordinates().await.members.into_iter().collect();
+    let mut by_datacenter: BTreeMap<String, Vec<CoordinateEntry>> = BTreeMap::new();
+    let members = pool.members().borrow().clone();
+    let servers = members.iter().filter_map(ConsulServer::from_member);
+    for ConsulServer { member, tags } in servers.filter(|server| server.member.status != MemberStatus::Left) {
+        let datacenter = tags.datacenter;
+        let Some(coord) = coordinates.get(&member.name) else { continue };
+        let node = member.name.strip_suffix(&format!(".{datacenter}")).unwrap_or(&member.name).to_owned();
+        let entry = CoordinateEntry { node, segment: String::new(), coord: *coord };
+        by_datacenter.entry(datacenter.to_owned()).or_default().push(entry);
+    }
+    by_datacenter
+        .into_iter()
+        .map(|(datacenter, coordinates)| DatacenterCoordinates { datacenter, area_id: "wan".to_owned(), coordinates })
+        .collect()
+}

@@ -1,0 +1,12 @@
+//! Takes a request to where it can be answered. `execute` has the loop, and `route` its decisions.
+
+pub(crate) mod exchange;
+pub(crate) mod execute;
+pub(crate) mod failure;
+pub(crate) mod federation;
+pub(crate) mod rate_limit;
+pub(crate) mod route;
+pub(crate) mod secondary;
+pub(crate) mod server_pool;
+pub(crate) mod server_rotation;
+pub(crate) mod translation;

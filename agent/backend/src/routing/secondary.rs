@@ -1,0 +1,187 @@
+//! Access control in a secondary datacenter: which requests its servers answer, and which the primary does.
+
+use std::sync::Arc;
+
+use agent_store::Store;
+use agent_store::command::{ANONYMOUS_TOKEN, AclCommand, Command, LoginCommand, RestoreCommand};
+use agent_store::query::AclTokenRow;
+use futures_util::FutureExt;
+use shared_acl::Authorizer;
+use uuid::Uuid;
+
+use crate::acl::identity::Identity;
+use crate::routing::exchange::Exchange;
+use crate::wire::Request;
+use crate::{Backend, Error};
+
+/// In the WAN pool, on the servers of a secondary. It has the name of the primary.
+pub const PRIMARY_TAG: &str = "primary";
+
+/// The datacenter that has the policies, the roles and the global tokens.
+#[derive(Clone, Debug)]
+pub struct Primary {
+    pub name: String,
+    /// `acl.enable_token_replication`
+    pub replicates_tokens: bool,
+}
+
+impl Primary {
+    /// Whether this state decides about all tokens. The first copy ends with the anonymous one.
+    pub(crate) fn is_copied(&self, view: &Store) -> bool {
+        self.replicates_tokens && view.acl_token(ANONYMOUS_TOKEN).is_some()
+    }
+}
+
+/// The datacenter that executes a request made in a secondary.
+#[derive(Clone, Copy, Debug)]
+pub enum AnsweredBy<'a> {
+    ThisDatacenter,
+    Primary,
+    /// Here once the tokens are copied, and the primary before.
+    Tokens,
+    /// The same, for the read of the token with this secret.
+    Secret(&'a str),
+    /// Here if the token with this accessor is local.
+    Accessor(Uuid),
+    /// The same for the token with this secret.
+    Logout(&'a str),
+    /// Here, once the tokens are copied.
+    LocalToken,
+    /// Here, if tokens are replicated.
+    Logins,
+}
+
+impl Request {
+    /// The write as the leader of a secondary proposes it, if it would otherwise change the copy of the primary's ACLs.
+    pub(crate) fn keeping_replicated_acls(&self, view: &Store) -> Option<Box<Self>> {
+        let command = match self {
+            &Self::Write(Command::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index })) => {
+                Command::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index })
+            }
+            Self::Write(Command::Acl(command)) => {
+                let AclCommand::Login(LoginCommand::DeleteMethod { name }) = &**command else { return None };
+                // Without such tokens, servers of format 4 can apply it too.
+                let has_global_tokens = view.login_tokens(name).iter().any(|row| !row.token.fields.is_local);
+                has_global_tokens.then(|| LoginCommand::DeleteMethodInSecondary { name: name.clone() })?.into()
+            }
+            _ => return None,
+        };
+        Some(Box::new(Self::Write(command)))
+    }
+
+    pub(crate) fn answered_by(&self) -> AnsweredBy<'_> {
+        let command = match self {
+            Self::Write(Command::Acl(command)) => &**command,
+            Self::Login(_) => return AnsweredBy::Logins,
+            _ => return AnsweredBy::ThisDatacenter,
+        };
+        match command {
+            AclCommand::CreateToken(draft) if draft.is_local => AnsweredBy::LocalToken,
+            AclCommand::UpdateToken(draft) => AnsweredBy::Accessor(draft.accessor),
+            AclCommand::DeleteToken { accessor } => AnsweredBy::Accessor(*accessor),
+            AclCommand::CreateToken(_)
+            | AclCommand::CreatePolicy(_)
+            | AclCommand::UpdatePolicy(_)
+            | AclCommand::DeletePolicy { .. }
+            | AclCommand::CreateRole(_)
+            | AclCommand::UpdateRole(_)
+            | AclCommand::DeleteRole { .. } => AnsweredBy::Primary,
+            AclCommand::Login(LoginCommand::Logout { secret }) => AnsweredBy::Logout(secret.as_str()),
+            AclCommand::Login(_) => AnsweredBy::Logins,
+            AclCommand::Bootstrap { .. }
+            | AclCommand::ExpireTokens { .. }
+            | AclCommand::AddBuiltin(_)
+            | AclCommand::Adopt(_)
+            | AclCommand::Replicate(_) => AnsweredBy::ThisDatacenter,
+        }
+    }
+}
+
+/// The permissions of a request's tokens, as the primary resolved them.
+#[derive(Default)]
+pub(crate) struct Resolved {
+    pub(crate) own: Option<Arc<Authorizer>>,
+    /// The permissions of the executed prepared query's token.
+    pub(crate) delegated: Option<Arc<Authorizer>>,
+}
+
+impl Backend {
+    /// Makes this server one of a secondary datacenter, if access control is on.
+    #[must_use]
+    pub fn with_primary(self, primary: Primary) -> Self {
+        if self.has_access_control() {
+            self.access.follow(primary);
+        }
+        self
+    }
+
+    pub fn is_secondary(&self) -> bool {
+        self.access.primary().is_some()
+    }
+
+    /// Whether this server has to ask its primary what a token may do.
+    pub fn lacks_tokens(&self) -> bool {
+        self.access
+            .primary()
+            .zip(self.local.as_ref())
+            .is_some_and(|(primary, server)| !primary.is_copied(&server.store()))
+    }
+
+    /// The same backend for the primary. Refuses one that is a secondary itself, which could send the request back.
+    pub fn in_primary(&self) -> Result<Self, Error> {
+        let name = self.access.primary().map_or(self.datacenter(), |primary| &primary.name);
+        match self.federation().and_then(|federation| federation.common_tag(name, PRIMARY_TAG)) {
+            Some(other) => Err(Error::Refused(format!("{name} is not the primary datacenter: it names {other}"))),
+            None => Ok(self.clone().in_datacenter(name)),
+        }
+    }
+
+    /// The primary's answer. None: the request is executed in this datacenter.
+    pub(crate) async fn execute_at_primary<E: Exchange>(&self, exchange: &mut E) -> Result<Option<E::Output>, Error> {
+        let (Some(primary), Some(server)) = (self.access.primary(), &self.local) else { return Ok(None) };
+        let view = server.store();
+        let is_copied = primary.is_copied(&view);
+        // A follower may lag behind the leader that has just created the token.
+        let has = |token: Option<AclTokenRow>| {
+            is_copied && token.map_or_else(|| !self.is_leader(), |it| it.token.fields.is_local)
+        };
+        let is_here = match exchange.answered_by() {
+            AnsweredBy::ThisDatacenter => true,
+            AnsweredBy::Primary => false,
+            AnsweredBy::Tokens | AnsweredBy::Secret(_) => is_copied,
+            AnsweredBy::Accessor(id) => has(view.acl_token(id)),
+            AnsweredBy::Logout(secret) => has(view.acl_token_with_secret(&secret.into())),
+            AnsweredBy::LocalToken if !is_copied => return Err(Error::Refused("Local tokens are disabled".to_owned())),
+            AnsweredBy::Logins if !primary.replicates_tokens => {
+                return Err(Error::Refused("Token replication is required for auth methods to function".to_owned()));
+            }
+            AnsweredBy::LocalToken | AnsweredBy::Logins => true,
+        };
+        drop(view);
+        if is_here {
+            return Ok(None);
+        }
+        self.in_primary()?.execute_far(&primary.name, exchange).await.map(Some)
+    }
+
+    /// Asks the primary for the tokens of a request that this server does not have.
+    pub(crate) async fn resolve_at_primary(&self) -> Result<Resolved, Error> {
+        let delegated = match (&self.identity, &self.local) {
+            (Identity::Execution { execution, .. }, Some(server)) => server.store().prepared_query(execution.query),
+            _ => None,
+        };
+        let delegated = match delegated.filter(|query| !query.fields.token.is_empty()) {
+            Some(query) => self.permissions_at_primary(&query.fields.token).await?,
+            None => None,
+        };
+        Ok(Resolved { own: self.permissions_at_primary(&self.secret()).await?, delegated })
+    }
+
+    /// None: this server's state decides.
+    pub(crate) async fn permissions_at_primary(&self, secret: &str) -> Result<Option<Arc<Authorizer>>, Error> {
+        match self.lacks_tokens() {
+            true => self.access.resolve_by_servers(self, secret).boxed().await.map(Some),
+            false => Ok(None),
+        }
+    }
+}

@@ -1,0 +1,484 @@
+//! The servers of the datacenter, as gossip reports them, and requests to them.
+//!
+//! Agents spread over the servers: each sends its requests to one server until that fails, then to the next.
+//! `consul` translates the requests to HashiCorp's servers.
+//! The root starts the pool with its RPC connections.
+
+use std::future::Future;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use agent_rpc::{Priority, Service};
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use futures_util::FutureExt;
+use parking_lot::{Mutex, MutexGuard};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use shared_api::coordinate::Coordinate;
+use shared_events::MemberState;
+use shared_time::Moment;
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::time::timeout;
+
+use crate::acl::credentials::Credentials;
+use crate::consul::{self, Caller};
+use crate::routing::exchange::Exchange;
+use crate::routing::failure::{classify_remote_error, classify_rpc_error};
+use crate::routing::rate_limit::{RateLimit, TokenBucket};
+use crate::routing::route::AttemptError;
+use crate::routing::server_rotation::{Rotation, ServerEntry};
+use crate::wire::{self, Envelope, Request, Response, TOKEN_FORMAT, compatibility};
+use crate::{Error, Options};
+
+/// Time for the network, added to the time for which a server may hold a request.
+const NETWORK_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// The time that a server gives an append to the log.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// How long to wait for the answer to a write from a server that lost its leadership and still responds.
+const LATE_ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// A server that sends nothing for this long counts as partitioned or paused.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Consul: a client changes its server this often, plus up to [`REBALANCE_STAGGER`].
+const REBALANCE_EVERY: Duration = Duration::from_secs(120);
+const REBALANCE_STAGGER: Duration = Duration::from_secs(60);
+
+/// Clones share one list of servers.
+#[derive(Clone)]
+pub struct ServerPool(Arc<Inner>);
+
+struct Inner {
+    connections: agent_rpc::Pool,
+    datacenter: String,
+    rotation: Mutex<Rotation>,
+    /// A copy of [`Rotation::order`] for tasks that wait for it to change.
+    published: watch::Sender<Vec<ServerEntry>>,
+    /// Permits of blocking queries that other servers hold for this agent.
+    blocking_queries: Semaphore,
+    /// Limits the requests of a client agent.
+    rate: Mutex<TokenBucket>,
+    /// Until then, requests wait for the first server.
+    first_until: OnceLock<Moment>,
+}
+
+impl ServerPool {
+    /// Follows the members of the gossip pool until `tasks` ends. `seed` is this node's ID: it gives each agent
+    /// an order of its own.
+    pub fn start(
+        connections: agent_rpc::Pool,
+        mut members: watch::Receiver<Arc<Vec<MemberState>>>,
+        datacenter: String,
+        seed: String,
+        tasks: &Tasks,
+    ) -> Self {
+        let rotation = Mutex::new(Rotation::new(seed));
+        let (published, _) = watch::channel(Vec::new());
+        let blocking_queries = Semaphore::new(agent_rpc::LONG_CALLS_MAX);
+        let rate = Mutex::new(TokenBucket::new(RateLimit { per_second: None, burst: 0 }, clock::now()));
+        let servers = Self(Arc::new(Inner {
+            connections,
+            datacenter,
+            rotation,
+            published,
+            blocking_queries,
+            rate,
+            first_until: OnceLock::new(),
+        }));
+        let (updated, token) = (servers.clone(), tasks.token());
+        servers.update(&members.borrow_and_update());
+        tasks.spawn("server pool", async move {
+            let mut until_rebalance = rebalance_after();
+            loop {
+                tokio::select! {
+                    changed = members.changed() => match changed {
+                        Ok(()) => updated.update(&members.borrow_and_update()),
+                        Err(_) => return,
+                    },
+                    () = tokio::time::sleep(until_rebalance) => {
+                        updated.rebalance().await;
+                        until_rebalance = rebalance_after();
+                    }
+                    () = token.cancelled() => return,
+                }
+            }
+        });
+        servers
+    }
+
+    /// A pool of the datacenter `dc1` that stays empty.
+    pub fn empty(tasks: &Tasks) -> Self {
+        let (_, members) = watch::channel(Arc::default());
+        Self::start(agent_rpc::Pool::new(None, tasks), members, "dc1".to_owned(), String::new(), tasks)
+    }
+
+    /// Limits the requests that [`Self::send_to_any`] sends from now on.
+    pub(crate) fn set_rate_limit(&self, limit: RateLimit) {
+        *self.0.rate.lock() = TokenBucket::new(limit, clock::now());
+    }
+
+    /// Has requests wait up to `limit` from now for the first server. For an agent that is about to join.
+    pub fn expect_first(&self, limit: Duration) {
+        let _ = self.0.first_until.set(clock::now() + limit);
+    }
+
+    /// Returns once a server is known, or when none is expected any more.
+    pub(crate) async fn first_known(&self) {
+        let left = self.0.first_until.get().map_or(Duration::ZERO, |until| until.since(clock::now()));
+        if self.count() > 0 || left.is_zero() {
+            return;
+        }
+        let mut published = self.0.published.subscribe();
+        let _ = timeout(left, published.wait_for(|servers| !servers.is_empty())).await;
+    }
+
+    pub(crate) fn datacenter(&self) -> &str {
+        &self.0.datacenter
+    }
+
+    pub(crate) fn connections(&self) -> &agent_rpc::Pool {
+        &self.0.connections
+    }
+
+    /// Counts a request of a client, and returns the servers in the order in which it tries them.
+    pub(crate) async fn admit(&self) -> Result<Vec<SocketAddr>, Error> {
+        self.first_known().await;
+        self.count_request()?;
+        Ok(self.lock().order.iter().map(|server| server.address).collect())
+    }
+
+    pub(crate) fn count_request(&self) -> Result<(), Error> {
+        metrics::counter!("consul.client.rpc").increment(1);
+        if !self.0.rate.lock().take(clock::now()) {
+            metrics::counter!("consul.client.rpc.exceeded").increment(1);
+            return Err(Error::RateExceeded);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.lock().order.len()
+    }
+
+    /// Whether the next request goes to one of HashiCorp's servers.
+    pub(crate) fn asks_consul(&self) -> bool {
+        self.first_of_consul().is_some()
+    }
+
+    pub(crate) fn address_of(&self, id: &str) -> Option<SocketAddr> {
+        self.lock().order.iter().find(|server| server.id == id).map(|server| server.address)
+    }
+
+    /// The newest format of the replicated state that a server reads. None when gossip does not know the server.
+    pub(crate) fn format_of(&self, id: &str) -> Option<u32> {
+        self.lock().known.iter().find(|server| server.id == id).map(|server| server.format)
+    }
+
+    /// Whether every server that gossip knows reads this format of the state, be it alive or not.
+    pub(crate) fn all_read(&self, format: u32) -> bool {
+        self.lock().known.iter().all(|server| server.format >= format)
+    }
+
+    /// Sends the request to the first server of the rotation that understands it, and moves that to the end if it does
+    /// not answer.
+    pub(crate) async fn send_to_any<E: Exchange>(
+        &self,
+        exchange: &E,
+        credentials: Option<Credentials>,
+        options: &Options,
+    ) -> Result<E::Output, AttemptError> {
+        let format_min = exchange.request(1).format();
+        let server = self.lock().first_for(format_min).cloned();
+        let server = server.ok_or(AttemptError::NotApplied(Error::NoServers))?;
+        let request = &*exchange.request(server.format);
+        self.count_request().map_err(AttemptError::Permanent)?;
+        let sending = async {
+            match server.is_quorate {
+                true => {
+                    let response = self.send(server.address, false, request, credentials, options).await?;
+                    E::output(response).map_err(AttemptError::Permanent)
+                }
+                false => {
+                    let _permit = self.permit(request)?;
+                    let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
+                    let server = self.consul_server(server.address, token, response_time(request, options));
+                    exchange.execute_on_consul(&server, options).boxed().await
+                }
+            }
+        };
+        let responds = || {
+            Box::pin(async {
+                match server.is_quorate {
+                    true => self.responds(server.address, options).await,
+                    false => consul::responds(&self.0.connections, server.address, PROBE_TIMEOUT).await,
+                }
+            })
+        };
+        let response = response_unless_lost(sending, self.removed(&server), responds, request).await;
+        if let Err(failure @ (AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_))) = &response {
+            metrics::counter!("consul.client.rpc.failed").increment(1);
+            tracing::error!(
+                target: "agent.client", server = %server.address, error = %failure.error(), "RPC failed to server"
+            );
+            self.lock().demote(&server.id);
+        } else if response.as_ref().is_err_and(|failure| failure.error().is_throttled_by_one()) {
+            self.lock().demote(&server.id);
+        }
+        response
+    }
+
+    /// Sends the request to the server at `address`. Without `credentials` it needs no permissions.
+    pub(crate) async fn send(
+        &self,
+        address: SocketAddr,
+        from_server: bool,
+        request: &Request,
+        credentials: Option<Credentials>,
+        options: &Options,
+    ) -> Result<Response, AttemptError> {
+        let needs_token = credentials.as_ref().is_some_and(|credentials| credentials.is_required);
+        let format = self.check_format(address, request, needs_token)?;
+        if let Some((wait, response)) = compatibility::empty_response(request).filter(|_| format < request.format()) {
+            tokio::time::sleep(wait).await;
+            return Ok(response);
+        }
+        let sent = request.clone();
+        let sent = match credentials.filter(|_| format >= TOKEN_FORMAT) {
+            Some(Credentials { secret, execution, .. }) => sent.with_token(&secret, execution, format),
+            None => sent,
+        };
+        let payload = Envelope { from_server, request: sent }.encode();
+        let (connections, within) = (&self.0.connections, response_time(request, options));
+        let response = if let Some(_permit) = self.permit(request)? {
+            connections.call_long(address, Service::Backend, payload, within).await
+        } else {
+            connections.call(address, Priority::Bulk, Service::Backend, payload, within).await
+        };
+        let bytes = response.map_err(classify_rpc_error)?;
+        match Response::decode(&bytes) {
+            Ok(Response::Failed { hops, error, cause }) => {
+                Err(classify_remote_error(wire::remote_error(hops, error, &cause)))
+            }
+            Ok(response) => Ok(response),
+            Err(garbage) => {
+                Err(AttemptError::MaybeApplied(Error::Unreachable(format!("answer of {address}: {garbage}"))))
+            }
+        }
+    }
+
+    fn consul_server<'a>(&'a self, address: SocketAddr, token: &'a str, within: Duration) -> consul::Server<'a> {
+        let caller = Caller { datacenter: &self.0.datacenter, token };
+        consul::Server { connections: &self.0.connections, address, caller, within }
+    }
+
+    /// The address of the server that the next request goes to, if it is one of HashiCorp's.
+    fn first_of_consul(&self) -> Option<SocketAddr> {
+        self.lock().order.first().filter(|server| !server.is_quorate).map(|server| server.address)
+    }
+
+    /// Tells the coordinate of a node to the server that requests go to, if it is one of HashiCorp's.
+    pub(crate) async fn send_coordinate(
+        &self,
+        node: &str,
+        coordinate: &Coordinate,
+        token: &str,
+        options: &Options,
+    ) -> Result<(), AttemptError> {
+        let Some(server) = self.first_of_consul() else { return Ok(()) };
+        let within = options.rpc_hold_timeout + NETWORK_TIME_MAX;
+        self.consul_server(server, token, within).update_coordinate(node, coordinate).await
+    }
+
+    /// The permit that a blocking query needs. None for other requests.
+    fn permit(&self, request: &Request) -> Result<Option<SemaphorePermit<'_>>, AttemptError> {
+        if request.blocking_wait().is_none() {
+            return Ok(None);
+        }
+        self.0.blocking_queries.try_acquire().map(Some).map_err(|_| {
+            metrics::counter!("quorate.backend.forwarded_over_limit").increment(1);
+            AttemptError::Permanent(Error::TooManyWaiting(agent_rpc::LONG_CALLS_MAX))
+        })
+    }
+
+    /// The newest format that the server at `address` reads. An error if the request needs a later one.
+    fn check_format(&self, address: SocketAddr, request: &Request, needs_token: bool) -> Result<u32, AttemptError> {
+        let rotation = self.lock();
+        let Some(server) = rotation.at(address, needs_token) else {
+            // Any server decodes requests of the first format. For others, gossip will report this one, or a successor.
+            let is_enough = !needs_token && !request.depends_on_format();
+            return if is_enough { Ok(1) } else { Err(AttemptError::NotApplied(Error::NoLeader)) };
+        };
+        let has_response = server.format >= request.format() || compatibility::empty_response(request).is_some();
+        // It would execute what the token may not do.
+        let has_response = has_response && (!needs_token || server.format >= TOKEN_FORMAT);
+        match has_response {
+            true => Ok(server.format),
+            false => Err(AttemptError::Permanent(compatibility::unsupported(&server.name))),
+        }
+    }
+
+    /// Whether the server at `address` sends any response, be it an error. A request that waits for its answer
+    /// fails by itself only when its connection ends.
+    pub(crate) async fn responds(&self, address: SocketAddr, options: &Options) -> bool {
+        timeout(PROBE_TIMEOUT, self.send(address, true, &Request::RaftPeers { stale: true }, None, options))
+            .await
+            .is_ok()
+    }
+
+    fn update(&self, members: &[MemberState]) {
+        let mut rotation = self.lock();
+        if rotation.follow(members, &self.0.datacenter) {
+            self.0.published.send_replace(rotation.order.clone());
+        }
+    }
+
+    /// Shuffles the rotation, and puts a server first to which a connection can be opened.
+    async fn rebalance(&self) {
+        let order = {
+            let mut rotation = self.lock();
+            rotation.shuffle();
+            rotation.order.clone()
+        };
+        for server in order {
+            let reached = match server.is_quorate {
+                true => self.0.connections.open(server.address, Priority::Bulk).await.map(drop),
+                false => self.0.connections.reach_consul(server.address).await,
+            };
+            match reached {
+                Ok(()) => return,
+                Err(_) => self.lock().demote(&server.id),
+            }
+        }
+    }
+
+    /// Returns once gossip reports the server as gone.
+    async fn removed(&self, server: &ServerEntry) {
+        let mut published = self.0.published.subscribe();
+        // The sender lives as long as `self`, so this cannot fail.
+        let _ = published.wait_for(|servers| !servers.contains(server)).await;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Rotation> {
+        self.0.rotation.lock()
+    }
+}
+
+/// The response, unless the server is `lost` before. Then a read may be retried elsewhere at once. The outcome of
+/// a write is unknown, but a server that `responds` may still report it: a deposed leader learns from its successor
+/// which of its last writes were committed. `responds` is a closure so that a waiting request holds no memory for it.
+pub(crate) async fn response_unless_lost<T, R: Future<Output = bool>>(
+    response: impl Future<Output = Result<T, AttemptError>>,
+    lost: impl Future<Output = ()>,
+    responds: impl FnOnce() -> R,
+    request: &Request,
+) -> Result<T, AttemptError> {
+    let mut response = std::pin::pin!(response);
+    tokio::select! {
+        biased;
+        response = &mut response => return response,
+        () = lost => {}
+    }
+    let server_lost = || Error::Unreachable("the server was lost while it was asked".to_owned());
+    if !request.is_write() {
+        return Err(AttemptError::NotApplied(server_lost()));
+    }
+    let given_up = async {
+        if responds().await {
+            tokio::time::sleep(LATE_ANSWER_MAX).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        response = response => response,
+        () = given_up => Err(AttemptError::MaybeApplied(server_lost())),
+    }
+}
+
+/// Random, so that agents started together do not change servers together.
+fn rebalance_after() -> Duration {
+    REBALANCE_EVERY + REBALANCE_STAGGER.mul_f64(SmallRng::from_os_rng().random())
+}
+
+/// The deadline of a request to another server, from now.
+fn response_time(request: &Request, options: &Options) -> Duration {
+    // The server encodes its whole state before the first chunk.
+    let is_slow = request.is_write() || matches!(request, Request::OpenSnapshot { .. } | Request::ReadSnapshot { .. });
+    response_time_max(request.blocking_wait().map(|wait| options.wait(wait)), is_slow, options)
+}
+
+/// `wait` is that of a blocking query.
+pub(crate) fn response_time_max(wait: Option<Duration>, is_slow: bool, options: &Options) -> Duration {
+    let hold = options.rpc_hold_timeout + NETWORK_TIME_MAX;
+    match wait {
+        Some(wait) => hold + wait + wait / crate::JITTER_FRACTION,
+        None if is_slow => hold + WRITE_TIME_MAX,
+        None => hold,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shared_events::MemberStatus;
+
+    use super::*;
+    use crate::routing::server_rotation::tests::member;
+    use crate::wire::released::Query;
+
+    /// A server that is lost at once, answers after `after_ms` and may respond to probes, on a paused clock.
+    #[track_caller]
+    fn check_lost(request: &Request, responds: bool, after_ms: u64, expected: &str) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        let answer = async {
+            tokio::time::sleep(Duration::from_millis(after_ms)).await;
+            Ok(Response::Operated("done".to_owned()))
+        };
+        let probe = move || async move {
+            tokio::time::sleep(PROBE_TIMEOUT).await;
+            responds
+        };
+        let lost = std::future::ready(());
+        let response = runtime.unwrap().block_on(response_unless_lost(answer, lost, probe, request));
+        let outcome = match response {
+            Ok(_) => "answered",
+            Err(AttemptError::NotApplied(_)) => "not applied",
+            Err(AttemptError::MaybeApplied(_)) => "maybe applied",
+            Err(AttemptError::Permanent(_)) => "permanent",
+        };
+        assert_eq!(outcome, expected, "{request:?}, {responds}, {after_ms} ms");
+    }
+
+    #[test]
+    fn a_write_waits_for_a_lost_leader_only_while_that_may_answer() {
+        let write = Request::RemovePeer(crate::PeerSelector::Id("a".to_owned()));
+        check_lost(&write, true, 900, "answered");
+        check_lost(&write, true, 2_000, "maybe applied");
+        check_lost(&write, false, 100, "answered");
+        check_lost(&write, false, 900, "maybe applied");
+        check_lost(&Request::Health, true, 1, "not applied");
+    }
+
+    #[tokio::test]
+    async fn the_lock_of_a_key_is_not_asked_of_a_server_whose_version_is_unknown() {
+        let mut failed = member("failed", "consul", MemberStatus::Failed);
+        failed.tags.insert("state".to_owned(), "2".to_owned());
+        let (_, members) = watch::channel(Arc::new(vec![failed]));
+        let tasks = Tasks::new();
+        let pool =
+            ServerPool::start(agent_rpc::Pool::new(None, &tasks), members, "dc1".to_owned(), "x".to_owned(), &tasks);
+        let check = |address: &str, query: Query, expected: &str| {
+            let request = Request::read(query, crate::ReadOptions::default());
+            let format = pool.check_format(address.parse().expect("an address"), &request, false);
+            let found = format.map_or_else(|error| error.error().to_string(), |format| format.to_string());
+            assert_eq!(found, expected, "{address}: {request:?}");
+        };
+        let key = || Query::KvGet { key: "k".into() };
+        check("10.0.0.1:8300", key(), "2");
+        check("10.0.0.2:8300", key(), &Error::NoLeader.to_string());
+        check("10.0.0.2:8300", Query::Sessions, &Error::NoLeader.to_string());
+        check("10.0.0.2:8300", Query::Nodes, "1");
+    }
+}

@@ -1,0 +1,108 @@
+//! PURE: the limits on the reads and writes that a server takes from all clients together (`limits.request_limits`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use shared_time::Moment;
+
+use crate::routing::rate_limit::{RateLimit, TokenBucket};
+
+/// Consul: after a pause, the requests of this many seconds may come at once.
+const BURST_SECONDS: f64 = 10.0;
+
+/// Rates are per second. None: no limit.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct RequestLimits {
+    /// False: requests beyond the limits are only counted.
+    pub is_enforced: bool,
+    pub read_rate: Option<f64>,
+    pub write_rate: Option<f64>,
+}
+
+/// Clients compare these texts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Throttled {
+    #[error("rate limit exceeded, try again later or against a different server")]
+    Elsewhere,
+    #[error("rate limit exceeded for operation that can only be performed by the leader, try again later")]
+    Later,
+    /// `CSRMaxPerSecond` of the CA.
+    #[error("Rate limit reached, try again later")]
+    Signing,
+}
+
+impl Throttled {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        [Self::Elsewhere, Self::Later, Self::Signing].into_iter().find(|error| error.to_string() == text)
+    }
+}
+
+/// Clones share the limits.
+#[derive(Clone, Default)]
+pub(crate) struct Limiter(Arc<Inner>);
+
+#[derive(Default)]
+struct Inner {
+    /// Spares a server without limits the lock.
+    is_on: AtomicBool,
+    /// With the buckets of reads and of writes.
+    limits: Mutex<Option<(RequestLimits, [TokenBucket; 2])>>,
+}
+
+impl Limiter {
+    pub(crate) fn set(&self, limits: Option<RequestLimits>, now: Moment) {
+        let bucket = |per_second: Option<f64>| {
+            let burst = (per_second.unwrap_or(0.0) * BURST_SECONDS).ceil() as usize;
+            TokenBucket::new(RateLimit { per_second, burst }, now)
+        };
+        *self.0.limits.lock() = limits.map(|limits| (limits, [limits.read_rate, limits.write_rate].map(bucket)));
+        self.0.is_on.store(limits.is_some(), Ordering::Relaxed);
+    }
+
+    /// Counts a request, and refuses it if it is one too many.
+    pub(crate) fn take(
+        &self,
+        is_write: bool,
+        now: impl FnOnce() -> Moment,
+        is_leader: impl FnOnce() -> bool,
+    ) -> Result<(), Throttled> {
+        if !self.0.is_on.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let exceeded =
+            self.0.limits.lock().as_mut().and_then(|(limits, buckets)| {
+                (!buckets[usize::from(is_write)].take(now())).then_some(limits.is_enforced)
+            });
+        let Some(is_enforced) = exceeded else { return Ok(()) };
+        let kind = if is_write { "global/write" } else { "global/read" };
+        let mode = if is_enforced { "enforcing" } else { "permissive" };
+        metrics::counter!("consul.rpc.rate_limit.exceeded", "limit_type" => kind, "mode" => mode).increment(1);
+        match is_enforced {
+            false => Ok(()),
+            true if is_write && is_leader() => Err(Throttled::Later),
+            true => Err(Throttled::Elsewhere),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_and_writes_have_a_limit_each_that_only_enforcement_applies() {
+        let (limiter, now) = (Limiter::default(), Moment::from_micros(0));
+        let taken = |is_write| (0..100).filter(|_| limiter.take(is_write, || now, || true).is_ok()).count();
+        let limits = RequestLimits { is_enforced: true, read_rate: Some(2.0), write_rate: Some(0.05) };
+        limiter.set(Some(limits), now);
+        assert_eq!([taken(false), taken(true)], [20, 1]);
+        let refusal = |is_write, is_leader| limiter.take(is_write, || now, || is_leader).expect_err("one too many");
+        assert_eq!([refusal(true, true), refusal(true, false)], [Throttled::Later, Throttled::Elsewhere]);
+        assert_eq!(Throttled::parse(&refusal(false, true).to_string()), Some(Throttled::Elsewhere));
+        for limits in [Some(RequestLimits { is_enforced: false, ..limits }), None] {
+            limiter.set(limits, now);
+            assert_eq!([taken(false), taken(true)], [100, 100]);
+        }
+    }
+}

@@ -1,0 +1,316 @@
+//! The registry of watches: a write wakes the blocking queries whose topic it changed, and no others.
+//!
+//! Topics and key prefixes are hashed into 64 shards, so that a write costs a few look-ups however many queries
+//! wait. The watched prefixes of a changed key are found by the lengths of all watched prefixes.
+
+use std::collections::hash_map::RandomState;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasher, Hash};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use agent_raft::OnApplied;
+use agent_store::{Changes, Topic};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, watch};
+
+use crate::session_timers::SessionTimers;
+
+const SHARDS: usize = 64;
+
+/// The most blocking queries at once. A watch takes a few hundred bytes, less than the rest of its request.
+pub const WAITING_MAX: usize = 65_536;
+
+/// Consul's gauge of blocking queries.
+const BLOCKING: &str = "consul.rpc.queries_blocking";
+
+/// Clones share one registry.
+#[derive(Clone, Default)]
+pub struct Watches(Arc<Registry>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WatchCounts {
+    /// Blocking queries that wait now.
+    pub waiting: usize,
+    pub woken_total: u64,
+    /// Refused because [`WAITING_MAX`] queries waited.
+    pub refused_total: u64,
+}
+
+struct Registry {
+    hasher: RandomState,
+    shards: [Mutex<Shard>; SHARDS],
+    /// How many watched prefixes have each length in bytes.
+    prefix_lengths: Mutex<BTreeMap<usize, usize>>,
+    waiting: AtomicUsize,
+    woken: AtomicU64,
+    refused: AtomicU64,
+    sessions: SessionTimers,
+    acl_changes: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct Shard {
+    exact: HashMap<Topic, Waiters>,
+    prefixes: HashMap<String, Waiters>,
+}
+
+/// The watches of one topic.
+#[derive(Default)]
+struct Waiters {
+    notify: Arc<Notify>,
+    count: usize,
+}
+
+/// A registered watch of one topic; removed when dropped.
+pub(crate) struct Watch {
+    registry: Arc<Registry>,
+    topic: Topic,
+    notify: Arc<Notify>,
+}
+
+impl Watches {
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// The callback for Raft, to be called after a batch is applied and its view published.
+    pub fn on_applied(&self) -> OnApplied {
+        let registry = Arc::clone(&self.0);
+        Arc::new(move |store, changes| {
+            registry.sessions.on_applied(store, changes);
+            if changes.restores_dropped > 0 {
+                metrics::counter!("quorate.snapshot.restores_dropped").increment(changes.restores_dropped.into());
+                tracing::warn!(target: "agent.server.snapshot", "dropped an unfinished restore of a snapshot");
+            }
+            if changes.everything || changes.topics.contains(&Topic::Acl) {
+                registry.acl_changes.send_replace(());
+            }
+            registry.wake(changes);
+        })
+    }
+
+    pub(crate) fn session_timers(&self) -> &SessionTimers {
+        &self.0.sessions
+    }
+
+    /// Signals changes of ACLs, and restores. A receiver does not count as a blocking query.
+    pub(crate) fn acl_changes(&self) -> watch::Receiver<()> {
+        self.0.acl_changes.subscribe()
+    }
+
+    pub fn counts(&self) -> WatchCounts {
+        WatchCounts {
+            waiting: self.0.waiting.load(Ordering::Relaxed),
+            woken_total: self.0.woken.load(Ordering::Relaxed),
+            refused_total: self.0.refused.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Registers a watch. None when [`WAITING_MAX`] are registered.
+    pub(crate) fn watch(&self, topic: Topic) -> Option<Watch> {
+        let registry = &self.0;
+        if registry.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
+            registry.waiting.fetch_sub(1, Ordering::Relaxed);
+            registry.refused.fetch_add(1, Ordering::Relaxed);
+            metrics::counter!("quorate.rpc.queries_refused").increment(1);
+            return None;
+        }
+        metrics::gauge!(BLOCKING).increment(1.0);
+        let mut shard = registry.shard(&topic);
+        let waiters = shard.waiters(&topic);
+        waiters.count += 1;
+        let notify = Arc::clone(&waiters.notify);
+        if let Topic::KvPrefix(prefix) = &topic
+            && waiters.count == 1
+        {
+            *lock(&registry.prefix_lengths).entry(prefix.len()).or_default() += 1;
+        }
+        drop(shard);
+        Some(Watch { registry: Arc::clone(registry), topic, notify })
+    }
+}
+
+impl Watch {
+    /// Completes at the first change after this call, even one before the first poll.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.notify.notified()
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        let mut shard = self.registry.shard(&self.topic);
+        let waiters = shard.waiters(&self.topic);
+        waiters.count = waiters.count.saturating_sub(1);
+        if waiters.count == 0 {
+            shard.forget(&self.topic);
+            if let Topic::KvPrefix(prefix) = &self.topic {
+                let mut lengths = lock(&self.registry.prefix_lengths);
+                if let Some(count) = lengths.get_mut(&prefix.len()) {
+                    *count = count.saturating_sub(1);
+                    if *count == 0 {
+                        lengths.remove(&prefix.len());
+                    }
+                }
+            }
+        }
+        drop(shard);
+        metrics::gauge!(BLOCKING).decrement(1.0);
+        self.registry.waiting.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Default for Registry {
+    fn default() -> Self {
+        Self {
+            hasher: RandomState::new(),
+            shards: std::array::from_fn(|_| Mutex::default()),
+            prefix_lengths: Mutex::default(),
+            waiting: AtomicUsize::new(0),
+            woken: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+            sessions: SessionTimers::default(),
+            acl_changes: watch::Sender::default(),
+        }
+    }
+}
+
+impl Registry {
+    fn wake(&self, changes: &Changes) {
+        if self.waiting.load(Ordering::Acquire) == 0 {
+            return;
+        }
+        if changes.everything {
+            for shard in &self.shards {
+                let shard = lock(shard);
+                shard.exact.values().chain(shard.prefixes.values()).for_each(|waiters| self.notify(waiters));
+            }
+            return;
+        }
+        for topic in &changes.topics {
+            if let Some(waiters) = self.shard(topic).exact.get(topic) {
+                self.notify(waiters);
+            }
+            if let Topic::KvKey(key) = topic {
+                self.wake_prefixes(key);
+            }
+        }
+    }
+
+    fn wake_prefixes(&self, key: &str) {
+        let lengths: Vec<usize> = lock(&self.prefix_lengths).range(..=key.len()).map(|(len, _)| *len).collect();
+        for prefix in lengths.into_iter().filter_map(|len| key.get(..len)) {
+            if let Some(waiters) = lock(&self.shards[self.slot(prefix)]).prefixes.get(prefix) {
+                self.notify(waiters);
+            }
+        }
+    }
+
+    fn notify(&self, waiters: &Waiters) {
+        self.woken.fetch_add(waiters.count as u64, Ordering::Relaxed);
+        waiters.notify.notify_waiters();
+    }
+
+    fn shard(&self, topic: &Topic) -> MutexGuard<'_, Shard> {
+        let slot = match topic {
+            Topic::KvPrefix(prefix) => self.slot(prefix.as_str()),
+            topic => self.slot(topic),
+        };
+        lock(&self.shards[slot])
+    }
+
+    fn slot<T: Hash + ?Sized>(&self, what: &T) -> usize {
+        usize::try_from(self.hasher.hash_one(what) % SHARDS as u64).unwrap_or(0)
+    }
+}
+
+impl Shard {
+    fn waiters(&mut self, topic: &Topic) -> &mut Waiters {
+        match topic {
+            Topic::KvPrefix(prefix) => self.prefixes.entry(prefix.clone()).or_default(),
+            topic => self.exact.entry(topic.clone()).or_default(),
+        }
+    }
+
+    fn forget(&mut self, topic: &Topic) {
+        match topic {
+            Topic::KvPrefix(prefix) => self.prefixes.remove(prefix),
+            topic => self.exact.remove(topic),
+        };
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[track_caller]
+    fn check(watched: Topic, changed: &[Topic], is_woken: bool) {
+        let watches = Watches::new();
+        let watch = watches.watch(watched).expect("room to wait");
+        let notified = watch.changed();
+        let changes = Changes { topics: changed.iter().cloned().collect(), ..Changes::default() };
+        watches.0.wake(&changes);
+        assert_eq!(notified.now_or_never().is_some(), is_woken);
+        assert_eq!(watches.counts().woken_total, u64::from(is_woken));
+        drop(watch);
+        assert_eq!(watches.counts().waiting, 0);
+        assert!(watches.0.shards.iter().all(|s| lock(s).exact.is_empty() && lock(s).prefixes.is_empty()));
+        assert!(lock(&watches.0.prefix_lengths).is_empty());
+    }
+
+    fn key(name: &str) -> Topic {
+        Topic::KvKey(name.to_owned())
+    }
+
+    fn prefix(name: &str) -> Topic {
+        Topic::KvPrefix(name.to_owned())
+    }
+
+    #[test]
+    fn a_change_wakes_the_watches_of_its_topic_alone() {
+        check(Topic::Nodes, &[Topic::Nodes], true);
+        check(Topic::Nodes, &[Topic::Services, key("a")], false);
+        check(Topic::Node("a".into()), &[Topic::Node("b".into()), Topic::NodeChecks("a".into())], false);
+        check(key("a/b"), &[key("a/b")], true);
+        check(key("a/b"), &[key("a"), key("a/b/c")], false);
+        check(prefix("a/"), &[key("a/b")], true);
+        check(prefix("a/b"), &[key("a/b")], true);
+        check(prefix("a/b/"), &[key("a/b")], false);
+        check(prefix("b"), &[key("a/b")], false);
+        check(prefix(""), &[key("anything")], true);
+        check(prefix(""), &[Topic::Nodes], false);
+        check(prefix("é"), &[key("éa")], true);
+        check(prefix("a"), &[key("é")], false);
+    }
+
+    #[test]
+    fn a_replaced_state_wakes_every_watch() {
+        let watches = Watches::new();
+        let all: Vec<_> = [Topic::Nodes, key("k"), prefix("p")]
+            .map(|t| watches.watch(t).expect("room to wait"))
+            .into_iter()
+            .collect();
+        let notified: Vec<_> = all.iter().map(Watch::changed).collect();
+        watches.0.wake(&Changes::everything());
+        assert!(notified.into_iter().all(|n| n.now_or_never().is_some()));
+    }
+
+    #[test]
+    fn a_watch_over_the_limit_is_refused_and_counted() {
+        let watches = Watches::new();
+        let all: Vec<_> = (0..WAITING_MAX).map(|_| watches.watch(Topic::Nodes).expect("room to wait")).collect();
+        assert!(watches.watch(Topic::Nodes).is_none());
+        assert_eq!(watches.counts(), WatchCounts { waiting: WAITING_MAX, woken_total: 0, refused_total: 1 });
+        drop(all);
+        assert!(watches.watch(Topic::Nodes).is_some());
+    }
+}
