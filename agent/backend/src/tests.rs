@@ -1,13 +1,21 @@
 //! The backend on a Raft cluster of one server.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::payload;
 use agent_store::command::{CheckFields, Command, Deregistration, NodeFields, Outcome, Registration};
 use agent_store::query::KvEntry;
+use shared_api::operator::OperatorHealth;
 
 use crate::calls::Call;
 use crate::calls::catalog::CatalogNode;
 use crate::calls::kv::{KvGet, KvList};
+use crate::operations::acl::ReplicationStatus;
+use crate::operations::snapshot::DownloadSnapshot;
 use crate::testing::{Server, set, soon};
-use crate::*;
+use crate::wire::Envelope;
+use crate::{AccessControl, Backend, Consistency, Error, Options, PeerSelector, ReadOptions, Reply, ServerPool};
 
 fn get(key: &str) -> KvGet {
     KvGet { key: key.to_owned() }
@@ -288,8 +296,8 @@ async fn there_is_no_path_to_an_unknown_datacenter() {
             elsewhere.call(get("a"), ReadOptions::STALE).await.err(),
             elsewhere.write(set("a", "1")).await.err(),
             elsewhere.raft_peers(Consistency::Stale).await.err(),
-            elsewhere.save_snapshot(Consistency::Stale).await.err(),
-            elsewhere.replication().await.err(),
+            elsewhere.perform(DownloadSnapshot { stale: true }).await.err(),
+            elsewhere.perform(ReplicationStatus).await.err(),
         ];
         for error in errors {
             assert_eq!(error.expect("an error").to_string(), text);

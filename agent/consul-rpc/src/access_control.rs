@@ -5,8 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use agent_backend::calls::acl::{AclArgs, PolicyRead, RoleRead, TokenRead};
-use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
+use agent_backend::calls::acl::{PolicyRead, RoleRead, TokenRead};
 use agent_backend::writes::acl::{AclSet, Bootstrap};
 use agent_backend::{Error, ReadOptions, id};
 use agent_definitions::acl;
@@ -20,6 +19,8 @@ use uuid::Uuid;
 
 use super::Context;
 use super::request::{apply, write};
+use crate::incoming::{Answered, Incoming, Meta, MethodError};
+use crate::reads::acl::AclArgs;
 
 /// The arguments of the methods that create or change something.
 #[derive(Debug, Default, Deserialize)]
@@ -158,14 +159,14 @@ pub(super) async fn delete_binding_rule(_: &Context, mut incoming: Incoming) -> 
 pub(super) async fn login(_: &Context, mut incoming: Incoming) -> Answered {
     let login = incoming.take_arguments::<Entries>()?.auth;
     let login = login.ok_or_else(|| MethodError::rejected("Invalid Login request: Missing auth parameters"))?;
-    Ok(encode(&Token::from(&incoming.backend.login(login).await?)))
+    Ok(encode(&Token::from(&agent_login::login(&incoming.backend, login).await?)))
 }
 
 pub(super) async fn logout(_: &Context, incoming: Incoming) -> Answered {
-    incoming.backend.logout().await?;
+    agent_login::logout(&incoming.backend).await?;
     Ok(encode(&true))
 }
 
 pub(super) async fn replication(_: &Context, incoming: Incoming) -> Answered {
-    Ok(encode(&incoming.backend.replication().await?))
+    Ok(encode(&agent_acl_replication::status(&incoming.backend).await?))
 }

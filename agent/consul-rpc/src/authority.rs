@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use agent_backend::ReadOptions;
-use agent_backend::calls::ca::encode_roots;
-use agent_backend::incoming::{Answered, Incoming, MethodError};
+use agent_backend::operations::ca::{SignIntermediate, SignLeaf};
 use agent_rpc::msgpack::{StructWriter, encode};
 use agent_runtime::clock;
 use agent_tls::authority::Request;
@@ -14,6 +13,8 @@ use shared_api::ca::Configuration;
 use shared_time::Moment;
 
 use super::Context;
+use crate::incoming::{Answered, Incoming, MethodError};
+use crate::reads::ca::encode_roots;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -25,26 +26,27 @@ struct Arguments {
 
 pub(super) async fn configure(_: &Context, mut incoming: Incoming) -> Answered {
     let config = incoming.take_arguments::<Arguments>()?.config.unwrap_or_default();
-    incoming.backend.configure_ca(config).await?;
+    agent_ca::configure(&incoming.backend, config).await?;
     Ok(encode(&None::<()>))
 }
 
 pub(super) async fn sign(_: &Context, mut incoming: Incoming) -> Answered {
     let Arguments { request, .. } = incoming.take_arguments()?;
-    Ok(encode(&incoming.backend.sign(request).await?))
+    Ok(encode(&incoming.backend.perform(SignLeaf(request)).await?))
 }
 
 pub(super) async fn sign_intermediate(_: &Context, mut incoming: Incoming) -> Answered {
     let Arguments { request, .. } = incoming.take_arguments()?;
-    Ok(encode(&incoming.backend.sign_intermediate(request).await?))
+    Ok(encode(&incoming.backend.perform(SignIntermediate(request)).await?))
 }
 
 pub(super) async fn auto_encrypt(context: &Context, mut incoming: Incoming) -> Answered {
     let refusal = || MethodError::rejected("AutoEncrypt.AllowTLS must be enabled in order to use this endpoint");
     let settings = context.certificates.for_clients().ok_or_else(refusal)?;
     let Arguments { request, .. } = incoming.take_arguments()?;
-    let issued = incoming.backend.sign(request.clone()).await.inspect_err(|error| log_refusal(&request, error))?;
-    let roots = encode_roots(&incoming.backend.ca_roots(ReadOptions::default()).await?);
+    let issued =
+        incoming.backend.perform(SignLeaf(request.clone())).await.inspect_err(|error| log_refusal(&request, error))?;
+    let roots = encode_roots(&agent_ca::roots(&incoming.backend, ReadOptions::default()).await?);
     let out = StructWriter::default().field("IssuedCert", &issued).encoded_field("ConnectCARoots", &roots);
     let out = out.field("ManualCARoots", &settings.manual_roots);
     Ok(out.field("VerifyServerHostname", &settings.verify_server_hostname).finish())

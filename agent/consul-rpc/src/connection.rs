@@ -7,7 +7,6 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::incoming::MethodError;
 use agent_rpc::msgpack::{EMPTY, Malformed, Scan, StructWriter, decode};
 use agent_rpc::{AUTO_ENCRYPT_SIGN, ConsulConnection, FRAME_BYTES_MAX, YamuxStream};
 use agent_runtime::connection_limit::ConnectionLimit;
@@ -22,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_yamux::{Config, Session};
 
 use super::{Context, table};
+use crate::incoming::MethodError;
 
 /// The stream is closed when a call that has begun does not go on for this long.
 const IDLE_MAX: Duration = Duration::from_secs(10);

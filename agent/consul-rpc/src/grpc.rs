@@ -126,7 +126,7 @@ async fn stream(request: Request<RecvStream>, out: &mut SendStream<Bytes>, conte
     }
     let request = timeout(REQUEST_TIMEOUT, read(request.into_body())).await.ok().flatten();
     let request = request.ok_or(Status::InvalidArgument("the request is incomplete, compressed or too large"))?;
-    let mut subscription = Subscription::new(&context.backend, request)?;
+    let mut subscription = Subscription::new(context, request)?;
     let mut permissions_changed = pin!(subscription.watch_permissions().await.changed());
     loop {
         let frames = tokio::select! {

@@ -1,7 +1,6 @@
 //! `ACL.GetPolicy`: a token's rules in the form of before Consul 1.4. A client asks for them in its first seconds, until
 //! it has noticed that the servers have today's tokens. If this fails, it goes by its default policy alone.
 
-use agent_backend::incoming::{Answered, Incoming};
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Secret;
 use serde::Deserialize;
@@ -9,6 +8,7 @@ use serde_json::{Map, Value, json};
 use shared_acl::{Authorizer, Resource, Scope};
 
 use super::Context;
+use crate::incoming::{Answered, Incoming};
 
 /// How long the client remembers the answer, in nanoseconds.
 const TTL_NS: u64 = 1_000_000_000;

@@ -1,8 +1,8 @@
 //! Serves HashiCorp's client agents, which send their requests to port 8300 by Consul's own RPC.
 //!
 //! `agent-rpc` accepts the connections and recognises them by their first byte. `connection` has the streams of one, and
-//! `table` finds the function for a method. Plain reads answer themselves, in the backend's table of calls. What servers
-//! here do not have is refused with the text that a client expects: it waits for an answer without a time limit.
+//! `table` finds the function for a method. What servers here do not have is refused with the text that a client
+//! expects: it waits for an answer without a time limit.
 //!
 //! Clients from Consul 1.10 on watch the health of services by gRPC on the same port: `grpc` and `subscription`.
 
@@ -10,12 +10,14 @@ mod access_control;
 mod authority;
 mod connection;
 mod grpc;
+mod incoming;
 mod intentions;
 mod legacy_policy;
 mod mesh_replication;
 mod methods;
 mod operator;
 mod protobuf;
+mod reads;
 mod request;
 mod snapshot;
 mod subscription;
@@ -27,13 +29,15 @@ mod transaction;
 use std::sync::Arc;
 
 use agent_backend::Backend;
-use agent_backend::incoming::NoMesh;
+use agent_ca::NoMesh;
+use agent_cache::ReplyCache;
 use agent_gossip::Gossip;
 use agent_rpc::{ConsulHandler, ConsulProtocol};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
 use agent_tls::Certificates;
 
+pub use self::incoming::{Answered, MethodError};
 pub use self::table::call;
 
 /// Streams from one address, over all its connections. A client has one for each blocking query of its users, and never
@@ -46,6 +50,7 @@ pub struct Context {
     pub backend: Backend,
     pub lan: Gossip,
     pub datacenter: String,
+    pub replies: Arc<ReplyCache>,
     pub no_mesh: NoMesh,
     pub certificates: Certificates,
 }

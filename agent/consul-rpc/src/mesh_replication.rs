@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use agent_backend::calls::replication::MeshRecords;
-use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
 use agent_rpc::msgpack::{decode, encode, field, list, split, with_field};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::{Context, intentions};
+use crate::incoming::{Answered, Incoming, Meta, MethodError};
 
 /// Consul 1.8 names no kinds, and fails to decode a list with any other.
 const KINDS_OF_1_8: [&str; 7] = [

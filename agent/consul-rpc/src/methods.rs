@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use agent_backend::calls::catalog::{NodeDump, NodeInfo};
 use agent_backend::calls::session::SessionGet;
-use agent_backend::incoming::{Answered, Incoming, Meta, MethodError, Source};
+use agent_backend::operations::session::RenewSession;
 use agent_backend::operations::topology;
 use agent_backend::{ReadOptions, id};
 use agent_definitions::{catalog, txn};
@@ -28,8 +28,10 @@ use shared_go::unmarshal::Fields;
 use uuid::Uuid;
 
 use super::Context;
+use super::reads::session::named_session;
 use super::request::{apply, write};
 use super::transaction::key_fields;
+use crate::incoming::{Answered, Incoming, Meta, MethodError, Source};
 
 pub(super) async fn nothing(_: &Context, _: Incoming) -> Answered {
     Ok(EMPTY.to_vec())
@@ -138,8 +140,8 @@ pub(super) async fn write_session(_: &Context, mut incoming: Incoming) -> Answer
 }
 
 pub(super) async fn renew_session(_: &Context, mut incoming: Incoming) -> Answered {
-    let SessionGet { id } = SessionGet::from_arguments(&mut incoming)?;
-    let session = incoming.backend.renew_session(id).await?;
+    let SessionGet { id } = named_session(&mut incoming)?;
+    let session = incoming.backend.perform(RenewSession(id)).await?;
     let index = session.as_ref().map_or(1, |session| session.modify_index);
     let sessions = session.map(|session| [ConsulSession::from(&*session)]);
     Ok(Meta::at(index).with("Sessions", &sessions))

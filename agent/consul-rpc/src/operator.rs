@@ -1,6 +1,5 @@
 //! The methods of `Status` and `Operator`: the Raft configuration, autopilot and the gossip keys.
 
-use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
 use agent_backend::operations::keyring::KeyringOperation;
 use agent_backend::{Consistency, Error, PeerSelector};
 use agent_rpc::msgpack::{EMPTY, encode};
@@ -14,6 +13,7 @@ use shared_api::server_health::{RpcHealth, RpcState};
 
 use super::Context;
 use super::request::apply;
+use crate::incoming::{Answered, Incoming, Meta, MethodError};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]

@@ -4,7 +4,6 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::incoming::{Meta, MethodError};
 use agent_backend::{Backend, Consistency, Error};
 use agent_rpc::msgpack::decode;
 use agent_rpc::{ByteStream, ConsulConnection};
@@ -18,6 +17,7 @@ use tokio::time::timeout;
 
 use super::Context;
 use super::connection::{ReadError, read_message};
+use crate::incoming::{Meta, MethodError};
 
 const SAVE: u8 = 0;
 const RESTORE: u8 = 1;
@@ -69,7 +69,7 @@ async fn answer(stream: &mut Box<dyn ByteStream>, meta: Meta, error: &str) -> bo
 /// whole.
 async fn save(stream: &mut Box<dyn ByteStream>, backend: &Backend, allow_stale: bool) -> Result<(), MethodError> {
     let consistency = if allow_stale { Consistency::Stale } else { Consistency::Default };
-    let reply = backend.save_snapshot(consistency).await?;
+    let reply = agent_snapshots::save(backend, consistency).await?;
     let mut is_open = answer(stream, Meta::new(&reply), "").await;
     let mut archive = reply.answer;
     while is_open {
@@ -88,7 +88,7 @@ async fn save(stream: &mut Box<dyn ByteStream>, backend: &Backend, allow_stale: 
 async fn restore(stream: &mut Box<dyn ByteStream>, received: BytesMut, backend: &Backend) -> Result<(), MethodError> {
     backend.authorizer().await?.require_scope(Scope::Acl, Access::Write).map_err(Error::from)?;
     let archive = receive(stream, received).await?;
-    let unused = backend.restore_snapshot(archive).await.map_err(MethodError::rejected)?;
+    let unused = agent_snapshots::restore(backend, archive).await.map_err(MethodError::rejected)?;
     tracing::info!(target: "agent.server.snapshot", "restored snapshot");
     if let Some(warning) = unused.warning() {
         tracing::warn!(target: "agent.server.snapshot", "{warning}");

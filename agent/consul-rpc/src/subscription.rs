@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use agent_backend::calls::Call;
 use agent_backend::calls::health::{ConnectHealth, ServiceHealth};
-use agent_backend::{Backend, Error, PermissionWatch, ReadOptions, Rendering, SharedRow};
+use agent_backend::{Backend, Error, PermissionWatch, ReadOptions};
+use agent_cache::{Rendering, ReplyCache, SharedRow};
 use agent_store::query::InstanceHealth;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -19,6 +20,7 @@ use shared_api::health::ServiceEntry;
 
 use super::grpc::{Status, frame};
 use super::protobuf::{Batch, Event, Instance, Payload, SubscribeRequest, Update};
+use crate::Context;
 
 const SERVICE_HEALTH: i32 = 1;
 const CONNECT_HEALTH: i32 = 2;
@@ -50,6 +52,7 @@ impl Rendering for State {
 pub(super) struct Subscription {
     /// Has the client's token.
     backend: Backend,
+    replies: Arc<ReplyCache>,
     service: String,
     /// The proxies of the service are wanted.
     is_connect: bool,
@@ -59,7 +62,7 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
-    pub(super) fn new(backend: &Backend, request: SubscribeRequest) -> Result<Self, Status> {
+    pub(super) fn new(context: &Context, request: SubscribeRequest) -> Result<Self, Status> {
         let subject = request.subject.unwrap_or_default();
         let service = if subject.key.is_empty() { request.key } else { subject.key };
         let is_default = |name: &String| name.is_empty() || name == "default";
@@ -76,10 +79,11 @@ impl Subscription {
         if service.is_empty() {
             return Err(Status::InvalidArgument("Key is required"));
         }
-        let backend = backend.with_sent_token(&request.token);
+        let backend = context.backend.with_sent_token(&request.token);
         let backend = if request.datacenter.is_empty() { backend } else { backend.in_datacenter(&request.datacenter) };
         Ok(Self {
             backend,
+            replies: Arc::clone(&context.replies),
             service,
             is_connect: request.topic == CONNECT_HEALTH,
             resumes: request.index != 0,
@@ -118,7 +122,7 @@ impl Subscription {
             let instances = instances.into_iter().map(keyed).collect();
             Ok(State { index, instances, snapshot: Mutex::default(), change: Mutex::default() })
         };
-        self.backend.render(&format!("stream {call:?}"), reply, render).await
+        self.replies.render(&format!("stream {call:?}"), reply, render).await
     }
 
     /// A client goes on serving its instances after any status but ABORTED. It learns the cause when it subscribes again.

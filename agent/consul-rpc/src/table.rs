@@ -1,15 +1,26 @@
-//! Finds the function that answers a method: in the backend's table of calls, or here if it is no plain read.
+//! Finds the function that answers a method.
 
-use agent_backend::calls::catalog::CatalogNode;
-use agent_backend::calls::prepared_query::QueryResolve;
+use agent_backend::calls::Read;
+use agent_backend::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, TokenList, TokenRead};
+use agent_backend::calls::ca::{ConfigurationRead, RootList};
+use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, NodeDump, NodeInfo, ServiceNodes};
+use agent_backend::calls::health::{ChecksInState, NodeChecks, ServiceChecks, ServiceHealth};
+use agent_backend::calls::kv::{KvGet, KvKeys, KvList};
+use agent_backend::calls::login::{MethodList, MethodRead, RuleList, RuleRead};
+use agent_backend::calls::operator::{AutopilotGet, Usage};
+use agent_backend::calls::prepared_query::{QueryGet, QueryList, QueryResolve};
+use agent_backend::calls::replication::{PolicyBatch, TokenBatch};
+use agent_backend::calls::session::{NodeSessions, SessionGet, SessionList};
 use agent_backend::calls::txn::ReadOnlyTxn;
-use agent_backend::calls::{self, Read};
-use agent_backend::incoming::{Answered, Incoming, MethodError};
-use agent_backend::writes;
+use agent_backend::operations;
+use agent_backend::{RequestKind, writes};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::{Context, access_control, authority, legacy_policy, mesh_replication, methods, operator, transaction};
+use super::{
+    Context, access_control, authority, legacy_policy, mesh_replication, methods, operator, reads, transaction,
+};
+use crate::incoming::{Answered, Incoming, MethodError};
 
 type Handler = for<'a> fn(&'a Context, Incoming) -> BoxFuture<'a, Answered>;
 
@@ -26,62 +37,99 @@ static GLOBAL: &[(&str, Handler)] = methods![
     "Status.Ping"                        => methods::nothing,
 ];
 
-static METHODS: &[(&str, Handler)] = methods![
+/// These may be repeated on their way to another datacenter.
+static READS: &[(&str, Handler)] = methods![
+    TokenRead::METHOD                    => reads::acl::token_read,
+    TokenList::METHOD                    => reads::acl::token_list,
+    PolicyRead::METHOD                   => reads::acl::policy_read,
+    PolicyList::METHOD                   => reads::acl::policy_list,
+    RoleRead::METHOD                     => reads::acl::role_read,
+    RoleList::METHOD                     => reads::acl::role_list,
+    RootList::METHOD                     => reads::ca::root_list,
+    ConfigurationRead::METHOD            => reads::ca::configuration_read,
+    ListNodes::METHOD                    => reads::catalog::list_nodes,
+    ListServices::METHOD                 => reads::catalog::list_services,
+    ServiceNodes::METHOD                 => reads::catalog::service_nodes,
+    NodeInfo::METHOD                     => reads::catalog::node_info,
+    NodeDump::METHOD                     => reads::catalog::node_dump,
+    NodeChecks::METHOD                   => reads::health::node_checks,
+    ServiceChecks::METHOD                => reads::health::service_checks,
+    ChecksInState::METHOD                => reads::health::checks_in_state,
+    ServiceHealth::METHOD                => reads::health::service_health,
+    KvGet::METHOD                        => reads::kv::kv_get,
+    KvList::METHOD                       => reads::kv::kv_list,
+    KvKeys::METHOD                       => reads::kv::kv_keys,
+    MethodRead::METHOD                   => reads::login::method_read,
+    MethodList::METHOD                   => reads::login::method_list,
+    RuleRead::METHOD                     => reads::login::rule_read,
+    RuleList::METHOD                     => reads::login::rule_list,
+    AutopilotGet::METHOD                 => reads::operator::autopilot_get,
+    Usage::METHOD                        => reads::operator::usage,
+    QueryGet::METHOD                     => reads::prepared_query::query_get,
+    QueryList::METHOD                    => reads::prepared_query::query_list,
+    PolicyBatch::METHOD                  => reads::replication::policy_batch,
+    TokenBatch::METHOD                   => reads::replication::token_batch,
+    SessionGet::METHOD                   => reads::session::session_get,
+    SessionList::METHOD                  => reads::session::session_list,
+    NodeSessions::METHOD                 => reads::session::node_sessions,
+    "ACL.GetPolicy"                      => legacy_policy::get_policy,
+    "ACL.PolicyResolve"                  => access_control::resolve_policies,
+    "ACL.ReplicationStatus"              => access_control::replication,
+    "ACL.RoleResolve"                    => access_control::resolve_roles,
+    CatalogNode::METHOD                  => reads::catalog::node_services,
+    CatalogNode::LIST_METHOD             => reads::catalog::node_service_list,
+    "ConfigEntry.List"                   => methods::list_config_entries,
+    "ConfigEntry.ListAll"                => mesh_replication::config_entries,
+    "ConfigEntry.ResolveServiceConfig"   => methods::resolve_service_config,
+    "Coordinate.ListNodes"               => |context, incoming| methods::coordinates(context, incoming, None),
+    "Coordinate.Node"                    => methods::node_coordinates,
+    "FederationState.List"               => mesh_replication::federation_states,
+    "Intention.List"                     => mesh_replication::intentions,
+    "Internal.ServiceDump"               => methods::service_dump,
+    "Operator.AutopilotState"            => operator::autopilot_state,
+    "Operator.RaftGetConfiguration"      => operator::raft_configuration,
+    "Operator.ServerHealth"              => operator::server_health,
+    "PreparedQuery.Execute"              => methods::execute,
+    agent_backend::EXECUTE_REMOTE        => methods::execute_remote,
+    QueryResolve::METHOD                 => methods::explain,
+    operations::session::RENEW           => methods::renew_session,
+    "Status.Leader"                      => operator::leader,
+    "Status.Peers"                       => operator::peers,
+    ReadOnlyTxn::METHOD                  => transaction::read,
+];
+
+static WRITES: &[(&str, Handler)] = methods![
     writes::login::DELETE_METHOD         => access_control::delete_auth_method,
     writes::login::SET_METHOD            => access_control::set_auth_method,
     writes::login::DELETE_RULE           => access_control::delete_binding_rule,
     writes::login::SET_RULE              => access_control::set_binding_rule,
     writes::acl::BOOTSTRAP               => access_control::bootstrap,
-    "ACL.GetPolicy"                      => legacy_policy::get_policy,
     writes::login::LOGIN                 => access_control::login,
     writes::login::LOGOUT                => access_control::logout,
     writes::acl::DELETE_POLICY           => access_control::delete_policy,
-    "ACL.PolicyResolve"                  => access_control::resolve_policies,
     writes::acl::SET_POLICY              => access_control::set_policy,
-    "ACL.ReplicationStatus"              => access_control::replication,
     writes::acl::DELETE_ROLE             => access_control::delete_role,
-    "ACL.RoleResolve"                    => access_control::resolve_roles,
     writes::acl::SET_ROLE                => access_control::set_role,
     "ACL.TokenClone"                     => access_control::clone_token,
     writes::acl::DELETE_TOKEN            => access_control::delete_token,
     writes::acl::SET_TOKEN               => access_control::set_token,
     agent_rpc::AUTO_ENCRYPT_SIGN         => authority::auto_encrypt,
     writes::catalog::DEREGISTER          => methods::deregister,
-    CatalogNode::METHOD                  => |_, incoming| CatalogNode::serve_map(incoming),
-    CatalogNode::LIST_METHOD             => |_, incoming| CatalogNode::serve_list(incoming),
     writes::catalog::REGISTER            => methods::register,
-    "ConfigEntry.List"                   => methods::list_config_entries,
-    "ConfigEntry.ListAll"                => mesh_replication::config_entries,
-    "ConfigEntry.ResolveServiceConfig"   => methods::resolve_service_config,
     "ConnectCA.ConfigurationSet"         => authority::configure,
     "ConnectCA.Sign"                     => authority::sign,
     "ConnectCA.SignIntermediate"         => authority::sign_intermediate,
-    "Coordinate.ListNodes"               => |context, incoming| methods::coordinates(context, incoming, None),
-    "Coordinate.Node"                    => methods::node_coordinates,
     "Coordinate.Update"                  => methods::update_coordinate,
     "FederationState.Apply"              => mesh_replication::apply_federation_state,
-    "FederationState.List"               => mesh_replication::federation_states,
-    "Intention.List"                     => mesh_replication::intentions,
     "Internal.EventFire"                 => methods::fire_event,
-    agent_backend::operations::keyring::METHOD       => operator::keyring,
-    "Internal.ServiceDump"               => methods::service_dump,
+    operations::keyring::METHOD          => operator::keyring,
     writes::kv::APPLY                    => methods::write_key,
     writes::operator::SET_AUTOPILOT      => operator::set_autopilot,
-    "Operator.AutopilotState"            => operator::autopilot_state,
-    "Operator.RaftGetConfiguration"      => operator::raft_configuration,
     "Operator.RaftRemovePeerByAddress"   => operator::remove_peer_by_address,
     "Operator.RaftRemovePeerByID"        => operator::remove_peer_by_id,
-    "Operator.ServerHealth"              => operator::server_health,
     writes::prepared_query::APPLY        => methods::write_prepared_query,
-    "PreparedQuery.Execute"              => methods::execute,
-    agent_backend::EXECUTE_REMOTE        => methods::execute_remote,
-    QueryResolve::METHOD                 => methods::explain,
     writes::session::APPLY               => methods::write_session,
-    "Session.Renew"                      => methods::renew_session,
-    "Status.Leader"                      => operator::leader,
-    "Status.Peers"                       => operator::peers,
     writes::txn::APPLY                   => transaction::write,
-    ReadOnlyTxn::METHOD                  => transaction::read,
 ];
 
 /// Prefixes of the methods of the service mesh.
@@ -103,18 +151,22 @@ pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Answered
     let answering = if let Some(handler) = find(GLOBAL) {
         handler(context, incoming)
     } else {
+        let read = find(READS);
+        let options = incoming.args.options();
+        // Another datacenter may have methods that these servers lack. One that blocks is a read.
+        let is_read = read.is_some() || options.min_index > 0;
+        let kind = if is_read { RequestKind::Read(options.consistency) } else { RequestKind::Write };
         if incoming.backend.is_remote() {
-            return incoming.forward(&incoming.backend, method).await;
+            return incoming.forward(&incoming.backend, method, kind).await;
         }
         if ["ACL.PolicyResolve", "ACL.RoleResolve"].contains(&method) && incoming.backend.lacks_tokens() {
-            return incoming.forward(&incoming.backend.in_primary()?, method).await;
+            return incoming.forward(&incoming.backend.in_primary()?, method, kind).await;
         }
         if method.starts_with("ACL.") && !context.backend.has_access_control() {
             return Err(MethodError::AclDisabled);
         }
-        match (calls::consul_handler(method), find(METHODS)) {
-            (Some(handler), _) => handler(incoming),
-            (_, Some(handler)) => handler(context, incoming),
+        match read.or_else(|| find(WRITES)) {
+            Some(handler) => handler(context, incoming),
             _ if MESH.iter().any(|of_mesh| method.starts_with(of_mesh)) => return Err(context.no_mesh.into()),
             _ => return Err(MethodError::UnknownMethod(method.to_owned())),
         }

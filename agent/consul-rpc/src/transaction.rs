@@ -1,7 +1,6 @@
 //! Transactions: `Txn.Apply`, and `Txn.Read` for those that change nothing.
 
 use agent_backend::calls::txn::ReadOnlyTxn;
-use agent_backend::incoming::{Answered, Incoming, Meta, MethodError};
 use agent_backend::writes::txn::Txn;
 use agent_definitions::txn;
 use agent_rpc::msgpack::{Json, StructWriter};
@@ -17,6 +16,7 @@ use shared_go::unmarshal::Fields;
 
 use super::Context;
 use super::request::apply;
+use crate::incoming::{Answered, Incoming, Meta, MethodError};
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

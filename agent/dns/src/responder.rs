@@ -12,7 +12,8 @@ use std::time::Duration;
 use agent_backend::calls::Call;
 use agent_backend::calls::catalog::{AtAddress, CatalogNode};
 use agent_backend::calls::health::ServiceHealth;
-use agent_backend::{Backend, CacheControl, Cached, Consistency, ReadOptions, Reply};
+use agent_backend::{Backend, Consistency, ReadOptions, Reply};
+use agent_cache::{AgentCache, CacheControl, Cached};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
 use agent_store::SERVER_SERVICE;
@@ -62,6 +63,7 @@ pub(super) struct Responder {
     datacenter: String,
     in_flight: InFlight,
     cache: ServiceCache,
+    agent_cache: AgentCache,
     pub(super) counters: Counters,
     seed: u64,
     denial_logged_at: Mutex<Option<Moment>>,
@@ -144,6 +146,7 @@ impl Responder {
             datacenter,
             in_flight: InFlight::default(),
             cache: ServiceCache::default(),
+            agent_cache: AgentCache::default(),
             counters: Counters::default(),
             seed: SmallRng::from_os_rng().next_u64(),
             denial_logged_at: Mutex::default(),
@@ -310,12 +313,12 @@ impl Responder {
             now: u32::try_from(clock::wall().micros() / 1_000_000).unwrap_or(u32::MAX),
             aliases: &no_aliases,
         };
-        let far;
+        let remote;
         let backend = match datacenter == self.datacenter {
             true => &self.backend,
             false => {
-                far = self.backend.clone().in_datacenter(&datacenter);
-                &far
+                remote = self.backend.clone().in_datacenter(&datacenter);
+                &remote
             }
         };
         match self.look_up_in(backend, live, builder, origin, depth, lookup).await {
@@ -350,7 +353,7 @@ impl Responder {
                 authoritative(ResponseCode::NoError)
             }
             Lookup::Node { node, .. } => {
-                let found = read_cacheable(backend, live, CatalogNode { node }).await?.answer;
+                let found = read_cacheable(&self.agent_cache, backend, live, CatalogNode { node }).await?.answer;
                 // A TXT query returns metadata alone, so the address is not resolved.
                 let nodes = found.iter().filter(|_| request.record_type != RecordType::TXT);
                 let names = nodes.filter_map(|found| node_alias(&found.node));
@@ -473,7 +476,8 @@ impl Responder {
         }
         // Asked before and after the read, in case the permissions change meanwhile.
         let is_whole = backend.reads_whole(&query);
-        let Reply { index, answer: instances, is_filtered, .. } = read_cacheable(backend, live, query.clone()).await?;
+        let Reply { index, answer: instances, is_filtered, .. } =
+            read_cacheable(&self.agent_cache, backend, live, query.clone()).await?;
         if is_filtered && instances.is_empty() {
             self.report_denial(service);
         }
@@ -511,7 +515,7 @@ impl Responder {
         let first = execution(if live.allow_stale { Consistency::Stale } else { Consistency::Default });
         let mut executed = if live.uses_cache(backend) {
             let control = CacheControl { max_age: live.cache_max_age, stale_if_error: live.max_stale };
-            queries.execute_cached(first, control).boxed().await.map(|cached| cached.reply.answer)
+            queries.execute_cached(&self.agent_cache, first, control).boxed().await.map(|cached| cached.reply.answer)
         } else {
             queries.execute(first).await
         };
@@ -528,12 +532,13 @@ impl Responder {
 
 /// Like [`read`], from the agent cache with `use_cache`.
 async fn read_cacheable<C: Call<Reply: Clone + Sync>>(
+    cache: &AgentCache,
     backend: &Backend,
     live: &LiveSettings,
     call: C,
 ) -> Result<Reply<C::Reply>, Error> {
     if live.uses_cache(backend) {
-        let Cached { reply, age } = backend.call_cached(&call, ReadOptions::STALE).boxed().await?;
+        let Cached { reply, age } = cache.call(backend, &call, ReadOptions::STALE).boxed().await?;
         let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
             return Ok(reply);

@@ -1,6 +1,6 @@
 //! The built-in CA: `/v1/connect/ca/…` and `/v1/agent/connect/ca/…`.
 
-use agent_backend::Cached;
+use agent_cache::Cached;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::Response;
@@ -34,11 +34,12 @@ static CONFIGURATION: Struct = Struct {
 pub(super) async fn configuration(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     if request.method == Method::GET {
         let options = agent_backend::ReadOptions { min_index: 0, ..request.read_params()?.to_options() };
-        return response::json(&request, &request.backend.ca_configuration(options).await?);
+        return response::json(&request, &agent_ca::configuration(&request.backend, options).await?);
     }
     request.require_scope(Scope::Operator, Access::Write).await?;
     let fields = request.take_fields(CONFIGURATION_BYTES_MAX, &CONFIGURATION).await?;
-    request.backend.configure_ca(fields.deserialize().map_err(|error| Error::DecodeBody(error.to_string()))?).await?;
+    agent_ca::configure(&request.backend, fields.deserialize().map_err(|error| Error::DecodeBody(error.to_string()))?)
+        .await?;
     Ok(response::empty())
 }
 
@@ -48,7 +49,11 @@ pub(super) async fn roots(request: ApiRequest) -> Result<Response, ErrorResponse
     let is_pem = request.params.non_empty("pem").map_or(Ok(false), parse_bool);
     let is_pem =
         is_pem.map_err(|_| Error::BadRequest("The 'pem' query parameter must be a boolean value".to_owned()))?;
-    let reply = request.stop.run_until_cancelled(request.backend.ca_roots(options)).await.ok_or(Error::ShuttingDown)?;
+    let reply = request
+        .stop
+        .run_until_cancelled(agent_ca::roots(&request.backend, options))
+        .await
+        .ok_or(Error::ShuttingDown)?;
     let reply = reply.map_err(|error| ErrorResponse::with_query_meta(error.into()))?;
     if !is_pem {
         return response::json_with_meta(&request, QueryMeta::new(&reply), &reply.answer);
@@ -66,13 +71,14 @@ pub(super) async fn roots(request: ApiRequest) -> Result<Response, ErrorResponse
 
 /// `/v1/agent/connect/ca/roots`
 pub(super) async fn cached_roots(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    cached(&request, request.backend.cached_ca_roots(request.read_params()?.to_options())).await
+    cached(&request, request.context.leaf_certificates.roots(&request.backend, request.read_params()?.to_options()))
+        .await
 }
 
 /// `/v1/agent/connect/ca/leaf/SERVICE`
 pub(super) async fn leaf(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let (options, service) = (request.read_params()?.to_options(), request.require_tail("service name")?);
-    cached(&request, request.backend.leaf(&service, options)).await
+    cached(&request, request.context.leaf_certificates.leaf(&request.backend, &service, options)).await
 }
 
 async fn cached<T: Serialize>(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use agent_backend::calls::catalog::{CatalogNode, ListNodes, ListServices, MatchingServices, ServiceNodes, has_tags};
 use agent_backend::calls::health::ConnectHealth;
-use agent_backend::{Cached, Encoded};
+use agent_cache::{Cached, Encoded};
 use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_store::query as stored;
 use axum::response::Response;
@@ -34,7 +34,7 @@ pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorRe
         let fetch = async move { anybody.datacenters().await }.boxed();
         let control = request.cache_control()?;
         let Cached { reply, age } =
-            request.context.backend.fetch_cached(&"Catalog.ListDatacenters", control, fetch).await?;
+            request.context.cache.fetch(&request.context.backend, &"Catalog.ListDatacenters", control, fetch).await?;
         return Ok(response::from_cache(response::json(&request, &reply.answer)?, age));
     }
     request.check_servers()?;

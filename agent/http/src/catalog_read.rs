@@ -6,7 +6,7 @@
 use agent_backend::calls::catalog::ServiceNodes;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::{Call, Read};
-use agent_backend::{Cached, Encoded, SharedRow};
+use agent_cache::{Cached, Encoded, SharedRow};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Distances;
 use agent_store::query::NodeMeta;
@@ -147,7 +147,7 @@ impl ApiRequest {
         };
         let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
-        let body = self.backend.render(&key, reply, render).await?;
+        let body = self.context.replies.render(&key, reply, render).await?;
         Ok(response::json_bytes(meta, body.bytes.clone(), is_gzip))
     }
 
@@ -170,7 +170,10 @@ impl ApiRequest {
         read: CatalogRead<'_, C>,
     ) -> Result<Response, ErrorResponse> {
         let renderer = self.renderer(&read.call, params, read.schema).await?;
-        let reading = self.stop.run_until_cancelled(self.backend.call_cached(&read.call, params.to_options())).await;
+        let reading = self
+            .stop
+            .run_until_cancelled(self.context.cache.call(&self.backend, &read.call, params.to_options()))
+            .await;
         let failed = |error: agent_backend::Error| ErrorResponse::with_query_meta(error.into());
         let Cached { reply, age } = reading.ok_or(Error::ShuttingDown)?.map_err(failed)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);

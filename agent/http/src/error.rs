@@ -3,7 +3,7 @@
 //! Handlers return an [`ErrorResponse`] with `?`. Only `router` and `event_stream` reject some requests with status codes of their own.
 
 use agent_backend::Throttled;
-use agent_backend::incoming::NoMesh;
+use agent_ca::NoMesh;
 use agent_definitions::txn::BodyError;
 use agent_gossip::ForceLeaveError;
 use agent_local::RegistrationError;
@@ -83,7 +83,7 @@ pub(super) enum Error {
     #[error("write the snapshot to a temporary file in {0}: {1}")]
     TemporaryFile(String, std::io::Error),
     #[error(transparent)]
-    Restore(agent_backend::RestoreError),
+    Restore(agent_snapshots::RestoreError),
     #[error("The key is not valid UTF-8")]
     KeyNotText,
     #[error("Bad request: Unknown log level: {0}")]
@@ -206,7 +206,9 @@ impl Error {
             Self::EndpointBlocked | Self::WriteRestricted | Self::MissingWrite(..) | Self::AclBootstrapped(_) => {
                 StatusCode::FORBIDDEN
             }
-            Self::Backend(error) | Self::Restore(agent_backend::RestoreError::Backend(error)) => backend_status(error),
+            Self::Backend(error) | Self::Restore(agent_snapshots::RestoreError::Backend(error)) => {
+                backend_status(error)
+            }
             Self::UnknownService(_)
             | Self::UnknownToken(_)
             | Self::UnknownServiceId(_)

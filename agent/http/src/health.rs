@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use agent_backend::Encoded;
 use agent_backend::calls::Call;
 use agent_backend::calls::catalog::has_tags;
 use agent_backend::calls::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
+use agent_cache::Encoded;
 use agent_filter::{CHECK, INSTANCE};
 use agent_store::command::CheckStatus;
 use agent_store::query::{Check, InstanceHealth};

@@ -63,13 +63,17 @@ mod user_event;
 mod uuid_param;
 mod wire;
 
+use std::sync::Arc;
+
 use agent_backend::Backend;
-use agent_backend::incoming::NoMesh;
+use agent_ca::{LeafCertificates, NoMesh};
+use agent_cache::{AgentCache, ReplyCache};
 use agent_checks::Checks;
 use agent_gossip::Gossip;
 use agent_local::Local;
 use agent_prepared_query::PreparedQueries;
 use agent_runtime::connection_limit::ConnectionLimit;
+use agent_sessions::SessionTimers;
 use agent_stream::Bus;
 use agent_telemetry::Telemetry;
 use agent_telemetry::logs::Logs;
@@ -136,6 +140,10 @@ pub struct Context {
     pub allow_write_from: Vec<Network>,
     /// `http_config.use_cache`: whether `?cached` counts.
     pub use_cache: bool,
+    pub cache: AgentCache,
+    pub replies: Arc<ReplyCache>,
+    pub leaf_certificates: LeafCertificates,
+    pub session_timers: SessionTimers,
     /// Makes reads of catalog and health stale, up to this age. 0: the leader answers them.
     pub discovery_max_stale: std::time::Duration,
     pub no_mesh: NoMesh,

@@ -259,7 +259,7 @@ async fn execute(request: &ApiRequest, id_or_name: &str, mut params: ReadParams)
     let queries = prepared_queries(request);
     let mut age = None;
     let mut executed = if request.is_cached() {
-        let cached = queries.execute_cached(execution, request.cache_control()?).await;
+        let cached = queries.execute_cached(&request.context.cache, execution, request.cache_control()?).await;
         cached.inspect(|cached| age = cached.age).map(|cached| cached.reply.answer)
     } else {
         queries.execute(execution).await

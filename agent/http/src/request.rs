@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::calls::Call;
-use agent_backend::{Backend, CacheControl, Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
+use agent_backend::{Backend, Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
+use agent_cache::CacheControl;
 use axum::body::{Body, Bytes};
 use axum::http::Method;
 use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, HeaderMap};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agent_backend::calls::Call;
 use agent_backend::calls::session::{NodeSessions, SessionGet, SessionList};
+use agent_backend::operations::session::RenewSession;
 use agent_store::SERF_HEALTH;
 use agent_store::command::{SessionBehavior, SessionCommand, SessionFields};
 use agent_store::query::Session;
@@ -149,7 +150,7 @@ pub(super) async fn destroy(request: ApiRequest) -> Result<Response, ErrorRespon
 pub(super) async fn renew(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.require_tail("session")?;
     let id = id(&request).await?;
-    match request.backend.renew_session(id).await? {
+    match request.backend.perform(RenewSession(id)).await? {
         Some(session) => response::json(&request, &[api::Session::from(&*session)]),
         None => Err(Error::UnknownSession(request.tail.clone()).into()),
     }

@@ -3,7 +3,8 @@
 use std::fs::File;
 use std::io;
 
-use agent_backend::{Consistency, SnapshotReader};
+use agent_backend::Consistency;
+use agent_snapshots::SnapshotReader;
 use axum::body::Body;
 use axum::http::Method;
 use axum::http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
@@ -34,7 +35,7 @@ fn without_agents(error: agent_backend::Error) -> agent_backend::Error {
 
 async fn save(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    let reply = request.backend.save_snapshot(params.to_options().consistency).await;
+    let reply = agent_snapshots::save(&request.backend, params.to_options().consistency).await;
     let reply = reply.map_err(without_agents)?;
     let meta = QueryMeta::new(&reply);
     // An error ends the connection, so that the client does not take a part for the whole.
@@ -57,7 +58,7 @@ async fn restore(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
         request.backend.raft_peers(Consistency::Default).await?;
     }
     let archive = receive(&mut request).await?;
-    let unused = request.backend.restore_snapshot(archive).await.map_err(Error::Restore)?;
+    let unused = agent_snapshots::restore(&request.backend, archive).await.map_err(Error::Restore)?;
     tracing::info!(target: "agent.server.snapshot", "restored snapshot");
     let mut response = response::empty();
     if let Some(warning) = unused.warning() {

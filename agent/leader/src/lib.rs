@@ -21,15 +21,17 @@ use std::time::Duration;
 use agent_backend::Backend;
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
+use agent_sessions::SessionTimers;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, RaftState, Role};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{error, info};
 
+use self::catalog::PlanContext;
+
 pub use self::acl::AccessControl;
 pub use self::autopilot::Autopilot;
-use self::catalog::PlanContext;
 
 /// Consul: how often members and catalog are compared if no member changes.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
@@ -48,6 +50,7 @@ pub struct Duties {
     pub server_id: String,
     pub datacenter: String,
     pub backend: Backend,
+    pub session_timers: SessionTimers,
     pub raft: watch::Receiver<RaftState>,
     /// The LAN pool.
     pub members: watch::Receiver<Arc<Vec<MemberState>>>,
@@ -100,7 +103,7 @@ impl Duties {
                     }
                     () = self.reconcile_catalog() => return,
                     () = self.run_autopilot() => return,
-                    () = session_expiry::expire_sessions(&self.backend) => return,
+                    () = session_expiry::expire_sessions(&self.backend, &self.session_timers) => return,
                     () = self.run_access_control() => return,
                 }
             } else if raft.changed().await.is_err() {

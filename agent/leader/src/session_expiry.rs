@@ -5,15 +5,15 @@ use std::time::Duration;
 use agent_backend::calls::session::SessionList;
 use agent_backend::{Backend, ReadOptions};
 use agent_runtime::clock;
+use agent_sessions::SessionTimers;
 use agent_store::command::{Command, SessionCommand};
 use tracing::{debug, warn};
 
 /// The pause after a failed attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs while this server leads. Returns only on a client agent.
-pub(super) async fn expire_sessions(backend: &Backend) {
-    let Some(timers) = backend.session_timers() else { return };
+/// Runs while this server leads.
+pub(super) async fn expire_sessions(backend: &Backend, timers: &SessionTimers) {
     // Before the sessions are read, so that no session is created in between without a timer.
     let timers = timers.begin();
     loop {

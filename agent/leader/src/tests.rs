@@ -6,7 +6,9 @@ use agent_backend::ReadOptions;
 use agent_backend::calls::acl::TokenList;
 use agent_backend::calls::catalog::NodeDump;
 use agent_backend::calls::session::SessionGet;
+use agent_backend::operations::session::RenewSession;
 use agent_backend::testing::{SERVER_ID, Server, soon};
+use agent_sessions::SessionTimers;
 use agent_store::command::{
     CheckStatus, Command, NodeFields, Outcome, Registration, RestoreCommand, SessionCommand, SessionFields,
 };
@@ -57,6 +59,7 @@ async fn the_catalog_follows_the_members_while_this_server_leads() {
         backend: server.backend.clone(),
         raft: server.raft.state(),
         members,
+        session_timers: SessionTimers::default(),
         autopilot: None,
         acl: None,
     };
@@ -86,6 +89,7 @@ async fn the_duties_pause_while_another_server_leads() {
         backend: server.backend.clone(),
         raft: server.raft.state(),
         members,
+        session_timers: SessionTimers::default(),
         autopilot: None,
         acl: None,
     };
@@ -107,11 +111,13 @@ async fn a_session_ends_after_twice_its_ttl() {
         backend: server.backend.clone(),
         raft: server.raft.state(),
         members,
+        session_timers: SessionTimers::default(),
         autopilot: None,
         acl: None,
     };
     catalog_of_one(&server.backend).await;
     let backend = &server.backend;
+    duties.session_timers.install(backend.local_server().expect("a server"));
     let create = async |id: u128, ttl: &str| {
         let id = uuid::Uuid::from_u128(id);
         let fields = SessionFields { id, node: "one".to_owned(), ttl: ttl.to_owned(), ..SessionFields::default() };
@@ -134,9 +140,9 @@ async fn a_session_ends_after_twice_its_ttl() {
             options.min_index = reply.index;
         }
         assert!(clock::now().since(start) >= Duration::from_millis(200), "it ended too early");
-        assert_eq!(soon(backend.renew_session(id)).await.expect("answered"), None);
+        assert_eq!(soon(backend.perform(RenewSession(id))).await.expect("answered"), None);
     }
-    let renewed = soon(backend.renew_session(long)).await.expect("answered");
+    let renewed = soon(backend.perform(RenewSession(long))).await.expect("answered");
     assert_eq!(renewed.map(|session| session.fields.id), Some(long));
     server.end().await;
 }
@@ -157,6 +163,7 @@ async fn built_in_tokens_are_there_also_after_a_restored_snapshot_without_them()
         backend: server.backend.clone(),
         raft: server.raft.state(),
         members,
+        session_timers: SessionTimers::default(),
         autopilot: None,
         acl: Some(AccessControl { master_token: "any text".into() }),
     };

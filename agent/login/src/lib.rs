@@ -1,9 +1,10 @@
-//! Verifies the bearer token of a login, and applies binding rules to what it proves. Stores nothing.
+//! Logins: verifies a bearer token, and applies binding rules to what it proves. `handler` then creates the ACL token.
 //!
 //! The leader keeps a [`Validator`] for each auth method. No error and no log line has a part of a bearer token.
 
 mod binding;
 mod fetch;
+mod handler;
 mod jws;
 mod jwt;
 mod key_set;
@@ -13,14 +14,36 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+use std::fmt::Debug;
+
+use agent_backend::operations::acl::LogIn;
+use agent_backend::{Backend, Error};
+use agent_store::command::LoginCommand;
+use agent_store::query::AclTokenRow;
+use futures_util::future::BoxFuture;
 use serde_json::Value;
-use shared_api::login::AuthMethod;
+use shared_api::login::{AuthMethod, Login};
 use shared_api::options::{OptionError, Options};
+
+use self::jwt::Jwt;
+use self::kubernetes::Kubernetes;
 
 pub use self::binding::{Binding, RuleError};
 pub use self::fetch::FetchError;
-use self::jwt::Jwt;
-use self::kubernetes::Kubernetes;
+pub use self::handler::install;
+
+/// Creates a token for what the bearer token proves. The token of the backend does not count.
+pub fn login(backend: &Backend, login: Login) -> BoxFuture<'_, Result<AclTokenRow, Error>> {
+    Box::pin(async move { backend.with_sent_token("").perform(LogIn(login)).await })
+}
+
+/// Deletes the token of the backend, if a login has created it.
+pub async fn logout(backend: &Backend) -> Result<(), Error> {
+    match &*backend.secret() {
+        "" => Err(Error::AclNotFound),
+        secret => backend.write(LoginCommand::Logout { secret: secret.into() }.into()).await.map(drop),
+    }
+}
 
 /// Verifies the logins by one auth method.
 pub struct Validator(Kind);

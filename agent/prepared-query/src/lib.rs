@@ -7,9 +7,10 @@ use std::net::IpAddr;
 use agent_backend::calls::catalog::AtAddress;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::prepared_query::QueryResolve;
-use agent_backend::query_rules::{TemplateError, move_to_front, render, select};
-use agent_backend::{Backend, CacheControl, Cached, ExecutedQuery, QueryExecution, ReadOptions, Reply};
+use agent_backend::{Backend, ExecutedQuery, QueryExecution, ReadOptions, Reply};
+use agent_cache::{AgentCache, CacheControl, Cached};
 use agent_gossip::Gossip;
+use agent_query_rules::{TemplateError, move_to_front, render, select};
 use agent_store::command::PreparedQueryFields;
 use agent_store::query::{InstanceHealth, PreparedQuery};
 use futures_util::future::BoxFuture;
@@ -108,6 +109,7 @@ impl PreparedQueries {
     /// Like [`Self::execute`], with the last result in the agent cache. Consul: all clients with one token share it.
     pub async fn execute_cached(
         &self,
+        cache: &AgentCache,
         execution: Execution<'_>,
         control: CacheControl,
     ) -> Result<Cached<Executed>, Error> {
@@ -124,7 +126,7 @@ impl PreparedQueries {
                 result => Ok(result),
             }
         };
-        let Cached { reply, age } = self.backend.fetch_cached(&request, control, Box::pin(fetch)).await?;
+        let Cached { reply, age } = cache.fetch(&self.backend, &request, control, Box::pin(fetch)).await?;
         Ok(Cached { reply: reply.try_map(|result| result)?, age })
     }
 

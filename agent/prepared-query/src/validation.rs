@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use agent_backend::Backend;
 use agent_backend::id::{self, IdFault};
-use agent_backend::query_rules::{TemplateError, render};
 use agent_config::{MetadataError, metadata_filter_error};
+use agent_query_rules::{TemplateError, render};
 use agent_store::command::{PreparedQueryFields, Secret};
 use shared_acl::{Access, Resource};
 use shared_api::prepared_query::PreparedQuery;

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agent_backend::token_offers::TokenOffer;
+use agent_backend::acl::token_offers::TokenOffer;
 use agent_backend::{Backend, ReadOptions};
 use agent_gossip::Gossip;
 use agent_rpc::msgpack::{DecodeError, StructWriter, decode};
@@ -66,7 +66,7 @@ pub(super) fn start(start: &StartContext, pool: &agent_rpc::Pool, lan: &Gossip, 
 async fn trust_roots(backend: &Backend, certificates: &Certificates) {
     let (mut min_index, mut failures) = (0, 0);
     loop {
-        let trusted = match backend.ca_roots(ReadOptions { min_index, ..ReadOptions::STALE }).await {
+        let trusted = match agent_ca::roots(backend, ReadOptions { min_index, ..ReadOptions::STALE }).await {
             Ok(reply) => certificates.trust(&reply.answer).map(|()| reply.index).map_err(Failure::from),
             Err(error) => Err(error.into()),
         };
@@ -242,11 +242,12 @@ impl Client {
 
     /// Waits for a change of the roots after `index`, and returns whether another one is active.
     async fn is_rotated(&self, root: &str, index: &mut u64, wait: Duration) -> Result<bool, agent_backend::Error> {
-        let reply = self.backend.ca_roots(ReadOptions { min_index: *index, wait, ..ReadOptions::STALE }).await?;
+        let reply =
+            agent_ca::roots(&self.backend, ReadOptions { min_index: *index, wait, ..ReadOptions::STALE }).await?;
         *index = reply.index;
         // A follower may be behind the leader that has signed.
         Ok(reply.answer.active_root_id != root
-            && self.backend.ca_roots(ReadOptions::default()).await?.answer.active_root_id != root)
+            && agent_ca::roots(&self.backend, ReadOptions::default()).await?.answer.active_root_id != root)
     }
 }
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::incoming::NoMesh;
 use agent_backend::{AccessControl, AccessSettings, Backend, RateLimit, RequestLimits, ServerPool, Watches};
+use agent_ca::NoMesh;
 use agent_config::{Config, JoinTarget};
 use agent_gossip::keyring::{Key, Keyring};
 use agent_gossip::{Gossip, SerfEvent};
@@ -364,6 +364,7 @@ fn start_workers(
             server_id: start.node_id.to_string(),
             datacenter: config.datacenter.clone(),
             backend: backend.clone(),
+            session_timers: start.session_timers.clone(),
             raft: raft.state(),
             members: lan.members(),
             autopilot: Some(Autopilot {
@@ -464,14 +465,18 @@ fn backend(
     let backend = match raft {
         Some(raft) => {
             let backend = Backend::server(raft.clone(), watches, servers, backend_options(config), access);
-            let backend = match config.authority.clone() {
-                Some(initial) => backend.with_authority(initial, &config.dns.domain),
-                None => backend,
-            };
             config.data_dir.iter().fold(backend, |backend, path| backend.with_data_dir(path))
         }
         None => Backend::client(servers, backend_options(config), access),
     };
+    if let Some(server) = backend.local_server() {
+        start.session_timers.install(server);
+        agent_login::install(server);
+        agent_snapshots::install(server);
+        if let Some(initial) = &config.authority {
+            agent_ca::install(server, initial.clone(), &config.dns.domain);
+        }
+    }
     set_limits(&backend, config);
     super::last_seen::keep_current(config, workers);
     Ok(backend)

@@ -65,7 +65,7 @@ fn announce(certificates: &Certificates, backend: &Backend, events: &mpsc::Sende
         tracing::error!(target: "agent.tls", %until, "the auto_encrypt certificate was not renewed, check the agent token");
     }
     let is_near = |until: &WallTime| until.micros() - clock::wall().micros() < WARNING_DAYS * DAY_MICROS;
-    if let Some(until) = backend.ca_root_expiry().filter(is_near) {
+    if let Some(until) = agent_ca::root_expiry(backend).filter(is_near) {
         tracing::warn!(target: "agent.tls", %until, "the built-in CA signs only until its root expires, rotate it");
     }
     let files = certificates.expiries().into_iter().map(|one| CertificateExpiry { file: one.file, until: one.until });
@@ -75,8 +75,10 @@ fn announce(certificates: &Certificates, backend: &Backend, events: &mpsc::Sende
 }
 
 fn without_files(certificates: &Certificates, backend: &Backend) -> Vec<CertificateExpiry> {
-    let ends =
-        [(CertificateExpiry::AUTOMATIC, overdue(certificates)), (CertificateExpiry::CA_ROOT, backend.ca_root_expiry())];
+    let ends = [
+        (CertificateExpiry::AUTOMATIC, overdue(certificates)),
+        (CertificateExpiry::CA_ROOT, agent_ca::root_expiry(backend)),
+    ];
     ends.into_iter()
         .filter_map(|(name, until)| Some(CertificateExpiry { until: until?, file: name.to_owned() }))
         .collect()
@@ -102,7 +104,7 @@ fn measure(certificates: &Certificates, backend: &Backend) {
         metrics::gauge!("quorate.tls.auto_encrypt_renewal").set(left(lifetime.overdue_at));
         metrics::gauge!("quorate.tls.files_expiry").set(left(files));
     }
-    if let Some(until) = backend.ca_root_expiry() {
+    if let Some(until) = agent_ca::root_expiry(backend) {
         metrics::gauge!("consul.mesh.active-root-ca.expiry").set(left(until));
     }
 }

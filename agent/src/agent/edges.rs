@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use agent_backend::Backend;
+use agent_ca::LeafCertificates;
+use agent_cache::AgentCache;
 use agent_checks::Checks;
 use agent_config::Config;
 use agent_gossip::Gossip;
@@ -130,6 +132,10 @@ pub(super) fn start(
         block_endpoints: config.http.block_endpoints.clone(),
         allow_write_from: config.http.allow_write_http_from.clone(),
         use_cache: config.http.use_cache,
+        cache: AgentCache::default(),
+        replies: Arc::clone(&start.replies),
+        leaf_certificates: LeafCertificates::default(),
+        session_timers: start.session_timers.clone(),
         discovery_max_stale: config.discovery_max_stale,
         no_mesh: super::build::no_mesh(config),
         routes: agent_http::Routes::new(web_view::open(config, backend, lan, local, bus, edges)),

@@ -28,6 +28,7 @@ mod web_view;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use agent_backend::acl::agent_tokens::AgentTokens;
 use agent_config::{Config, VERSION};
@@ -35,6 +36,7 @@ use agent_discovery::RetryJoin;
 use agent_raft::Raft;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
+use agent_sessions::SessionTimers;
 use agent_telemetry::Telemetry;
 use agent_telemetry::logs::{self, Logs};
 use agent_tls::Certificates;
@@ -104,6 +106,8 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         http_connections: ConnectionLimit::new(config.limits.http_max_conns_per_client),
         node_id,
         tokens: tokens(&config),
+        session_timers: SessionTimers::default(),
+        replies: Arc::default(),
         logs,
         telemetry,
         systemd: Systemd::from_environment(),

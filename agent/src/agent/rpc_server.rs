@@ -1,5 +1,7 @@
 //! Starts the RPC server, for the agents of Quorate and of HashiCorp.
 
+use std::sync::Arc;
+
 use agent_backend::Backend;
 use agent_gossip::Gossip;
 use agent_rpc::{Handlers, Limits};
@@ -23,6 +25,7 @@ pub(super) fn serve(
         backend: backend.clone(),
         lan: lan.clone(),
         datacenter: config.datacenter.clone(),
+        replies: Arc::clone(&start.replies),
         no_mesh: super::build::no_mesh(config),
         certificates: start.certificates.clone(),
     };

@@ -1,10 +1,13 @@
 //! Everything that the process sets up before the agent is built: configuration, data directory, log and metrics.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use agent_backend::acl::agent_tokens::AgentTokens;
+use agent_cache::ReplyCache;
 use agent_config::{Config, FileStamps, Settings};
 use agent_runtime::connection_limit::ConnectionLimit;
+use agent_sessions::SessionTimers;
 use agent_telemetry::Telemetry;
 use agent_telemetry::logs::Logs;
 use agent_tls::Certificates;
@@ -30,6 +33,9 @@ pub(super) struct StartContext {
     pub descriptors: Option<u64>,
     /// The tokens that this agent uses.
     pub tokens: AgentTokens,
+    pub session_timers: SessionTimers,
+    /// For HTTP and RPC alike, so that they share its limits.
+    pub replies: Arc<ReplyCache>,
     pub logs: Logs,
     pub telemetry: Telemetry,
     pub systemd: Systemd,

@@ -14,10 +14,8 @@ use tokio::sync::watch;
 use crate::acl::agent_tokens::AgentTokens;
 use crate::acl::credentials::{Credentials, Execution};
 use crate::acl::permission::{Extent, Permission};
-use crate::acl::resolver::AccessControl;
-use crate::incoming::MethodError;
 use crate::routing::secondary::Resolved;
-use crate::{Backend, Error, ReadOptions, query_rules};
+use crate::{ACL_DISABLED, AccessControl, AccessSettings, Backend, Error, ReadOptions};
 
 #[derive(Clone)]
 pub(crate) enum Identity {
@@ -116,7 +114,8 @@ impl<'a> Permissions<'a> {
         let rest = fields.variable_part(service).unwrap_or(service);
         let names = [name.to_string(), format!("{}{rest}", fields.name), rest.to_owned()];
         let is_its = |name: &String| view.resolve_prepared_query(name).is_some_and(|found| found.fields.id == *id);
-        let mut rendered = names.into_iter().filter(is_its).filter_map(|name| query_rules::render(fields, &name).ok());
+        let mut rendered =
+            names.into_iter().filter(is_its).filter_map(|name| agent_query_rules::render(fields, &name).ok());
         rendered.find(|rendered| rendered.service.service == service)
     }
 
@@ -181,7 +180,7 @@ impl Backend {
     }
 
     /// The same backend for the agent itself.
-    pub(crate) fn as_agent(&self) -> Self {
+    pub fn as_agent(&self) -> Self {
         Self { identity: Identity::Agent, ..self.clone() }
     }
 
@@ -214,13 +213,8 @@ impl Backend {
                 let authorizer = self.access.resolve(&server.store(), &secret)?;
                 Ok(authorizer.unwrap_or_else(|| self.access.unrestricted()))
             }
-            None => self.resolve_by_servers(&secret).await,
+            None => self.access.resolve_by_servers(self, &secret).await,
         }
-    }
-
-    /// Boxed for the same reason as a [`Call`](crate::calls::Call).
-    fn resolve_by_servers<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<Arc<Authorizer>, Error>> {
-        self.access.resolve_by_servers(self, secret).boxed()
     }
 
     /// Resolves the permissions of the token in the datacenter that has the data.
@@ -229,9 +223,7 @@ impl Backend {
             let call = self.access.call(&self.forwarded_token(), self.datacenter());
             match self.call(call, ReadOptions::STALE).await {
                 Ok(reply) => Ok(self.access.compile(&*reply.answer.ok_or(Error::AclNotFound)?)),
-                Err(error) if error.to_string().ends_with(&MethodError::AclDisabled.to_string()) => {
-                    Ok(self.access.unrestricted())
-                }
+                Err(error) if error.to_string().ends_with(ACL_DISABLED) => Ok(self.access.unrestricted()),
                 Err(error) => Err(error),
             }
         })
@@ -265,6 +257,16 @@ impl Backend {
     /// Whether access control is on and refuses what no rule names.
     pub fn denies_by_default(&self) -> bool {
         self.access.settings().is_some_and(|settings| settings.default_policy == DefaultPolicy::Deny)
+    }
+
+    /// None without ACLs.
+    pub fn acl_settings(&self) -> Option<&AccessSettings> {
+        self.access.settings()
+    }
+
+    /// Whether no token decides: for the agent itself, without ACLs, or by `acl.down_policy = "allow"`.
+    pub fn is_unrestricted(&self, authorizer: &Arc<Authorizer>) -> bool {
+        Arc::ptr_eq(authorizer, &self.access.unrestricted())
     }
 
     /// Whether access control is on.

@@ -8,5 +8,6 @@ pub(crate) mod permission_watch;
 pub(crate) mod resolver;
 #[cfg(test)]
 mod tests;
+mod token_clone;
 pub(crate) mod token_expansion;
-pub(crate) mod token_offers;
+pub mod token_offers;

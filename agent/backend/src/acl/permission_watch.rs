@@ -22,7 +22,7 @@ pub struct PermissionWatch {
 impl PermissionWatch {
     /// Call it before the first read, so that no change is missed.
     pub async fn new(backend: &Backend) -> Self {
-        let backend = Backend { other_datacenter: None, ..backend.clone() };
+        let backend = backend.in_own_datacenter();
         let initial = backend.authorizer().boxed().await.ok();
         Self { backend, initial }
     }

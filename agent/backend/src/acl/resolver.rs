@@ -4,6 +4,7 @@
 //! remembers the answer for a time, and goes by `acl.down_policy` when no server answers.
 
 use std::collections::VecDeque;
+use std::fmt::Debug;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use agent_runtime::tasks::Tasks;
 use agent_store::Store;
 use agent_store::command::{ANONYMOUS_TOKEN, Secret};
 use agent_store::query::AclIdentity;
+use futures_util::future::BoxFuture;
 use lru::LruCache;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
@@ -25,12 +27,11 @@ use crate::acl::agent_tokens::AgentTokens;
 use crate::acl::token_offers::TokenOffer;
 use crate::calls::Read;
 use crate::calls::acl::ResolveToken;
-use crate::routing::exchange::Reading;
-use crate::routing::route::AttemptError;
-use crate::{Backend, Error, Primary, ReadOptions};
+use crate::calls::reading::Reading;
+use crate::{AttemptError, Backend, Error, Primary, ReadOptions};
 
 /// The secret of the token for requests without one.
-const ANONYMOUS: &str = "anonymous";
+pub const ANONYMOUS_SECRET: &str = "anonymous";
 const NO_CERTIFICATE: &str = "this client has no valid certificate (auto_encrypt), and cannot resolve tokens: \
     give it a token that may write its node with `acl set-agent-token agent`";
 /// Tokens that are remembered. Beyond it, the least recently used one is forgotten.
@@ -153,12 +154,12 @@ fn compile(identity: &AclIdentity, default: DefaultPolicy) -> Authorizer {
 /// The anonymous token until the state has it. The first leader with access control creates it, so while servers switch
 /// access control on in turn, the default policy decides for requests without a token.
 fn anonymous_without_policies(secret: &str) -> Option<Arc<AclIdentity>> {
-    let is_anonymous = secret.is_empty() || secret == ANONYMOUS;
+    let is_anonymous = secret.is_empty() || secret == ANONYMOUS_SECRET;
     is_anonymous.then(|| Arc::new(AclIdentity { accessor: ANONYMOUS_TOKEN, ..AclIdentity::default() }))
 }
 
 pub(crate) fn or_anonymous(secret: &str) -> &str {
-    if secret.is_empty() { ANONYMOUS } else { secret }
+    if secret.is_empty() { ANONYMOUS_SECRET } else { secret }
 }
 
 pub(crate) fn digest(secret: impl AsRef<[u8]>) -> [u8; 32] {
@@ -289,32 +290,38 @@ impl AccessControl {
     }
 
     /// Resolves a token on a client, or on a server that has to ask its primary.
-    pub(crate) async fn resolve_by_servers(&self, backend: &Backend, secret: &str) -> Result<Arc<Authorizer>, Error> {
-        let Some(settings) = self.settings().copied() else { return Ok(self.unrestricted()) };
-        let key = digest(secret);
-        let known = self.0.remembered.lock().tokens.get(&key).cloned();
-        if let Some(known) = &known {
-            let is_fresh = matches!(known.valid, Valid::Until(until) if clock::now() < until);
-            if !is_fresh && settings.down_policy == DownPolicy::AsyncCache {
-                self.refresh(backend, settings, secret);
+    pub(crate) fn resolve_by_servers<'a>(
+        &'a self,
+        backend: &'a Backend,
+        secret: &'a str,
+    ) -> BoxFuture<'a, Result<Arc<Authorizer>, Error>> {
+        Box::pin(async move {
+            let Some(settings) = self.settings().copied() else { return Ok(self.unrestricted()) };
+            let key = digest(secret);
+            let known = self.0.remembered.lock().tokens.get(&key).cloned();
+            if let Some(known) = &known {
+                let is_fresh = matches!(known.valid, Valid::Until(until) if clock::now() < until);
+                if !is_fresh && settings.down_policy == DownPolicy::AsyncCache {
+                    self.refresh(backend, settings, secret);
+                }
+                if is_fresh || settings.down_policy == DownPolicy::AsyncCache {
+                    return known.authorizer(clock::wall());
+                }
             }
-            if is_fresh || settings.down_policy == DownPolicy::AsyncCache {
-                return known.authorizer(clock::wall());
+            match (self.ask(backend, settings, secret).await, settings.down_policy, known) {
+                (Lookup::Decided(answer), ..) => answer,
+                (Lookup::Down, DownPolicy::Allow, _) => Ok(self.unrestricted()),
+                (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => {
+                    Err(Denial::with_cause("no server resolves the token, and acl.down_policy is deny").into())
+                }
+                (Lookup::Down | Lookup::Failed(_), _, Some(known)) => known.authorizer(clock::wall()),
+                (Lookup::Down, _, None) if backend.servers.connections().lacks_certificate() => {
+                    Err(Denial::with_cause(NO_CERTIFICATE).into())
+                }
+                (Lookup::Down, _, None) => Err(Error::AclNotFound),
+                (Lookup::Failed(error), _, None) => Err(error),
             }
-        }
-        match (self.ask(backend, settings, secret).await, settings.down_policy, known) {
-            (Lookup::Decided(answer), ..) => answer,
-            (Lookup::Down, DownPolicy::Allow, _) => Ok(self.unrestricted()),
-            (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => {
-                Err(Denial::with_cause("no server resolves the token, and acl.down_policy is deny").into())
-            }
-            (Lookup::Down | Lookup::Failed(_), _, Some(known)) => known.authorizer(clock::wall()),
-            (Lookup::Down, _, None) if backend.servers.connections().lacks_certificate() => {
-                Err(Denial::with_cause(NO_CERTIFICATE).into())
-            }
-            (Lookup::Down, _, None) => Err(Error::AclNotFound),
-            (Lookup::Failed(error), _, None) => Err(error),
-        }
+        })
     }
 
     /// Asks for a remembered token in the background.
@@ -382,8 +389,9 @@ async fn ask_each(backend: &Backend, call: &ResolveToken) -> Result<Option<Arc<A
     }
     servers.first_known().await;
     for _ in 0..servers.count().min(ATTEMPTS_MAX) {
-        match servers.send_to_any(&Reading { call, options: ReadOptions::STALE, shared: None }, None, options).await {
-            Ok(reply) => return Ok(reply.answer.evaluate()),
+        let mut reading = Reading::new(call, ReadOptions::STALE, None);
+        match servers.send_to_any(&mut reading, None, options).await {
+            Ok(()) => return Ok(reading.into_reply().answer.evaluate()),
             Err(AttemptError::Permanent(error)) => return Err(error),
             Err(AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_)) => {}
         }

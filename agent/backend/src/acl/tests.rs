@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_rpc::payload;
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{
     AclBuiltin, AclCommand, AclDraft, AclPolicyFields, AclReference, AclTokenDraft, Command, NodeFields,
@@ -18,7 +19,8 @@ use uuid::Uuid;
 use crate::acl::agent_tokens::AgentTokens;
 use crate::calls::health::ServiceHealth;
 use crate::testing::{Server, set, soon};
-use crate::*;
+use crate::wire::Response;
+use crate::{AccessControl, AccessSettings, Backend, Error, Options, RateLimit, ReadOptions, ServerPool};
 
 const TOKEN: &str = "0000000a-0000-0000-0000-000000000000";
 const ID: Uuid = Uuid::from_u128(10 << 96);

@@ -1,5 +1,6 @@
 //! Reads of tokens, policies and roles.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -8,17 +9,15 @@ use agent_store::query::{AclIdentity, AclPolicy, AclRoleRow, AclTokenRow};
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
 use shared_acl::ReadFilter;
-use shared_api::acl::{Policy, PolicyStub, Role, TemplatedPolicy, Token};
+use shared_api::acl::{Policy, Role, TemplatedPolicy, Token};
 use shared_time::WallTime;
 use uuid::Uuid;
 
 use super::{Attempt, Composed, ConsulMethod, Read, calls};
 use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, Server, reply, unsupported};
-use crate::incoming::{Answered, Incoming, MethodError};
-use crate::routing::route::AttemptError;
 use crate::routing::secondary::AnsweredBy;
-use crate::{Error, ReadOptions, Reply, id};
+use crate::{AttemptError, Error, ReadOptions, Reply, id};
 
 calls!(
     methods: [TokenRead, TokenList, PolicyRead, PolicyList, RoleRead, RoleList],
@@ -82,26 +81,6 @@ impl ConsulMethod for TokenRead {
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::row::<Token, _>(body, "Token", AclTokenRow::try_from)
     }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { token_id, token_id_type, expanded, .. } = incoming.take_arguments()?;
-        let call = match &*token_id_type {
-            "secret" => Self::Secret(token_id),
-            _ => Self::Accessor(id::parse(token_id.as_str(), "acl token")?),
-        };
-        let is_foreign = matches!(call, Self::Secret(_)) && incoming.backend.lacks_tokens();
-        let (meta, mut token) = incoming.read(call).await?;
-        // A local token of the primary does not exist here.
-        token.take_if(|row| is_foreign && row.token.fields.is_local);
-        // Consul: a token that does not exist is no error.
-        let out = meta.write().field("Token", &token.as_ref().map(Token::from)).field("Redacted", &false);
-        let out = out.field("SourceDatacenter", incoming.backend.datacenter());
-        let Some(token) = token.filter(|_| expanded) else { return Ok(out.finish()) };
-        let it = incoming.backend.expand(&token, incoming.args.without_blocking()).await?;
-        let out = out.field("ExpandedPolicies", &it.expanded_policies).field("ExpandedRoles", &it.expanded_roles);
-        let out = out.field("AgentACLDefaultPolicy", &it.default_policy).field("AgentACLDownPolicy", &it.down_policy);
-        Ok(out.field("ResolvedByAgent", &it.resolved_by_agent).finish())
-    }
 }
 
 /// The tokens with this policy and this role, ordered by accessor. None: with any.
@@ -117,11 +96,15 @@ pub struct TokenList {
     pub is_local: Option<bool>,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("can only filter by one of policy, role, or methodName at a time")]
+pub struct SeveralTokenFilters;
+
 impl TokenList {
     /// Takes the filters of a request, of which one at most is not empty.
-    pub fn with_filters(policy: &str, role: &str, auth_method: &str) -> Result<Self, MethodError> {
+    pub fn with_filters(policy: &str, role: &str, auth_method: &str) -> Result<Self, SeveralTokenFilters> {
         if [policy, role, auth_method].iter().filter(|filter| !filter.is_empty()).count() > 1 {
-            return Err(MethodError::SeveralTokenFilters);
+            return Err(SeveralTokenFilters);
         }
         Ok(Self {
             policy: id::filter(policy),
@@ -175,23 +158,6 @@ impl ConsulMethod for TokenList {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::rows::<Token, _>(body, "Tokens", AclTokenRow::try_from)
-    }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { policy, role, auth_method, include_local, include_global, service_name, .. } =
-            incoming.take_arguments()?;
-        let is_local = (include_local != include_global).then_some(include_local);
-        let (meta, tokens) =
-            incoming.read_current(Self { is_local, ..Self::with_filters(&policy, &role, &auth_method)? }).await?;
-        let restored = incoming.unseen_restore_index().await?;
-        // A list has no secrets.
-        let stub = |row: &AclTokenRow| Token {
-            secret_id: None,
-            modify_index: row.token.modify_index.max(restored),
-            ..row.into()
-        };
-        let is_wanted = |token: &Token| service_name.is_empty() || has_service_identity(token, &service_name);
-        Ok(meta.with("Tokens", &tokens.iter().map(stub).filter(is_wanted).collect::<Vec<_>>()))
     }
 }
 
@@ -321,16 +287,6 @@ impl ConsulMethod for PolicyRead {
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::row(body, "Policy", |policy: Policy| policy.try_into().map(Arc::new))
     }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { policy_id, policy_name, .. } = incoming.take_arguments()?;
-        let call = match &*policy_id {
-            "" => Self::Name(policy_name),
-            text => Self::Id(id::parse(text, "acl policy")?),
-        };
-        let (meta, policy) = incoming.read(call).await?;
-        Ok(meta.with("Policy", &policy.as_deref().map(Policy::from)))
-    }
 }
 
 /// All policies, ordered by ID.
@@ -365,15 +321,6 @@ impl ConsulMethod for PolicyList {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::rows(body, "Policies", |policy: Policy| policy.try_into().map(Arc::new))
-    }
-
-    async fn serve(incoming: Incoming) -> Answered {
-        let (meta, policies) = incoming.read_current(Self).await?;
-        let restored = incoming.unseen_restore_index().await?;
-        let stub = |policy: &Arc<AclPolicy>| {
-            PolicyStub::from(Policy { modify_index: policy.modify_index.max(restored), ..Policy::from(&**policy) })
-        };
-        Ok(meta.with("Policies", &policies.iter().map(stub).collect::<Vec<_>>()))
     }
 }
 
@@ -419,16 +366,6 @@ impl ConsulMethod for RoleRead {
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::row::<Role, _>(body, "Role", AclRoleRow::try_from)
     }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { role_id, role_name, .. } = incoming.take_arguments()?;
-        let call = match &*role_id {
-            "" => Self::Name(role_name),
-            text => Self::Id(id::parse(text, "acl role")?),
-        };
-        let (meta, role) = incoming.read(call).await?;
-        Ok(meta.with("Role", &role.as_ref().map(Role::from)))
-    }
 }
 
 /// The roles with this policy, ordered by ID. None: all.
@@ -466,49 +403,6 @@ impl ConsulMethod for RoleList {
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::rows::<Role, _>(body, "Roles", AclRoleRow::try_from)
     }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { policy, .. } = incoming.take_arguments()?;
-        let (meta, roles) = incoming.read_current(Self { policy: id::filter(&policy) }).await?;
-        let restored = incoming.unseen_restore_index().await?;
-        let role = |row: &AclRoleRow| Role { modify_index: row.role.modify_index.max(restored), ..row.into() };
-        Ok(meta.with("Roles", &roles.iter().map(role).collect::<Vec<_>>()))
-    }
-}
-
-/// The arguments of Consul's methods that name entries of access control. Each uses some of them.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct AclArgs {
-    #[serde(rename = "TokenID")]
-    pub token_id: Secret,
-    /// `secret`, or `accessor`.
-    #[serde(rename = "TokenIDType")]
-    token_id_type: String,
-    #[serde(rename = "PolicyID")]
-    pub policy_id: String,
-    policy_name: String,
-    #[serde(rename = "PolicyIDs")]
-    pub policy_ids: Option<Vec<String>>,
-    #[serde(rename = "RoleID")]
-    pub role_id: String,
-    role_name: String,
-    #[serde(rename = "RoleIDs")]
-    pub role_ids: Option<Vec<String>>,
-    #[serde(rename = "AccessorIDs")]
-    pub(super) accessor_ids: Option<Vec<String>>,
-    include_local: bool,
-    include_global: bool,
-    pub auth_method_name: String,
-    #[serde(rename = "BindingRuleID")]
-    pub binding_rule_id: String,
-    /// Adds the policies and roles to a token.
-    expanded: bool,
-    /// The filters of lists.
-    policy: String,
-    role: String,
-    service_name: String,
-    pub(super) auth_method: String,
 }
 
 fn text(id: Option<Uuid>) -> String {

@@ -1,6 +1,8 @@
-//! Reads of the CA. Their replies are none until it exists: `Backend::ca_roots` and its twin have it created.
+//! Reads of the CA. Their replies are none until it exists: `agent-ca` has it created.
 
-use agent_rpc::msgpack::{StructWriter, decode, encode};
+use std::fmt::Debug;
+
+use agent_rpc::msgpack::{StructWriter, decode};
 use agent_store::{Store, Topic};
 use serde::{Deserialize, Serialize};
 use shared_acl::ReadFilter;
@@ -9,7 +11,6 @@ use shared_api::ca::{Configuration, Roots};
 use super::{ConsulMethod, Read, calls};
 use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, reply};
-use crate::incoming::{Answered, Incoming, Meta};
 use crate::{Error, Reply};
 
 calls!(methods: [RootList, ConfigurationRead], composed: []);
@@ -47,17 +48,6 @@ impl ConsulMethod for RootList {
         let roots: Roots = decode(body)?;
         Ok(reply::field::<String>(body, "TrustDomain")?.map(|_| Some(roots)))
     }
-
-    async fn serve(incoming: Incoming) -> Answered {
-        Ok(encode_roots(&incoming.backend.ca_roots(incoming.args.options()).await?))
-    }
-}
-
-/// Consul's `IndexedCARoots`.
-pub fn encode_roots(reply: &Reply<Roots>) -> Vec<u8> {
-    let Roots { active_root_id, trust_domain, roots } = &reply.answer;
-    let out = Meta::new(reply).write().field("ActiveRootID", active_root_id).field("TrustDomain", trust_domain);
-    out.field("Roots", roots).finish()
 }
 
 /// The configuration, without its private key.
@@ -93,9 +83,5 @@ impl ConsulMethod for ConfigurationRead {
     /// Their answer keeps its key: they would take the word in its place for a new one.
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         Ok(Reply::without_index(Some(Configuration { cluster_id: String::new(), ..decode(body)? })))
-    }
-
-    async fn serve(incoming: Incoming) -> Answered {
-        Ok(encode(&incoming.backend.ca_configuration(incoming.args.without_blocking()).await?))
     }
 }

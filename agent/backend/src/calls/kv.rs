@@ -1,5 +1,6 @@
 //! Reads of the key-value table.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -10,10 +11,9 @@ use shared_acl::ReadFilter;
 use shared_api::encoding::ByteString;
 use shared_api::kv::KvPair;
 
-use super::{ConsulMethod, Read, calls, none_if_empty, retained};
+use super::{ConsulMethod, Read, calls, retained};
 use crate::acl::permission::{Permission, reads_key};
 use crate::consul::{ReplyError, reply};
-use crate::incoming::{Answered, Incoming};
 use crate::{Error, Reply};
 
 calls!(methods: [KvGet, KvList, KvKeys], composed: []);
@@ -54,12 +54,6 @@ impl ConsulMethod for KvGet {
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         Ok(decode_entries(body)?.map(|entries| entries.into_iter().next()))
     }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let call: Self = incoming.take_arguments()?;
-        let (meta, entry) = incoming.read(call).await?;
-        Ok(meta.with("Entries", &entry.map(|entry| [<KvPair>::from(&*entry)])))
-    }
 }
 
 /// The keys under a prefix, with their values.
@@ -98,12 +92,6 @@ impl ConsulMethod for KvList {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         decode_entries(body)
-    }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let call: Self = incoming.take_arguments()?;
-        let (meta, entries) = incoming.read(call).await?;
-        Ok(meta.with("Entries", &none_if_empty(entries.iter().map(|entry| <KvPair>::from(&**entry)).collect())))
     }
 }
 
@@ -147,12 +135,6 @@ impl ConsulMethod for KvKeys {
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         let keys = reply::field::<Vec<ByteString>>(body, "Keys")?;
         Ok(keys.map(|keys| keys.into_iter().filter_map(|key| String::from_utf8(key.0).ok()).collect()))
-    }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let call: Self = incoming.take_arguments()?;
-        let (meta, keys) = incoming.read(call).await?;
-        Ok(meta.with("Keys", &none_if_empty(keys)))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reads of auth methods and binding rules.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -9,13 +10,11 @@ use shared_acl::ReadFilter;
 use shared_api::login::{AuthMethod, BindingRule};
 use uuid::Uuid;
 
-use super::acl::AclArgs;
 use super::{ConsulMethod, Read, calls};
 use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, reply};
-use crate::incoming::{Answered, Incoming};
 use crate::routing::secondary::AnsweredBy;
-use crate::{Error, Reply, id};
+use crate::{Error, Reply};
 
 calls!(methods: [MethodRead, MethodList, RuleRead, RuleList], composed: []);
 
@@ -61,12 +60,6 @@ impl ConsulMethod for MethodRead {
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::field(body, "AuthMethod")
     }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { auth_method_name, .. } = incoming.take_arguments()?;
-        let (meta, method) = incoming.read(Self(auth_method_name)).await?;
-        Ok(meta.with("AuthMethod", &method))
-    }
 }
 
 /// All auth methods without their configuration, ordered by name.
@@ -105,11 +98,6 @@ impl ConsulMethod for MethodList {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::field(body, "AuthMethods")
-    }
-
-    async fn serve(incoming: Incoming) -> Answered {
-        let (meta, methods) = incoming.read(Self).await?;
-        Ok(meta.with("AuthMethods", &methods))
     }
 }
 
@@ -150,12 +138,6 @@ impl ConsulMethod for RuleRead {
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::field(body, "BindingRule")
     }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { binding_rule_id, .. } = incoming.take_arguments()?;
-        let (meta, rule) = incoming.read(Self(id::parse(&binding_rule_id, "acl binding rule")?)).await?;
-        Ok(meta.with("BindingRule", &rule))
-    }
 }
 
 /// The binding rules of the auth method with this name, ordered by ID. Empty: of all.
@@ -194,11 +176,5 @@ impl ConsulMethod for RuleList {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::field(body, "BindingRules")
-    }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { auth_method, .. } = incoming.take_arguments()?;
-        let (meta, rules) = incoming.read(Self(auth_method)).await?;
-        Ok(meta.with("BindingRules", &rules))
     }
 }

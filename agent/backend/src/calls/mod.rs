@@ -1,5 +1,5 @@
 //! The table of calls. A call is a type with its reply, Consul's method name, the permission that it needs, the topic
-//! that wakes it, the filter of its reply, and its form in both directions of Consul's RPC.
+//! that wakes it, the filter of its reply, and its form for HashiCorp's servers.
 //!
 //! Each file has one family. To add a call, in the file of its family:
 //!
@@ -16,6 +16,7 @@ pub(crate) mod list;
 pub mod login;
 pub mod operator;
 pub mod prepared_query;
+pub(crate) mod reading;
 pub mod replication;
 pub mod session;
 #[cfg(test)]
@@ -36,13 +37,12 @@ use shared_api::prepared_query::ServiceQuery;
 use shared_time::WallTime;
 
 use crate::acl::permission::Permission;
+use crate::calls::reading::Reading;
 use crate::consul::{ReplyError, Server};
-use crate::incoming::{Answered, Incoming};
-use crate::routing::exchange::Reading;
-use crate::routing::route::{AttemptError, Origin};
+use crate::routing::route::Origin;
 use crate::routing::secondary::AnsweredBy;
 use crate::wire::Response;
-use crate::{Backend, Error, LazyAnswer, ReadOptions, Reply};
+use crate::{AttemptError, Backend, Error, LazyAnswer, ReadOptions, Reply};
 
 static FAMILIES: [&[Row]; 12] = [
     acl::ROWS,
@@ -107,7 +107,7 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
     fn select(_reply: &mut Self::Reply, _query: &ServiceQuery) {}
 }
 
-/// A read that is one method of Consul's RPC, in both directions.
+/// A read that is one method of Consul's RPC. `agent-consul-rpc` serves it to HashiCorp's clients.
 pub trait ConsulMethod: Read {
     /// Adds the arguments for one of HashiCorp's servers to those that all reads have.
     fn arguments(&self, out: StructWriter) -> StructWriter;
@@ -119,9 +119,6 @@ pub trait ConsulMethod: Read {
     fn reply_for_error(_text: &str) -> Option<Self::Reply> {
         None
     }
-
-    /// Answers one of HashiCorp's clients.
-    fn serve(incoming: Incoming) -> impl Future<Output = Answered> + Send;
 }
 
 /// A read that HashiCorp's servers answer in another way than one [`ConsulMethod`] does.
@@ -146,19 +143,10 @@ type Attempt<R> = Result<Reply<<R as Read>::Reply>, AttemptError>;
 pub(crate) struct Row {
     method: &'static str,
     pub(crate) serve: Handler,
-    serve_consul: Option<ConsulHandler>,
 }
 
 /// Answers one of our agents.
 type Handler = fn(Backend, Origin, Bytes, ReadOptions) -> BoxFuture<'static, Result<Response, Error>>;
-
-/// Answers one of HashiCorp's clients.
-pub type ConsulHandler = fn(Incoming) -> BoxFuture<'static, Answered>;
-
-/// The function that answers this method of Consul's RPC. None unless it is a [`ConsulMethod`].
-pub fn consul_handler(method: &str) -> Option<ConsulHandler> {
-    find(method)?.serve_consul
-}
 
 pub(crate) fn find(method: &str) -> Option<&'static Row> {
     FAMILIES.iter().copied().flatten().find(|row| row.method == method)
@@ -170,8 +158,8 @@ macro_rules! calls {
         $(calls!(@call $method, |call, server, options| server.read(call, options));)*
         $(calls!(@call $composed, |call, server, options| super::Composed::compose(call, server, options));)*
         pub(super) const ROWS: &[super::Row] = &[
-            $(super::Row::new::<$method>(Some(|incoming| Box::pin(<$method as super::ConsulMethod>::serve(incoming)))),)*
-            $(super::Row::new::<$composed>(None),)*
+            $(super::Row::new::<$method>(),)*
+            $(super::Row::new::<$composed>(),)*
         ];
     };
     (@call $type:ty, |$call:ident, $server:ident, $options:ident| $ask_consul:expr) => {
@@ -181,7 +169,7 @@ macro_rules! calls {
                 origin: super::Origin,
                 reading: super::Reading<'a, Self>,
             ) -> super::BoxFuture<'a, super::Executed<Self>> {
-                Box::pin(backend.execute(origin, reading))
+                Box::pin(reading.run(backend, origin))
             }
 
             fn ask_consul<'a>(
@@ -198,11 +186,10 @@ macro_rules! calls {
 use calls;
 
 impl Row {
-    const fn new<C: Call>(serve_consul: Option<ConsulHandler>) -> Self {
+    const fn new<C: Call>() -> Self {
         Self {
             method: C::METHOD,
             serve: |backend, origin, arguments, options| Box::pin(backend.serve::<C>(origin, arguments, options)),
-            serve_consul,
         }
     }
 }
@@ -211,9 +198,4 @@ impl Row {
 fn retained<T>(mut rows: Vec<T>, keep: impl FnMut(&T) -> bool) -> Vec<T> {
     rows.retain(keep);
     rows
-}
-
-/// Go sends a list without rows as nil.
-fn none_if_empty<T>(rows: Vec<T>) -> Option<Vec<T>> {
-    (!rows.is_empty()).then_some(rows)
 }

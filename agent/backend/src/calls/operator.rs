@@ -1,9 +1,10 @@
 //! The reads of operators: autopilot's configuration, and the size of the catalog.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 
-use agent_rpc::msgpack::{StructWriter, decode, encode};
+use agent_rpc::msgpack::{StructWriter, decode};
 use agent_store::query::AutopilotEntry;
 use agent_store::{Store, Topic};
 use futures_util::future::join_all;
@@ -14,8 +15,10 @@ use shared_api::operator::{AutopilotConfiguration, ServiceUsage};
 use super::{ConsulMethod, Read, calls};
 use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, reply};
-use crate::incoming::{Answered, Incoming, MethodError};
 use crate::{Backend, Error, ReadOptions, Reply};
+
+/// Consul's text.
+pub const AUTOPILOT_NOT_INITIALIZED: &str = "autopilot config not initialized yet";
 
 calls!(methods: [AutopilotGet, Usage], composed: []);
 
@@ -56,12 +59,7 @@ impl ConsulMethod for AutopilotGet {
     }
 
     fn reply_for_error(text: &str) -> Option<Self::Reply> {
-        (text == MethodError::AutopilotNotInitialized.to_string()).then_some(None)
-    }
-
-    async fn serve(incoming: Incoming) -> Answered {
-        let entry = incoming.backend.call(Self, incoming.args.without_blocking()).await?.answer;
-        Ok(encode(&AutopilotConfiguration::from(&*entry.ok_or(MethodError::AutopilotNotInitialized)?)))
+        (text == AUTOPILOT_NOT_INITIALIZED).then_some(None)
     }
 }
 
@@ -123,16 +121,5 @@ impl ConsulMethod for Usage {
     fn decode(&self, body: &[u8], datacenter: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         let all = reply::field::<BTreeMap<String, ServiceUsage>>(body, "Usage")?;
         Ok(all.map(|mut all| all.remove(datacenter).unwrap_or_default()))
-    }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        #[derive(Default, Deserialize)]
-        #[serde(rename_all = "PascalCase", default)]
-        struct Args {
-            global: bool,
-        }
-        let Args { global } = incoming.take_arguments()?;
-        let (meta, usage) = incoming.read(Self).await?;
-        Ok(meta.with("Usage", &Self::by_datacenter(&incoming.backend, usage, global).await?))
     }
 }

@@ -1,5 +1,6 @@
 //! Reads of prepared queries. The package `agent-prepared-query` executes them.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -14,8 +15,7 @@ use uuid::Uuid;
 use super::{Attempt, Composed, ConsulMethod, Read, calls};
 use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, Server, or_absent, reply};
-use crate::incoming::{Answered, Incoming, Meta, MethodError};
-use crate::{Error, ReadOptions, Reply, id};
+use crate::{Error, QUERY_NOT_FOUND, ReadOptions, Reply};
 
 calls!(methods: [QueryGet, QueryList], composed: [QueryResolve]);
 
@@ -62,18 +62,6 @@ impl ConsulMethod for QueryGet {
     fn reply_for_error(text: &str) -> Option<Self::Reply> {
         none_if_missing(text)
     }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Args {
-            #[serde(rename = "QueryID")]
-            id: String,
-        }
-        let id = id::parse(&incoming.take_arguments::<Args>()?.id, "prepared query")?;
-        let (meta, query) = incoming.read(Self { id }).await?;
-        Ok(encode_queries(meta, &[query.ok_or(MethodError::QueryNotFound)?]))
-    }
 }
 
 /// All prepared queries, ordered by ID.
@@ -111,11 +99,6 @@ impl ConsulMethod for QueryList {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::rows(body, "Queries", |query: api::PreparedQuery| query.try_into().map(Arc::new))
-    }
-
-    async fn serve(incoming: Incoming) -> Answered {
-        let (meta, queries) = incoming.read(Self).await?;
-        Ok(encode_queries(meta, &queries))
     }
 }
 
@@ -167,7 +150,7 @@ impl Composed for QueryResolve {
 
 /// The reply that stands for Consul's error about a query that does not exist.
 pub(crate) fn none_if_missing<T>(text: &str) -> Option<Option<T>> {
-    (text == MethodError::QueryNotFound.to_string()).then_some(None)
+    (text == QUERY_NOT_FOUND).then_some(None)
 }
 
 fn without_secret(mut query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {
@@ -175,8 +158,4 @@ fn without_secret(mut query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {
         Secret::HIDDEN.clone_into(&mut Arc::make_mut(&mut query).fields.token);
     }
     query
-}
-
-fn encode_queries(meta: Meta, queries: &[Arc<PreparedQuery>]) -> Vec<u8> {
-    meta.with("Queries", &queries.iter().map(|query| api::PreparedQuery::from(&**query)).collect::<Vec<_>>())
 }

@@ -1,9 +1,9 @@
 //! The reads with which a secondary datacenter copies from its primary.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
-use agent_store::command::Secret;
 use agent_store::query::{AclPolicy, AclTokenRow};
 use agent_store::{Store, Topic};
 use bytes::Bytes;
@@ -12,26 +12,16 @@ use shared_acl::ReadFilter;
 use shared_api::acl::{Policy, Token};
 use uuid::Uuid;
 
-use super::acl::{AclArgs, without_secret};
+use super::acl::without_secret;
 use super::{Attempt, Composed, ConsulMethod, Read, calls};
 use crate::acl::permission::Permission;
 use crate::consul::{ReplyError, Server, reply, unsupported};
-use crate::incoming::{Answered, Incoming};
-use crate::routing::route::AttemptError;
-use crate::{Error, ReadOptions, Reply};
+use crate::{AttemptError, Error, ReadOptions, Reply};
 
 calls!(methods: [PolicyBatch, TokenBatch], composed: [MeshRecords]);
 
 fn texts(ids: &[Uuid]) -> Vec<String> {
     ids.iter().map(Uuid::to_string).collect()
-}
-
-/// Texts that are not UUIDs are skipped.
-fn ids(texts: Option<Vec<String>>) -> Vec<Uuid> {
-    let mut ids: Vec<_> = texts.iter().flatten().filter_map(|text| Uuid::try_parse(text).ok()).collect();
-    ids.sort_unstable();
-    ids.dedup();
-    ids
 }
 
 /// The policies with these IDs.
@@ -67,12 +57,6 @@ impl ConsulMethod for PolicyBatch {
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::rows(body, "Policies", |policy: Policy| policy.try_into().map(Arc::new))
     }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { policy_ids, .. } = incoming.take_arguments()?;
-        let (meta, policies) = incoming.read_current(Self(ids(policy_ids))).await?;
-        Ok(meta.with("Policies", &policies.iter().map(|it| Policy::from(&**it)).collect::<Vec<_>>()))
-    }
 }
 
 /// The tokens with these accessors.
@@ -107,14 +91,6 @@ impl ConsulMethod for TokenBatch {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         reply::rows::<Token, _>(body, "Tokens", AclTokenRow::try_from)
-    }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let AclArgs { accessor_ids, .. } = incoming.take_arguments()?;
-        let (meta, tokens) = incoming.read_current(Self(ids(accessor_ids))).await?;
-        let is_redacted = tokens.iter().any(|row| row.token.fields.secret.as_str() == Secret::HIDDEN);
-        let out = meta.write().field("Tokens", &tokens.iter().map(Token::from).collect::<Vec<_>>());
-        Ok(out.field("Redacted", &is_redacted).finish())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reads of sessions.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
@@ -13,8 +14,7 @@ use uuid::Uuid;
 use super::{ConsulMethod, Read, calls, retained};
 use crate::acl::permission::{Permission, reads_session};
 use crate::consul::{ReplyError, reply};
-use crate::incoming::{Answered, Incoming, Meta, MethodError};
-use crate::{Error, Reply, id};
+use crate::{Error, Reply};
 
 calls!(methods: [SessionGet, SessionList, NodeSessions], composed: []);
 
@@ -24,19 +24,6 @@ const SESSIONS: Permission<'_> = Permission::Rows(&[Resource::Session]);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SessionGet {
     pub id: Uuid,
-}
-
-impl SessionGet {
-    /// Takes the session that one of HashiCorp's clients names.
-    pub fn from_arguments(incoming: &mut Incoming) -> Result<Self, MethodError> {
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Args {
-            #[serde(rename = "SessionID")]
-            id: String,
-        }
-        Ok(Self { id: id::parse(&incoming.take_arguments::<Args>()?.id, "session")? })
-    }
 }
 
 impl Read for SessionGet {
@@ -68,12 +55,6 @@ impl ConsulMethod for SessionGet {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         Ok(decode_sessions(body)?.map(|sessions| sessions.into_iter().next()))
-    }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let call = Self::from_arguments(&mut incoming)?;
-        let (meta, session) = incoming.read(call).await?;
-        Ok(encode_sessions(meta, session.as_slice()))
     }
 }
 
@@ -109,11 +90,6 @@ impl ConsulMethod for SessionList {
 
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         decode_sessions(body)
-    }
-
-    async fn serve(incoming: Incoming) -> Answered {
-        let (meta, sessions) = incoming.read(Self).await?;
-        Ok(encode_sessions(meta, &sessions))
     }
 }
 
@@ -153,18 +129,8 @@ impl ConsulMethod for NodeSessions {
     fn decode(&self, body: &[u8], _: &str) -> Result<Reply<Self::Reply>, ReplyError> {
         decode_sessions(body)
     }
-
-    async fn serve(mut incoming: Incoming) -> Answered {
-        let call: Self = incoming.take_arguments()?;
-        let (meta, sessions) = incoming.read(call).await?;
-        Ok(encode_sessions(meta, &sessions))
-    }
 }
 
 pub(crate) fn decode_sessions(body: &[u8]) -> Result<Reply<Vec<Arc<Session>>>, ReplyError> {
     reply::rows(body, "Sessions", |session: api::Session| session.try_into().map(Arc::new))
-}
-
-fn encode_sessions(meta: Meta, sessions: &[Arc<Session>]) -> Vec<u8> {
-    meta.with("Sessions", &sessions.iter().map(|session| api::Session::from(&**session)).collect::<Vec<_>>())
 }

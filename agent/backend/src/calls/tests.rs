@@ -1,6 +1,7 @@
 //! Properties of every call of the table.
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 
 use agent_rpc::payload;
 use agent_store::command::{
@@ -10,8 +11,11 @@ use agent_store::command::{
 };
 use agent_store::list::{ListOf, ListQuery};
 use agent_store::query::NodeMeta;
+use agent_store::{Store, Topic};
+use bytes::Bytes;
 use shared_api::ca::{Authority, Root};
 use shared_api::login::{AuthMethod, BindingRule};
+use shared_time::WallTime;
 use uuid::Uuid;
 
 use super::acl::{ExpiringTokens, PolicyList, PolicyRead, ResolveToken, RoleList, RoleRead, TokenList, TokenRead};
@@ -27,9 +31,13 @@ use super::prepared_query::{QueryGet, QueryList, QueryResolve};
 use super::session::{NodeSessions, SessionGet, SessionList};
 use super::txn::ReadOnlyTxn;
 use super::*;
-use crate::routing::exchange::{Exchange, Reading};
+use crate::calls::Call;
+use crate::calls::reading::Reading;
+use crate::routing::exchange::Exchange;
+use crate::routing::route::Origin;
 use crate::testing::{Server, set};
 use crate::wire::{CALL_FORMAT, Request, TOKEN_FORMAT};
+use crate::{Backend, ReadOptions};
 
 const ID: Uuid = Uuid::from_u128(1 << 100);
 const SECRET: &str = "7ad0e208-d312-b39d-37b0-cb5a6d97cd16";
@@ -158,16 +166,17 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
         let expected = backend.call(call.clone(), ReadOptions::default()).await.expect("read");
         assert_ne!(expected.answer, call.run(&Store::default()), "{call:?} finds nothing");
         for format in [TOKEN_FORMAT, CALL_FORMAT] {
-            let reading = Reading { call, options: ReadOptions::default(), shared: None };
-            let request = reading.request(format);
+            let mut reading = Reading::new(call, ReadOptions::default(), None);
+            let request = reading.request(format).expect("a request");
             // No release has these calls.
             let is_new = [MatchingServices::METHOD, Usage::METHOD, ConnectHealth::METHOD].contains(&C::METHOD)
                 || ["ACL.AuthMethod", "ACL.BindingRule", "ConnectCA."].iter().any(|it| C::METHOD.starts_with(it));
             assert!(request.format() <= format || is_new, "{call:?}");
-            let request: Request = payload::decode(&payload::encode(&*request)).expect("a request");
-            let response = backend.clone().respond(Origin::Client, request).await.expect("a response");
+            let request: Request = payload::decode(&payload::encode(&request)).expect("a request");
+            let response = backend.clone().dispatch(Origin::Client, request).1.await.expect("a response");
             let response = payload::decode(&payload::encode(&response)).expect("a response");
-            let reply = Reading::<C>::output(response).expect("its type");
+            reading.accept(response).expect("its type");
+            let reply = reading.into_reply();
             assert_eq!((reply.index, &reply.answer.evaluate()), (expected.index, &expected.answer), "{call:?}");
         }
     }
@@ -183,7 +192,7 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
 async fn a_call_of_a_later_version_is_refused_by_name() {
     let server = Server::alone().await;
     let request = Request::call("Later.Method", Bytes::new(), ReadOptions::STALE);
-    let error = server.backend.clone().respond(Origin::Client, request).await.expect_err("unknown");
+    let error = server.backend.clone().dispatch(Origin::Client, request).1.await.expect_err("unknown");
     assert_eq!(error.to_string(), "a server runs an earlier version without Later.Method: upgrade it");
     server.end().await;
 }

@@ -15,8 +15,7 @@ use tokio::time::timeout;
 use super::reply::to_millis;
 use super::{MethodCall, Server};
 use crate::routing::failure::classify_consul_error;
-use crate::routing::route::AttemptError;
-use crate::{Error, Reply};
+use crate::{AttemptError, Error, Reply};
 
 const SAVE: u8 = 0;
 const RESTORE: u8 = 1;

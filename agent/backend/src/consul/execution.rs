@@ -9,12 +9,11 @@ use shared_api::prepared_query::QueryDns;
 
 use super::reply::to_millis;
 use super::{Caller, ReplyError};
-use crate::ReadOptions;
-use crate::query_execution::{ExecutedQuery, QueryExecution};
+use crate::{ExecutedQuery, QueryExecution, ReadOptions};
 
-pub(super) const METHOD: &str = "PreparedQuery.Execute";
+pub(crate) const METHOD: &str = "PreparedQuery.Execute";
 
-pub(super) fn arguments(caller: Caller<'_>, query: &QueryExecution, options: ReadOptions) -> StructWriter {
+pub(crate) fn arguments(caller: Caller<'_>, query: &QueryExecution, options: ReadOptions) -> StructWriter {
     let QueryExecution { id_or_name, near, client, agent } = query;
     let client = client.to_string();
     let source = BTreeMap::from([("Datacenter", caller.datacenter), ("Node", &**near), ("Ip", &*client)]);

@@ -1,12 +1,11 @@
 //! Requests to HashiCorp's servers, as calls of Consul's RPC. With them a client works on servers of either program.
 //!
-//! A read or a write brings its method, its arguments and the decoding of its reply. Other requests become calls in
-//! `operator`, `execution` and `identity`. [`Server`] sends them; a few requests need several.
+//! A read, write or operation brings its method, its arguments and the decoding of its reply.
+//! [`Server`] sends them; a few requests need several.
 
 mod archive;
 pub(crate) mod execution;
 mod identity;
-mod operator;
 pub(crate) mod reply;
 #[cfg(test)]
 mod tests;
@@ -19,21 +18,15 @@ use agent_rpc::msgpack::StructWriter;
 use agent_store::command::Outcome;
 use agent_store::query::AclIdentity;
 use bytes::Bytes;
-use shared_api::coordinate::Coordinate;
 use tokio::time::timeout;
-use uuid::Uuid;
 
 use crate::calls::acl::TokenRead;
-use crate::calls::prepared_query::none_if_missing;
-use crate::calls::session::{SessionGet, decode_sessions};
 use crate::calls::{ConsulMethod, Read};
 use crate::routing::failure::{classify_consul_error, classify_rpc_error};
-use crate::routing::route::AttemptError;
-use crate::wire::{Request, Response, options};
-use crate::writes::{Change, change};
-use crate::{Consistency, Error, ReadOptions, Reply};
+use crate::writes::Change;
+use crate::{AttemptError, Consistency, Error, ReadOptions, Reply};
 
-pub(crate) use self::archive::ArchiveStream;
+pub use self::archive::ArchiveStream;
 pub(crate) use self::reply::ReplyError;
 
 /// The permissions with which a server executes a call, and the datacenter, which every call names.
@@ -109,7 +102,7 @@ impl Server<'_> {
         or_absent(reply, M::reply_for_error)
     }
 
-    async fn write(&self, change: &dyn Change) -> Result<Outcome, AttemptError> {
+    pub(crate) async fn write(&self, change: &dyn Change) -> Result<Outcome, AttemptError> {
         if let Some(outcome) = change.known_outcome() {
             return Ok(outcome);
         }
@@ -122,40 +115,6 @@ impl Server<'_> {
                 _ => Err(failure),
             },
         }
-    }
-
-    /// Executes a write or the request of an operator.
-    pub(crate) async fn execute(&self, request: &Request) -> Result<Response, AttemptError> {
-        match request {
-            // Consul's servers do not tell the index.
-            Request::Write(command) => Ok(Response::Written { index: 0, outcome: self.write(change(command)).await? }),
-            Request::RaftPeers { stale: true } => {
-                let leader = self.call(MethodCall::new("Status.Leader", self.caller.arguments())).await?;
-                let peers = self.call(MethodCall::new("Status.Peers", self.caller.arguments())).await?;
-                operator::addresses(&leader, &peers).map_err(|reason| self.garbage(&reason))
-            }
-            Request::RenewSession(id) => {
-                let answer = self.call(renewal(self.caller, *id)).await?;
-                let sessions = decode_sessions(&answer).map_err(|reason| self.garbage(&reason))?;
-                Ok(Response::Session(sessions.answer.into_iter().next()))
-            }
-            Request::ExecuteQuery { query, consistency } => {
-                let arguments = execution::arguments(self.caller, query, options(*consistency, 0, 0));
-                let executed = self.ask(execution::METHOD, arguments, execution::decode_reply).await;
-                let executed = executed.map(|executed| Reply::without_index(Some(Box::new(executed))));
-                Ok(Response::Executed(or_absent(executed, none_if_missing)?.answer))
-            }
-            _ => {
-                let call = operator::call(self.caller, request).map_err(AttemptError::Permanent)?;
-                let answer = self.call(call).await?;
-                operator::response(request, &answer).map_err(|reason| self.garbage(&reason))
-            }
-        }
-    }
-
-    pub(crate) async fn update_coordinate(&self, node: &str, coordinate: &Coordinate) -> Result<(), AttemptError> {
-        let arguments = self.caller.arguments().field("Node", node).field("Coord", coordinate);
-        self.call(MethodCall::new("Coordinate.Update", arguments)).await.map(drop)
     }
 
     /// The permissions of a token: its own, those of its roles, and the rules of all policies. None if no token has the
@@ -210,11 +169,6 @@ impl Server<'_> {
         metrics::counter!("quorate.rpc.garbage").increment(1);
         AttemptError::Permanent(Error::Unreachable(format!("answer of {}: {reason}", self.address)))
     }
-}
-
-/// Starts the TTL of a session again.
-fn renewal(caller: Caller<'_>, id: Uuid) -> MethodCall {
-    MethodCall::new("Session.Renew", SessionGet { id }.arguments(caller.arguments()))
 }
 
 /// Replaces an error by the reply that its text stands for, if there is one.

@@ -1,8 +1,10 @@
 //! Calls beside those of a client of Consul 1.8.7, and the recorded answers of its server.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
 use agent_rpc::msgpack::{Json, decode};
+use agent_runtime::tasks::Tasks;
 use agent_store::command::{
     AclCommand, AclPolicyFields, AclRoleDraft, AclTokenDraft, AutopilotCommand, AutopilotFields, Command,
     Deregistration, KvCommand, LockFields, NodeFields, Outcome, PreparedQueryCommand, PreparedQueryFields,
@@ -14,17 +16,23 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::*;
-use crate::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, TokenList};
+use crate::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, TokenList, TokenRead};
 use crate::calls::catalog::{ListNodes, ListServices, NodeDump, NodeInfo, ServiceNodes};
 use crate::calls::health::{ChecksInState, NodeChecks, ServiceChecks, ServiceHealth};
 use crate::calls::kv::{KvGet, KvKeys, KvList};
 use crate::calls::list::Sources;
 use crate::calls::operator::AutopilotGet;
 use crate::calls::prepared_query::{QueryGet, QueryList, QueryResolve};
-use crate::calls::session::{NodeSessions, SessionGet, SessionList};
+use crate::calls::session::{NodeSessions, SessionGet, SessionList, decode_sessions};
 use crate::calls::txn::ReadOnlyTxn;
-use crate::query_execution::QueryExecution;
-use crate::{Consistency, Operation, PeerSelector};
+use crate::calls::{ConsulMethod, Read};
+use crate::consul::{Caller, MethodCall, Server};
+use crate::operations::Operation;
+use crate::operations::raft::{Reconfigure, decode_configuration, decode_health};
+use crate::operations::session::RENEW;
+use crate::operations::snapshot::OpenSnapshot;
+use crate::writes::change;
+use crate::{Consistency, Error, QueryExecution, ReadOptions, Reply};
 
 /// The arguments of a genuine client, by method.
 const REQUESTS: &str = include_str!("../../../consul-rpc/src/golden/consul-1.8.7.txt");
@@ -130,7 +138,7 @@ fn queries_have_the_arguments_of_a_genuine_client() {
         Ok(MethodCall::new(execution::METHOD, execution::arguments(CALLER, &query, options))),
         "PreparedQuery.Execute",
     );
-    check_call(Ok(renewal(CALLER, id)), "Session.Renew");
+    check_call(Ok(MethodCall::new(RENEW, SessionGet { id }.arguments(CALLER.arguments()))), "Session.Renew");
 }
 
 #[test]
@@ -167,17 +175,17 @@ fn commands_have_the_arguments_of_a_genuine_client() {
     assert!(refused.to_string().contains("needs servers of Quorate"), "{refused}");
 }
 
-#[test]
-fn operators_requests_are_calls_or_refused() {
-    let check = |request: Request, method: &str| check_call(operator::call(CALLER, &request), method);
-    check(Request::RaftPeers { stale: false }, "Operator.RaftGetConfiguration");
-    check(Request::Health, "Operator.ServerHealth");
-    for request in [Request::Operate(Operation::Transfer(None)), Request::OpenSnapshot { stale: false }] {
-        let refused = operator::call(CALLER, &request).err().expect("an error");
-        assert!(refused.to_string().contains("needs servers of Quorate"), "{refused}");
+#[tokio::test]
+async fn operations_that_consul_lacks_are_refused() {
+    let connections = &agent_rpc::Pool::new(None, &Tasks::new());
+    let server = Server { connections, address: ([127, 0, 0, 1], 0).into(), caller: CALLER, within: Duration::ZERO };
+    let failures = [
+        Reconfigure(agent_raft::Operation::Transfer(None)).ask_consul(&server).await.err(),
+        OpenSnapshot { stale: false }.ask_consul(&server).await.err(),
+    ];
+    for failure in failures {
+        check_text(&failure, &["Permanent", "needs servers of Quorate"]);
     }
-    let removal = operator::call(CALLER, &Request::RemovePeer(PeerSelector::Id(text("a")))).expect("a call");
-    assert_eq!(removal.method, "Operator.RaftRemovePeerByID");
 }
 
 #[track_caller]
@@ -217,12 +225,8 @@ fn recorded_answers_are_understood() {
     let executed = execution::decode_reply(&recorded(ANSWERS, "PreparedQuery.Execute"));
     check_text(&executed, &["instances: [InstanceHealth", "srv1"]);
     check_text(&decode_sessions(&recorded(ANSWERS, "Session.Renew")), &["[Session", r#"ttl: "30s""#]);
-    for (request, method, expected) in [
-        (Request::RaftPeers { stale: false }, "Operator.RaftGetConfiguration", "is_leader: true"),
-        (Request::Health, "Operator.ServerHealth", r#"stable_since: "2026-12-18T"#),
-    ] {
-        check_text(&operator::response(&request, &recorded(ANSWERS, method)), &[expected]);
-    }
+    check_text(&decode_configuration(&recorded(ANSWERS, "Operator.RaftGetConfiguration")), &["is_leader: true"]);
+    check_text(&decode_health(&recorded(ANSWERS, "Operator.ServerHealth")), &[r#"stable_since: "2026-12-18T"#]);
 }
 
 #[test]

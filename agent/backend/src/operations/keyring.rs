@@ -1,13 +1,14 @@
 //! Operations on the gossip keys of all pools. Keys of the WAN pool and of every LAN pool change together.
 
 use agent_gossip::Gossip;
+use agent_rpc::msgpack::StructWriter;
 use agent_swim::key_query::KeyAction;
 use futures_util::future::join_all;
 use shared_api::operator::KeyringResponse;
 
 use crate::consul::reply;
-use crate::operations::prepared_query::garbage;
-use crate::{Backend, Error, ReadOptions};
+use crate::operations::forwarded::garbage;
+use crate::{Backend, Error};
 
 pub const METHOD: &str = "Internal.KeyringOperation";
 
@@ -43,13 +44,12 @@ impl KeyringOperation<'_> {
             KeyAction::Use => "use",
             KeyAction::Remove => "remove",
         };
-        let asking = backend.ask(METHOD, ReadOptions::default(), |out| {
-            out.field("Operation", operation)
-                .field("Key", self.key)
-                .field("RelayFactor", &self.relay_factor)
-                .field("Forwarded", &true)
-        });
-        Ok(reply::field(&asking.await?, "Responses").map_err(garbage)?.answer)
+        let arguments = StructWriter::default()
+            .field("Operation", operation)
+            .field("Key", self.key)
+            .field("RelayFactor", &self.relay_factor)
+            .field("Forwarded", &true);
+        Ok(reply::field(&backend.ask_once(METHOD, arguments).await?, "Responses").map_err(garbage)?.answer)
     }
 
     async fn run_here(&self, datacenter: &str, lan: &Gossip, wan: Option<&Gossip>) -> Vec<KeyringResponse> {

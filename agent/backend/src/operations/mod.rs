@@ -1,5 +1,83 @@
-//! Requests that are no plain read or write.
+//! The table of operations: requests that are neither a plain read of the state nor one command.
+//!
+//! Each file has one family. To add an operation, implement [`Operation`]. If our servers execute it, also give it a
+//! variant in `wire` with a row in `wire/dispatch.rs`, and a [`Handler`](crate::server::Handler) in its own package.
 
+use std::future::Future;
+use std::time::Duration;
+
+use agent_store::Store;
+use shared_acl::{Authorizer, Denial};
+use uuid::Uuid;
+
+use crate::consul::Server;
+use crate::routing::secondary::AnsweredBy;
+use crate::wire::{Request, Response};
+use crate::{AttemptError, Consistency, Error, Expected, RequestKind};
+
+pub mod acl;
+pub mod ca;
+mod forwarded;
 pub mod keyring;
+mod performing;
 pub(crate) mod prepared_query;
+pub(crate) mod raft;
+pub mod session;
+pub mod snapshot;
 pub mod topology;
+
+/// The result of one attempt.
+pub type Attempted<O> = Result<<O as Operation>::Reply, AttemptError>;
+
+/// A request for [`Backend::perform`](crate::Backend::perform).
+pub trait Operation: Send + Sync + Sized + 'static {
+    type Reply: Send;
+
+    /// Its form between our agents. None: it travels by Consul's RPC alone.
+    const ENCODING: Option<Encoding<Self>> = None;
+    /// Anybody may ask, even with a token that does not exist.
+    const IS_PUBLIC: bool = false;
+    /// A read for which a server may take as long as for a write.
+    const IS_SLOW: bool = false;
+    const ANSWERED_BY: AnsweredBy<'static> = AnsweredBy::ThisDatacenter;
+
+    /// States whether it may be repeated.
+    fn kind(&self) -> RequestKind;
+
+    /// The executing server asks, whoever forwarded the request. Denies unless it is implemented.
+    fn authorize(&self, _store: &Store, _token: &Authorizer) -> Result<(), Denial> {
+        Err(Denial::default())
+    }
+
+    /// The ID of the only server that can answer.
+    fn server(&self) -> Option<Uuid> {
+        None
+    }
+
+    /// The wait of a blocking query, which a retry shortens.
+    fn wait(&mut self) -> Option<&mut Duration> {
+        None
+    }
+
+    /// The result on a server that has no handler for it.
+    fn without_handler() -> Attempted<Self> {
+        Err(AttemptError::refused("this server does not support the request"))
+    }
+
+    /// Has one of HashiCorp's servers, or any server of another datacenter, execute it.
+    fn ask_consul(&self, server: &Server<'_>) -> impl Future<Output = Attempted<Self>> + Send;
+}
+
+/// Converts an operation to its request, and the response to its reply.
+pub struct Encoding<O: Operation> {
+    request: fn(&O) -> Request,
+    reply: fn(Response) -> Result<O::Reply, Error>,
+}
+
+const fn sent_as<O: Operation<Reply: Expected<Response>>>(request: fn(&O) -> Request) -> Option<Encoding<O>> {
+    Some(Encoding { request, reply: Expected::take })
+}
+
+fn read_kind(is_stale: bool) -> RequestKind {
+    RequestKind::Read(if is_stale { Consistency::Stale } else { Consistency::Default })
+}

@@ -1,46 +1,53 @@
-//! Requests that only HashiCorp's servers and those of other datacenters get.
+//! The execution of a prepared query by a server.
 //!
 //! Ours answer the reads of a prepared query one by one. HashiCorp's let a token execute a query that it may not read, so
-//! they have to execute it as a whole. Nor do they learn the coordinates of clients by gossip.
+//! they have to execute it as a whole.
 
-use agent_store::query::PreparedQuery;
-use futures_util::FutureExt;
-use shared_api::coordinate::Coordinate;
+use std::fmt::Debug;
+use std::net::IpAddr;
 
-use crate::consul::{ReplyError, execution};
-use crate::query_execution::{ExecutedQuery, QueryExecution};
-use crate::wire::Request;
-use crate::wire::expected::Expected;
-use crate::{Backend, Consistency, Error, ReadOptions};
+use agent_store::query::{InstanceHealth, PreparedQuery};
+
+use super::forwarded::garbage;
+use crate::Reply;
+use crate::calls::prepared_query::none_if_missing;
+use crate::consul::{Server, execution, or_absent};
+use crate::operations::{Attempted, Operation};
+use crate::{Backend, Consistency, Error, ReadOptions, RequestKind};
 
 pub const EXECUTE_REMOTE: &str = "PreparedQuery.ExecuteRemote";
 
-pub(crate) fn garbage(error: impl Into<ReplyError>) -> Error {
-    Error::Unreachable(format!("decode the reply: {}", error.into()))
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueryExecution {
+    pub id_or_name: String,
+    /// Replaces the query's own `Near`, unless it is empty.
+    pub near: String,
+    pub client: IpAddr,
+    /// The node of the agent that was asked.
+    pub agent: String,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ExecutedQuery {
+    pub service: String,
+    pub dns_ttl: String,
+    /// In their final order.
+    pub instances: Vec<InstanceHealth>,
+    /// Where they were found, after so many failovers.
+    pub datacenter: String,
+    pub failovers: u64,
+    pub known_leader: bool,
+    pub last_contact_ms: u64,
 }
 
 impl Backend {
-    /// Whether the next request goes by Consul's RPC. An agent that joins waits for the first server.
-    pub async fn asks_consul(&self) -> bool {
-        if self.local.is_some() || self.is_remote() {
-            return self.is_remote();
-        }
-        self.servers.first_known().boxed().await;
-        self.servers.asks_consul()
-    }
-
     /// Returns none when the query does not exist.
     pub async fn execute_query(
         &self,
         query: QueryExecution,
         consistency: Consistency,
     ) -> Result<Option<ExecutedQuery>, Error> {
-        let mut request = Request::ExecuteQuery { query: Box::new(query), consistency };
-        match self.asks_consul().await {
-            true => self.send(request).await,
-            // Our servers take it by Consul's RPC too.
-            false => Expected::take(self.execute_far(self.datacenter(), &mut request).boxed().await?),
-        }
+        self.perform(ExecuteQuery { query, consistency }).await
     }
 
     /// Has the datacenter of this backend execute a query of this server, without a failover of its own.
@@ -54,14 +61,26 @@ impl Backend {
         let reply = self.ask(EXECUTE_REMOTE, options, |out| out.field("Query", &query)).await?;
         execution::decode_reply(&reply).map_err(garbage)
     }
+}
 
-    /// Tells the coordinate of a node to a server that does not learn it by gossip.
-    pub async fn send_coordinate(&self, node: &str, coordinate: &Coordinate) -> Result<(), Error> {
-        if self.is_remote() {
-            let fields = |out: agent_rpc::msgpack::StructWriter| out.field("Node", node).field("Coord", coordinate);
-            return self.ask("Coordinate.Update", ReadOptions::default(), fields).await.map(drop);
-        }
-        let sent = self.servers.send_coordinate(node, coordinate, &self.secret(), &self.options).await;
-        sent.map_err(|failure| failure.error().clone())
+/// The reply is none if the query does not exist.
+struct ExecuteQuery {
+    query: QueryExecution,
+    consistency: Consistency,
+}
+
+impl Operation for ExecuteQuery {
+    type Reply = Option<ExecutedQuery>;
+
+    fn kind(&self) -> RequestKind {
+        RequestKind::Read(self.consistency)
+    }
+
+    async fn ask_consul(&self, server: &Server<'_>) -> Attempted<Self> {
+        let options = ReadOptions { consistency: self.consistency, ..ReadOptions::default() };
+        let arguments = execution::arguments(server.caller, &self.query, options);
+        let executed = server.ask(execution::METHOD, arguments, execution::decode_reply).await;
+        let reply = executed.map(|executed| Reply::without_index(Some(executed)));
+        Ok(or_absent(reply, none_if_missing)?.answer)
     }
 }

@@ -3,42 +3,47 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use agent_gossip::Gossip;
-use agent_rpc::msgpack::decode;
+use agent_rpc::msgpack::{StructWriter, decode};
+use futures_util::future::BoxFuture;
 use shared_api::coordinate::{Coordinate, CoordinateEntry, DatacenterCoordinates};
 use shared_events::MemberStatus;
 use shared_events::consul_server::ConsulServer;
 
 use crate::calls::catalog::ListNodes;
 use crate::consul::reply;
-use crate::operations::prepared_query::garbage;
+use crate::operations::forwarded::garbage;
 use crate::{Backend, Error, ReadOptions, Reply};
 
 impl Backend {
     /// The own datacenter, then the others by distance. A client gets the list of its server.
-    pub async fn datacenters(&self) -> Result<Vec<String>, Error> {
-        if !self.is_server() {
-            return decode(&self.ask("Catalog.ListDatacenters", ReadOptions::default(), |out| out).await?)
-                .map_err(garbage);
-        }
-        let own = self.servers.datacenter();
-        let Some(wan) = self.federation().map(|it| &it.wan) else { return Ok(vec![own.to_owned()]) };
-        let distances: HashMap<_, _> = wan.coordinates().await.members.into_iter().collect();
-        let members = wan.members().borrow().clone();
-        let here = distances.get(&format!("{}.{own}", self.access.node_name()));
-        let mut found: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
-        for server in members.iter().filter(|it| it.status != MemberStatus::Left).filter_map(ConsulServer::from_member)
-        {
-            let distance = here.zip(distances.get(&server.member.name)).map(|(here, there)| here.distance_to(there));
-            found.entry(server.tags.datacenter).or_default().push(distance.unwrap_or(f64::INFINITY));
-        }
-        found.remove(own);
-        let median = |(name, mut distances): (&str, Vec<f64>)| {
-            distances.sort_by(f64::total_cmp);
-            (distances[distances.len() / 2], name.to_owned())
-        };
-        let mut others: Vec<_> = found.into_iter().map(median).collect();
-        others.sort_by(|a, b| a.0.total_cmp(&b.0));
-        Ok(std::iter::once(own.to_owned()).chain(others.into_iter().map(|(_, name)| name)).collect())
+    pub fn datacenters(&self) -> BoxFuture<'_, Result<Vec<String>, Error>> {
+        Box::pin(async move {
+            if !self.is_server() {
+                return decode(&self.ask("Catalog.ListDatacenters", ReadOptions::default(), |out| out).await?)
+                    .map_err(garbage);
+            }
+            let own = self.servers.datacenter();
+            let Some(wan) = self.federation().map(|it| &it.wan) else { return Ok(vec![own.to_owned()]) };
+            let distances: HashMap<_, _> = wan.coordinates().await.members.into_iter().collect();
+            let members = wan.members().borrow().clone();
+            let here = distances.get(&format!("{}.{own}", self.access.node_name()));
+            let mut found: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
+            for server in
+                members.iter().filter(|it| it.status != MemberStatus::Left).filter_map(ConsulServer::from_member)
+            {
+                let distance =
+                    here.zip(distances.get(&server.member.name)).map(|(here, there)| here.distance_to(there));
+                found.entry(server.tags.datacenter).or_default().push(distance.unwrap_or(f64::INFINITY));
+            }
+            found.remove(own);
+            let median = |(name, mut distances): (&str, Vec<f64>)| {
+                distances.sort_by(f64::total_cmp);
+                (distances[distances.len() / 2], name.to_owned())
+            };
+            let mut others: Vec<_> = found.into_iter().map(median).collect();
+            others.sort_by(|a, b| a.0.total_cmp(&b.0));
+            Ok(std::iter::once(own.to_owned()).chain(others.into_iter().map(|(_, name)| name)).collect())
+        })
     }
 
     /// The coordinates of the servers of all datacenters. A client asks its server.
@@ -51,6 +56,15 @@ impl Backend {
                 decode(&reply).map(Option::unwrap_or_default).map_err(garbage)
             }
         }
+    }
+
+    /// Tells the coordinate of a node to a server that does not learn it by gossip.
+    pub async fn send_coordinate(&self, node: &str, coordinate: &Coordinate) -> Result<(), Error> {
+        if self.is_remote() || self.servers.asks_consul() {
+            let arguments = StructWriter::default().field("Node", node).field("Coord", coordinate);
+            self.ask_once("Coordinate.Update", arguments).await?;
+        }
+        Ok(())
     }
 
     /// The coordinates of the nodes of another datacenter that the token may read.

@@ -1,211 +1,109 @@
 //! The one path of all requests to the state. It owns the datacenter, the token, the consistency and the blocking of a
 //! request, routes it, and retries it while that is safe.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use agent_rpc::payload;
 use agent_runtime::clock;
-use agent_store::command::{Command, Outcome};
-use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use shared_time::Moment;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
+use uuid::Uuid;
 
-use crate::calls::{Call, Read};
-use crate::routing::exchange::{Exchange, Reading};
-use crate::routing::route::{self, AttemptError, LocalRole, Origin, RequestKind, Route};
+use crate::routing::exchange::Exchange;
+use crate::routing::federation::CrossDcCall;
+use crate::routing::route::{self, Attempts, Destination, LocalRole, Origin, Route};
 use crate::routing::secondary::Resolved;
 use crate::routing::server_pool;
 use crate::server::LocalServer;
-use crate::wire::expected::Expected;
-use crate::wire::{self, Request, Response, released};
-use crate::writes::Write;
-use crate::{Backend, Error, LazyAnswer, ReadOptions, Reply, SharedWatch, calls};
+use crate::{AttemptError, Backend, Error, RequestKind};
 
 /// The pause between two attempts.
-pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);
+pub const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The wait of a blocking query that is to return at once. 0 would mean the default.
 const PROBE_WAIT: Duration = Duration::from_millis(1);
 
 impl Backend {
-    /// Reads the state, with the token and in the datacenter of this backend.
-    pub async fn call<C: Call>(&self, call: C, options: ReadOptions) -> Result<Reply<C::Reply>, Error> {
-        self.call_for(Origin::Client, call, options).await
-    }
-
-    /// Like [`Self::call`], but leaves it to the caller whether the call runs. A blocking query may share its watch
-    /// with identical ones.
-    pub async fn call_lazy<C: Call>(
-        &self,
-        call: &C,
-        options: ReadOptions,
-        shared: Option<&Arc<dyn SharedWatch>>,
-    ) -> Result<Reply<LazyAnswer<C>>, Error> {
-        C::execute(self, Origin::Client, Reading { call, options, shared }).await
-    }
-
-    /// Writes, and returns the reply. Waits up to `rpc_hold_timeout` for a leader.
-    pub async fn apply<W: Write>(&self, write: W) -> Result<W::Reply, Error> {
-        Expected::take(self.write(write.into_command()).await?.1)
-    }
-
-    /// Like [`Self::apply`], for any command. Returns its index and outcome; [`Outcome::Refused`] becomes
-    /// [`Error::Refused`].
-    pub async fn write(&self, command: Command) -> Result<(u64, Outcome), Error> {
-        self.send(Request::Write(command)).await
-    }
-
-    /// Revalidates an answer that was read with `index`. When a stale read would return the same one, returns
-    /// its `last_contact_ms`. None when the answer changed, when the token may read only a part of it, or when only a
-    /// read can tell.
-    pub fn revalidate(&self, call: &impl Read, index: u64) -> Option<u64> {
-        self.local.as_ref().filter(|_| !self.is_remote())?.revalidate(call, index, self.permissions())
-    }
-
-    /// Whether the token may read the whole answer to a call, as far as this server knows. False on a client.
-    pub fn reads_whole(&self, call: &impl Read) -> bool {
-        !self.is_remote()
-            && self.local.as_ref().is_some_and(|server| server.reads_whole(call.permission(), self.permissions()))
-    }
-
-    pub(crate) async fn call_for<C: Call>(
-        &self,
-        origin: Origin,
-        call: C,
-        options: ReadOptions,
-    ) -> Result<Reply<C::Reply>, Error> {
-        Ok(C::execute(self, origin, Reading { call: &call, options, shared: None }).await?.map(LazyAnswer::evaluate))
-    }
-
-    pub(crate) async fn send<T: Expected<Response>>(&self, request: Request) -> Result<T, Error> {
-        T::take(self.request(Origin::Client, request).await?)
-    }
-
-    /// Boxed for the same reason as a [`Call`].
-    fn request(&self, origin: Origin, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
-        self.execute(origin, request).boxed()
-    }
-
-    /// Executes the request of another agent.
-    pub(crate) async fn respond(self, origin: Origin, request: Request) -> Result<Response, Error> {
-        let responding = match request {
-            Request::Call { method, arguments, consistency, min_index, wait_ms } => {
-                let unknown =
-                    || Error::Refused(format!("a server runs an earlier version without {method}: upgrade it"));
-                let row = calls::find(&method).ok_or_else(unknown)?;
-                (row.serve)(self, origin, arguments, wire::options(consistency, min_index, wait_ms))
-            }
-            Request::Read { query, consistency, min_index, wait_ms } => {
-                let options = wire::options(consistency, min_index, wait_ms);
-                released::Reader { backend: self, origin, options }.answer(query)
-            }
-            request => Box::pin(async move { self.request(origin, request).await }),
-        };
-        responding.await
-    }
-
-    /// Executes the call of another agent.
-    pub(crate) async fn serve<C: Call>(
-        self,
-        origin: Origin,
-        arguments: Bytes,
-        options: ReadOptions,
-    ) -> Result<Response, Error> {
-        let invalid = |error| Error::Refused(format!("decode the arguments of {}: {error}", C::METHOD));
-        let call: C = payload::decode_untrusted(&arguments).map_err(invalid)?;
-        drop(arguments);
-        let Reply { index, answer, known_leader, last_contact_ms, is_filtered } =
-            self.call_for(origin, call, options).await?;
-        Ok(Response::Reply { index, answer: payload::encode(&answer), known_leader, last_contact_ms, is_filtered })
-    }
-
     /// Executes a request here or on another server, and retries until it succeeds or no retry is safe.
-    pub(crate) async fn execute<E: Exchange>(&self, origin: Origin, mut exchange: E) -> Result<E::Output, Error> {
-        if let Some(datacenter) = &self.other_datacenter {
-            return self.execute_far(datacenter, &mut exchange).boxed().await;
-        }
+    pub(crate) async fn execute(&self, origin: Origin, exchange: &mut dyn Exchange) -> Result<(), Error> {
+        let kind = exchange.kind();
+        let is_limited = !self.is_agent() && exchange.is_limited();
+        let needs_write_permit = is_limited && kind == RequestKind::Write && origin == Origin::Client;
+        let mut remote = None;
         let mut resolved = Resolved::default();
-        if self.is_secondary() && !self.is_agent() {
-            if let Some(output) = self.execute_at_primary(&mut exchange).boxed().await? {
-                return Ok(output);
-            }
-            if !exchange.is_public() {
+        // What few requests need is boxed, so that a blocking query takes no memory for it.
+        if let Some(datacenter) = self.remote_datacenter(exchange.answered_by())? {
+            remote = Some(CrossDcCall::begin(self, datacenter, exchange.wait().is_some()).boxed().await?);
+        } else {
+            if self.is_secondary() && !self.is_agent() && !exchange.is_public() {
                 resolved = self.resolve_at_primary().boxed().await?;
             }
+            self.admit(kind, is_limited).await?;
         }
-        let (kind, is_limited) = (exchange.kind(), !self.is_agent() && exchange.is_limited());
-        let takes_turns = is_limited && kind == RequestKind::Write && origin == Origin::Client;
-        self.admit(kind, is_limited).await?;
         let start = clock::now();
-        let mut hold_until = start + self.options.rpc_hold_timeout;
         let wait_until = start + exchange.wait().map_or(Duration::ZERO, |wait| self.options.wait(*wait));
-        let mut last: Option<AttemptError> = None;
-        // Every request gets one attempt, even when `rpc_hold_timeout` is 0.
-        let mut is_first = true;
-        let mut throttled = 0;
+        let mut hold_until = start + self.options.rpc_hold_timeout;
+        let mut attempts = Attempts::default();
         loop {
-            let role = self.role();
-            let now = clock::now();
-            let is_time_up = !std::mem::take(&mut is_first) && now >= hold_until;
-            let route = route::route(&role, kind, origin, last.as_ref(), is_time_up);
-            let turn = self.turn(&route, takes_turns, hold_until).await?;
-            if turn.is_some() && self.role() != role {
-                continue;
-            }
-            let attempt = match (route, &self.local) {
-                (Route::Fail(error), _) => return Err(error),
-                (Route::Local, Some(server)) => {
-                    exchange.execute_here(server, hold_until, self.permissions().with(&resolved)).await
+            let destination = self.destination(remote.as_deref(), exchange.server());
+            let route = route::route(&destination, kind, origin, &attempts);
+            let permit = if needs_write_permit { self.write_permit(&route, hold_until).await? } else { None };
+            let is_route_outdated = permit.is_some() && self.destination(None, None) != destination;
+            let result = match (route, &self.local, &remote) {
+                _ if is_route_outdated => None,
+                (Route::Fail(error), ..) => return Err(error),
+                (Route::Wait(role), Some(server), _) => {
+                    let _ = timeout(hold_until.since(clock::now()), server.role_changed(&role)).boxed().await;
+                    None
                 }
-                (Route::Wait, Some(server)) => {
-                    // The next round of the loop handles a time-out.
-                    let _ = timeout(hold_until.since(now), server.role_changed(&role).boxed()).await;
-                    continue;
+                (Route::Local, Some(server), _) => {
+                    Some(exchange.execute_here(server, hold_until, self.permissions().with(&resolved)).await)
                 }
-                // Boxed, so that a request that waits here takes no memory for one that waits elsewhere.
-                (Route::ToLeader(id), Some(server)) => {
-                    let request = exchange.request(self.servers.format_of(&id).unwrap_or(1));
-                    let response = self.send_to_leader(server, &id, &request).boxed().await;
-                    response.and_then(|response| E::output(response).map_err(AttemptError::Permanent))
+                (Route::ToLeader(id), Some(server), _) => {
+                    Some(self.send_to_leader(server, &id, exchange).boxed().await)
                 }
-                // A client agent is routed nowhere else.
-                (_, _) => self.servers.send_to_any(&exchange, Some(self.credentials()), &self.options).boxed().await,
+                (Route::ToServer(id), ..) => Some(self.send_to_server(&id.to_string(), exchange).boxed().await),
+                (Route::ToAnyServer, _, Some(remote)) => Some(remote.send(attempts.failures, exchange).boxed().await),
+                // A client is routed nowhere else.
+                _ => Some(self.servers.send_to_any(exchange, Some(self.credentials()), &self.options).boxed().await),
             };
-            drop(turn);
-            match attempt {
-                Ok(output) if exchange.is_unchanged(&output) && resume_wait(exchange.wait(), wait_until) => {
-                    is_first = true;
+            drop(permit);
+            match result {
+                None => {}
+                Some(Ok(()))
+                    if remote.is_none() && exchange.is_unchanged() && resume_wait(exchange.wait(), wait_until) =>
+                {
+                    attempts = Attempts::default();
                     continue;
                 }
-                Ok(output) => {
-                    if resolved.own.is_some() && exchange.wait().is_some() {
-                        // The primary may have deleted the token during the wait.
-                        self.resolve_at_primary().boxed().await?;
-                    }
-                    return Ok(output);
-                }
-                Err(AttemptError::Permanent(error)) if error.is_throttled_by_one() && self.local.is_none() => {
-                    // Each server is asked once.
-                    throttled += 1;
-                    if throttled >= self.servers.count() {
-                        return Err(error);
+                Some(Ok(())) => break,
+                Some(Err(failure)) => {
+                    pause_after(&failure).boxed().await;
+                    attempts.record(failure);
+                    if let Some(wait) = exchange.wait() {
+                        // The next server may have an older state, whose index would never pass that of the query.
+                        *wait = PROBE_WAIT;
+                        // The server that held the query is gone: the time for finding a leader starts again.
+                        hold_until = hold_until.max(wait_until.min(clock::now() + self.options.rpc_hold_timeout));
                     }
                 }
-                // The caller reports it: the text may quote a secret of the request.
-                Err(AttemptError::Permanent(error)) => return Err(error),
-                Err(failure) => last = Some(logged(failure)),
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
-            if let Some(wait) = exchange.wait() {
-                // The next server may have an older state, whose index would never pass that of the query.
-                *wait = PROBE_WAIT;
-                let remaining = wait_until.since(clock::now());
-                // The server that held the blocking query is gone: the time limit for finding a leader starts again.
-                hold_until = hold_until.max(clock::now() + self.options.rpc_hold_timeout.min(remaining));
+            attempts.is_time_up = clock::now() >= hold_until;
+        }
+        if resolved.own.is_some() && exchange.wait().is_some() {
+            // The primary may have deleted the token during the wait.
+            self.resolve_at_primary().boxed().await?;
+        }
+        Ok(())
+    }
+
+    fn destination(&self, remote: Option<&CrossDcCall<'_>>, server: Option<Uuid>) -> Destination {
+        match (remote, server) {
+            (Some(remote), _) => remote.destination(),
+            (None, Some(id)) => {
+                Destination::Server { id, is_local: self.local.as_ref().is_some_and(|it| it.id() == id) }
             }
+            (None, None) => Destination::ThisDatacenter(self.role()),
         }
     }
 
@@ -222,21 +120,6 @@ impl Backend {
         Ok(())
     }
 
-    /// Waits until a write of a client may begin on this route. Other requests need no turn.
-    async fn turn(
-        &self,
-        route: &Route,
-        takes_turns: bool,
-        until: Moment,
-    ) -> Result<Option<SemaphorePermit<'_>>, Error> {
-        match (route, &self.local) {
-            (Route::Local | Route::ToLeader(_), Some(server)) if takes_turns => {
-                server.write_permit(until).await.map(Some)
-            }
-            _ => Ok(None),
-        }
-    }
-
     fn role(&self) -> LocalRole {
         match &self.local {
             Some(server) => server.role(),
@@ -244,20 +127,36 @@ impl Backend {
         }
     }
 
+    /// Waits until a write of a client may begin on this route.
+    async fn write_permit(&self, route: &Route, until: Moment) -> Result<Option<SemaphorePermit<'_>>, Error> {
+        match (route, &self.local) {
+            (Route::Local | Route::ToLeader(_), Some(server)) => server.write_permit(until).await.map(Some),
+            _ => Ok(None),
+        }
+    }
+
     async fn send_to_leader(
         &self,
         server: &LocalServer,
         id: &str,
-        request: &Request,
-    ) -> Result<Response, AttemptError> {
+        exchange: &mut dyn Exchange,
+    ) -> Result<(), AttemptError> {
         // Gossip learns of a server's new address before the Raft configuration does.
-        let Some(address) = self.servers.address_of(id).or_else(|| server.address_of(id)) else {
-            return Err(AttemptError::NotApplied(Error::NoLeader));
-        };
-        let sending = self.servers.send(address, true, request, Some(self.credentials()), &self.options);
+        let address = self.servers.address_of(id).or_else(|| server.address_of(id));
+        let address = address.ok_or(AttemptError::NotApplied(Error::NoLeader))?;
+        let kind = exchange.kind();
+        let request = exchange.request(self.servers.format_of(id).unwrap_or(1));
+        let sending =
+            self.servers.send(address, Origin::Server, request, exchange, Some(self.credentials()), &self.options);
         // A paused or partitioned leader never answers; its successor does.
-        let responds = || Box::pin(self.servers.responds(address, &self.options));
-        server_pool::response_unless_lost(sending, server.leader_replaced(id), responds, request).await
+        let responds = || self.servers.responds(address).boxed();
+        server_pool::response_unless_lost(sending, server.leader_replaced(id), responds, kind).await
+    }
+
+    async fn send_to_server(&self, id: &str, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {
+        let address = self.servers.address_of(id).ok_or(AttemptError::NotApplied(Error::NoServers))?;
+        let request = exchange.request(self.servers.format_of(id).unwrap_or(1));
+        self.servers.send(address, Origin::Client, request, exchange, Some(self.credentials()), &self.options).await
     }
 }
 
@@ -268,7 +167,10 @@ fn resume_wait(wait: Option<&mut Duration>, until: Moment) -> bool {
     *wait > PROBE_WAIT
 }
 
-fn logged(failure: AttemptError) -> AttemptError {
-    tracing::debug!(target: "agent", error = %failure.error(), "request attempt failed");
-    failure
+/// A permanent failure is left to the caller: its text may quote a secret of the request.
+async fn pause_after(failure: &AttemptError) {
+    if !matches!(failure, AttemptError::Permanent(_)) {
+        tracing::debug!(target: "agent", error = %failure.error(), "request attempt failed");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
 }

@@ -3,9 +3,7 @@
 use agent_rpc::{Error as CallError, RefusalCode, Unsent};
 use shared_acl::Denial;
 
-use crate::Error;
-use crate::routing::route::AttemptError;
-use crate::wire::{self, WireError};
+use crate::{AttemptError, Error, Throttled};
 
 /// Consul's servers put this before an error for each agent that it passed.
 const PASSED: &str = "rpc error making call: ";
@@ -48,33 +46,30 @@ pub(crate) fn classify_remote_error(error: Error) -> AttemptError {
 
 /// The error that one of HashiCorp's servers answered. It is only a text.
 pub(crate) fn classify_consul_error(text: &str) -> AttemptError {
-    let (mut hops, mut reason) = (0_u8, text);
+    let mut hops = 0_u8;
+    let mut reason = text;
     while let Some(rest) = reason.strip_prefix(PASSED) {
-        (hops, reason) = (hops.saturating_add(1), rest);
+        hops = hops.saturating_add(1);
+        reason = rest;
     }
     let has = |parts: &[&str]| parts.iter().any(|part| reason.contains(part));
     let error = match reason {
-        "No cluster leader" => WireError::NoLeader,
-        "No path to datacenter" => {
-            return AttemptError::Permanent(
-                (0..=hops.min(3)).fold(Error::NoPath, |error, _| Error::Remote(Box::new(error))),
-            );
-        }
-        "node is not the leader" => WireError::NotLeader,
-        _ if let Some(denial) = Denial::parse(reason) => {
-            return AttemptError::Permanent(wire::remote_error(hops, WireError::PermissionDenied, denial.cause()));
-        }
+        "No cluster leader" => Error::NoLeader,
+        "No path to datacenter" => Error::NoPath,
+        "node is not the leader" => Error::NotLeader,
+        _ if let Some(denial) = Denial::parse(reason) => denial.into(),
+        _ if let Some(throttled) = Throttled::parse(reason) => throttled.into(),
         // Since Consul 1.15 a cause comes before it.
-        _ if reason.contains("ACL not found") => WireError::AclNotFound,
+        _ if reason.contains("ACL not found") => Error::AclNotFound,
         // The server could not reach the leader, or did not begin the write.
         _ if has(&["rpc error getting client", "timed out enqueuing operation", "leadership transfer in progress"]) => {
-            return AttemptError::NotApplied(wire::remote_error(hops, WireError::Unreachable(reason.to_owned()), ""));
+            return AttemptError::NotApplied(Error::Unreachable(reason.to_owned()).passed(hops));
         }
         // The connection to the leader ended, or its leadership.
-        _ if reason.ends_with("EOF") || has(&LOST) => WireError::Unreachable(reason.to_owned()),
-        _ => WireError::Refused(reason.to_owned()),
+        _ if reason.ends_with("EOF") || has(&LOST) => Error::Unreachable(reason.to_owned()),
+        _ => Error::Refused(reason.to_owned()),
     };
-    classify_remote_error(wire::remote_error(hops, error, ""))
+    classify_remote_error(error.passed(hops))
 }
 
 /// Parts of the errors after which nobody knows whether a write was applied.

@@ -11,19 +11,19 @@ pub struct RateLimit {
 }
 
 #[derive(Debug)]
-pub(crate) struct TokenBucket {
+pub struct TokenBucket {
     limit: RateLimit,
     tokens: f64,
     filled: Moment,
 }
 
 impl TokenBucket {
-    pub(crate) fn new(limit: RateLimit, now: Moment) -> Self {
+    pub fn new(limit: RateLimit, now: Moment) -> Self {
         Self { limit, tokens: limit.burst as f64, filled: now }
     }
 
     /// Whether one more request may be sent now.
-    pub(crate) fn take(&mut self, now: Moment) -> bool {
+    pub fn take(&mut self, now: Moment) -> bool {
         let Some(per_second) = self.limit.per_second else { return true };
         let refilled = self.tokens + now.since(self.filled).as_secs_f64() * per_second;
         self.tokens = refilled.min(self.limit.burst as f64);

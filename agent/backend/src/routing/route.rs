@@ -2,7 +2,16 @@
 //!
 //! The backend asks again after each attempt and after each change of role; nothing here waits or sends.
 
+use std::fmt::{Debug, Display};
+
+use uuid::Uuid;
+
 use crate::{Consistency, Error};
+
+/// Consul's text.
+pub(crate) const DATACENTER_UNREACHABLE: &str = "Remote DC has no server currently reachable";
+/// The attempts of a request that only one server can answer.
+const ONE_SERVER_ATTEMPTS_MAX: usize = 5;
 
 /// The role of this agent when a request is routed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,9 +28,54 @@ pub(crate) enum LocalRole {
     Follower { leader: Option<String> },
 }
 
+/// The servers that can answer a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Destination {
+    ThisDatacenter(LocalRole),
+    /// One server of this datacenter. `is_local`: it is this agent.
+    Server {
+        id: Uuid,
+        is_local: bool,
+    },
+    RemoteDatacenter {
+        /// The number of servers to try.
+        servers: usize,
+        /// They are those of this client's own datacenter, which pass the request on.
+        is_relayed: bool,
+        is_blocking: bool,
+    },
+}
+
+/// The attempts of a request so far.
+#[derive(Debug, Default)]
+pub(crate) struct Attempts {
+    pub(crate) failures: usize,
+    /// The failures by the rate limit of one server.
+    throttled: usize,
+    last: Option<AttemptError>,
+    /// `rpc_hold_timeout` has passed. Never set before the first attempt.
+    pub(crate) is_time_up: bool,
+}
+
+impl Attempts {
+    pub(crate) fn record(&mut self, failure: AttemptError) {
+        self.failures += 1;
+        self.throttled += usize::from(failure.error().is_throttled_by_one());
+        self.last = Some(failure);
+    }
+
+    /// The error of the last attempt says more than `default`.
+    fn give_up(&self, default: Error) -> Route {
+        Route::Fail(self.last.as_ref().map_or(default, |last| last.error().clone()))
+    }
+}
+
+/// Which server answers a request, and whether it may be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestKind {
+pub enum RequestKind {
+    /// May be repeated.
     Read(Consistency),
+    /// Goes to the leader, and is not repeated once it may have arrived.
     Write,
 }
 
@@ -46,6 +100,10 @@ pub enum AttemptError {
 }
 
 impl AttemptError {
+    pub fn refused(reason: impl Display) -> Self {
+        Self::Permanent(Error::Refused(reason.to_string()))
+    }
+
     pub(crate) fn error(&self) -> &Error {
         match self {
             Self::NotApplied(error) | Self::MaybeApplied(error) | Self::Permanent(error) => error,
@@ -58,20 +116,17 @@ pub(crate) enum Route {
     Local,
     /// Forward to the server with this ID.
     ToLeader(String),
+    ToServer(Uuid),
     ToAnyServer,
     /// Wait until the role of this agent changes.
-    Wait,
+    Wait(LocalRole),
     Fail(Error),
 }
 
-pub(crate) fn route(
-    role: &LocalRole,
-    kind: RequestKind,
-    origin: Origin,
-    last: Option<&AttemptError>,
-    is_time_up: bool,
-) -> Route {
-    match last {
+pub(crate) fn route(destination: &Destination, kind: RequestKind, origin: Origin, attempts: &Attempts) -> Route {
+    let has_unasked_servers = matches!(destination, Destination::ThisDatacenter(LocalRole::Client { servers }) if attempts.throttled < *servers);
+    match &attempts.last {
+        Some(AttemptError::Permanent(error)) if error.is_throttled_by_one() && has_unasked_servers => {}
         Some(AttemptError::Permanent(error)) => return Route::Fail(error.clone()),
         Some(AttemptError::MaybeApplied(error)) if kind == RequestKind::Write => {
             return Route::Fail(match error {
@@ -81,20 +136,44 @@ pub(crate) fn route(
         }
         _ => {}
     }
-    // The error of the last attempt says more than a time-out.
-    let last_or = |default: Error| Route::Fail(last.map_or(default, |last| last.error().clone()));
+    match *destination {
+        Destination::ThisDatacenter(ref role) => in_this_datacenter(role, kind, origin, attempts),
+        Destination::Server { .. } if attempts.failures >= ONE_SERVER_ATTEMPTS_MAX => {
+            attempts.give_up(Error::NoServers)
+        }
+        Destination::Server { is_local: true, .. } => Route::Local,
+        Destination::Server { id, .. } => Route::ToServer(id),
+        Destination::RemoteDatacenter { servers: 0, is_relayed: true, .. } => Route::Fail(Error::NoServers),
+        Destination::RemoteDatacenter { servers, is_relayed, is_blocking } => {
+            let has_answered = attempts.last.as_ref().is_some_and(|last| matches!(last.error(), Error::Remote(_)));
+            // A relay that answers has tried the remote servers itself.
+            let are_all_tried = attempts.failures >= servers || (is_relayed && has_answered);
+            let is_unanswered_read = kind != RequestKind::Write && !has_answered;
+            // One silent server takes longer than the whole time limit.
+            let deserves_second_try = attempts.failures == 1 && (is_blocking || is_unanswered_read);
+            let is_too_late = attempts.is_time_up && !deserves_second_try;
+            if are_all_tried || is_too_late {
+                attempts.give_up(Error::Refused(DATACENTER_UNREACHABLE.to_owned()))
+            } else {
+                Route::ToAnyServer
+            }
+        }
+    }
+}
+
+fn in_this_datacenter(role: &LocalRole, kind: RequestKind, origin: Origin, attempts: &Attempts) -> Route {
     match (role, kind) {
-        (LocalRole::Client { .. }, _) if is_time_up => last_or(Error::NoServers),
-        (LocalRole::Client { servers: 0 }, _) => last_or(Error::NoServers),
+        (LocalRole::Client { .. }, _) if attempts.is_time_up => attempts.give_up(Error::NoServers),
+        (LocalRole::Client { servers: 0 }, _) => attempts.give_up(Error::NoServers),
         (LocalRole::Client { .. }, _) => Route::ToAnyServer,
-        (_, RequestKind::Read(Consistency::Stale)) if last.is_none() => Route::Local,
-        _ if is_time_up => Route::Fail(Error::NoLeader),
+        (_, RequestKind::Read(Consistency::Stale)) if attempts.last.is_none() => Route::Local,
+        _ if attempts.is_time_up => Route::Fail(Error::NoLeader),
         (_, RequestKind::Read(Consistency::Stale)) | (LocalRole::Leader { .. }, RequestKind::Write) => Route::Local,
         (LocalRole::Leader { confirmed: true }, _) => Route::Local,
-        (LocalRole::Leader { confirmed: false }, _) => Route::Wait,
+        (LocalRole::Leader { confirmed: false }, _) => Route::Wait(role.clone()),
         (LocalRole::Follower { .. }, _) if origin == Origin::Server => Route::Fail(Error::NotLeader),
         (LocalRole::Follower { leader: Some(id) }, _) => Route::ToLeader(id.clone()),
-        (LocalRole::Follower { leader: None }, _) => Route::Wait,
+        (LocalRole::Follower { leader: None }, _) => Route::Wait(role.clone()),
     }
 }
 
@@ -114,15 +193,67 @@ mod tests {
             Route::Local => "local".to_owned(),
             Route::ToLeader(id) => format!("to {id}"),
             Route::ToAnyServer => "to any".to_owned(),
-            Route::Wait => "wait".to_owned(),
+            Route::ToServer(_) => "to one".to_owned(),
+            Route::Wait(_) => "wait".to_owned(),
             Route::Fail(error) => format!("fail: {error}"),
+        }
+    }
+
+    fn local(
+        role: &LocalRole,
+        kind: RequestKind,
+        origin: Origin,
+        last: Option<&AttemptError>,
+        is_time_up: bool,
+    ) -> String {
+        let attempts = Attempts { last: last.cloned(), is_time_up, ..Attempts::default() };
+        text(&route(&Destination::ThisDatacenter(role.clone()), kind, origin, &attempts))
+    }
+
+    /// The number of attempts if each has this failure.
+    fn attempts_until_failure(
+        destination: &Destination,
+        kind: RequestKind,
+        failure: &AttemptError,
+        is_late: bool,
+    ) -> usize {
+        let mut attempts = Attempts::default();
+        while !matches!(route(destination, kind, Origin::Client, &attempts), Route::Fail(_)) && attempts.failures < 100
+        {
+            attempts.record(failure.clone());
+            attempts.is_time_up = is_late;
+        }
+        attempts.failures
+    }
+
+    #[test]
+    fn each_server_is_tried_once_while_that_is_safe_and_can_help() {
+        let remote = |is_relayed| Destination::RemoteDatacenter { servers: 3, is_relayed, is_blocking: false };
+        let unsent = AttemptError::NotApplied(Error::Unreachable("refused".to_owned()));
+        let silent = AttemptError::MaybeApplied(Error::Unreachable("timed out".to_owned()));
+        let leaderless = AttemptError::NotApplied(Error::NoLeader.passed(0));
+        let throttled = AttemptError::Permanent(crate::Throttled::Elsewhere.into());
+        let cases = [
+            (remote(false), RequestKind::Write, &unsent, false, 3),
+            (remote(false), RequestKind::Write, &silent, false, 1),
+            (remote(false), READ, &silent, true, 2),
+            (remote(false), READ, &leaderless, true, 1),
+            (remote(true), READ, &leaderless, false, 1),
+            (remote(true), READ, &unsent, false, 3),
+            (Destination::ThisDatacenter(LocalRole::Client { servers: 3 }), READ, &throttled, false, 3),
+            (Destination::ThisDatacenter(follower(Some("b"))), READ, &throttled, false, 1),
+            (Destination::Server { id: Uuid::nil(), is_local: false }, STALE, &silent, true, 5),
+        ];
+        for (destination, kind, failure, is_late, expected) in cases {
+            let count = attempts_until_failure(&destination, kind, failure, is_late);
+            assert_eq!(count, expected, "{destination:?} {kind:?} {failure:?}");
         }
     }
 
     #[track_caller]
     fn check(role: &LocalRole, kind: RequestKind, last: Option<&AttemptError>, early: &str, late: &str) {
-        assert_eq!(text(&route(role, kind, Origin::Client, last, false)), early, "{role:?} {kind:?} {last:?}");
-        assert_eq!(text(&route(role, kind, Origin::Client, last, true)), late, "late: {role:?} {kind:?} {last:?}");
+        assert_eq!(local(role, kind, Origin::Client, last, false), early, "{role:?} {kind:?} {last:?}");
+        assert_eq!(local(role, kind, Origin::Client, last, true), late, "late: {role:?} {kind:?} {last:?}");
     }
 
     const NO_LEADER: &str = "fail: No cluster leader";
@@ -176,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_request_forwarded_by_a_server_is_not_forwarded_again() {
-        let from_server = |role: &LocalRole, kind| text(&route(role, kind, Origin::Server, None, false));
+        let from_server = |role: &LocalRole, kind| local(role, kind, Origin::Server, None, false);
         for kind in [READ, RequestKind::Write] {
             assert_eq!(from_server(&follower(Some("b")), kind), "fail: not the leader");
             assert_eq!(from_server(&follower(None), kind), "fail: not the leader");

@@ -1,17 +1,15 @@
 //! Access control in a secondary datacenter: which requests its servers answer, and which the primary does.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use agent_store::Store;
 use agent_store::command::{ANONYMOUS_TOKEN, AclCommand, Command, LoginCommand, RestoreCommand};
 use agent_store::query::AclTokenRow;
-use futures_util::FutureExt;
 use shared_acl::Authorizer;
 use uuid::Uuid;
 
 use crate::acl::identity::Identity;
-use crate::routing::exchange::Exchange;
-use crate::wire::Request;
 use crate::{Backend, Error};
 
 /// In the WAN pool, on the servers of a secondary. It has the name of the primary.
@@ -37,45 +35,40 @@ impl Primary {
 pub enum AnsweredBy<'a> {
     ThisDatacenter,
     Primary,
-    /// Here once the tokens are copied, and the primary before.
+    /// The primary until the tokens are replicated, and then this datacenter.
     Tokens,
-    /// The same, for the read of the token with this secret.
+    /// As [`Self::Tokens`], for the read of the token with this secret.
     Secret(&'a str),
-    /// Here if the token with this accessor is local.
+    /// This datacenter if the token with this accessor is local, and otherwise the primary.
     Accessor(Uuid),
-    /// The same for the token with this secret.
+    /// As [`Self::Accessor`], for the token with this secret.
     Logout(&'a str),
-    /// Here, once the tokens are copied.
+    /// This datacenter. Refused until the tokens are replicated.
     LocalToken,
-    /// Here, if tokens are replicated.
+    /// This datacenter. Refused without `acl.enable_token_replication`.
     Logins,
 }
 
-impl Request {
-    /// The write as the leader of a secondary proposes it, if it would otherwise change the copy of the primary's ACLs.
-    pub(crate) fn keeping_replicated_acls(&self, view: &Store) -> Option<Box<Self>> {
-        let command = match self {
-            &Self::Write(Command::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index })) => {
-                Command::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index })
-            }
-            Self::Write(Command::Acl(command)) => {
-                let AclCommand::Login(LoginCommand::DeleteMethod { name }) = &**command else { return None };
-                // Without such tokens, servers of format 4 can apply it too.
-                let has_global_tokens = view.login_tokens(name).iter().any(|row| !row.token.fields.is_local);
-                has_global_tokens.then(|| LoginCommand::DeleteMethodInSecondary { name: name.clone() })?.into()
-            }
-            _ => return None,
-        };
-        Some(Box::new(Self::Write(command)))
+/// The command that the leader of a secondary proposes instead, if this one would change its copy of the primary's ACLs.
+pub(crate) fn keeping_replicated_acls(command: &Command, view: &Store) -> Option<Command> {
+    match command {
+        &Command::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index }) => {
+            Some(Command::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index }))
+        }
+        Command::Acl(command) => {
+            let AclCommand::Login(LoginCommand::DeleteMethod { name }) = &**command else { return None };
+            // Without such tokens, servers of format 4 can apply it too.
+            let has_global_tokens = view.login_tokens(name).iter().any(|row| !row.token.fields.is_local);
+            has_global_tokens.then(|| LoginCommand::DeleteMethodInSecondary { name: name.clone() }.into())
+        }
+        _ => None,
     }
+}
 
-    pub(crate) fn answered_by(&self) -> AnsweredBy<'_> {
-        let command = match self {
-            Self::Write(Command::Acl(command)) => &**command,
-            Self::Login(_) => return AnsweredBy::Logins,
-            _ => return AnsweredBy::ThisDatacenter,
-        };
-        match command {
+impl<'a> AnsweredBy<'a> {
+    pub(crate) fn of_command(command: &'a Command) -> Self {
+        let Command::Acl(command) = command else { return Self::ThisDatacenter };
+        match &**command {
             AclCommand::CreateToken(draft) if draft.is_local => AnsweredBy::LocalToken,
             AclCommand::UpdateToken(draft) => AnsweredBy::Accessor(draft.accessor),
             AclCommand::DeleteToken { accessor } => AnsweredBy::Accessor(*accessor),
@@ -115,6 +108,11 @@ impl Backend {
         self
     }
 
+    /// None unless this is a server of a secondary datacenter with ACLs.
+    pub fn primary(&self) -> Option<&Primary> {
+        self.access.primary()
+    }
+
     pub fn is_secondary(&self) -> bool {
         self.access.primary().is_some()
     }
@@ -136,16 +134,17 @@ impl Backend {
         }
     }
 
-    /// The primary's answer. None: the request is executed in this datacenter.
-    pub(crate) async fn execute_at_primary<E: Exchange>(&self, exchange: &mut E) -> Result<Option<E::Output>, Error> {
-        let (Some(primary), Some(server)) = (self.access.primary(), &self.local) else { return Ok(None) };
+    /// The name of the primary, if this is a secondary that leaves the request to it.
+    pub(crate) fn answering_primary(&self, answered_by: AnsweredBy<'_>) -> Result<Option<&str>, Error> {
+        let Some(primary) = self.primary().filter(|_| !self.is_agent()) else { return Ok(None) };
+        let Some(server) = &self.local else { return Ok(None) };
         let view = server.store();
         let is_copied = primary.is_copied(&view);
         // A follower may lag behind the leader that has just created the token.
         let has = |token: Option<AclTokenRow>| {
             is_copied && token.map_or_else(|| !self.is_leader(), |it| it.token.fields.is_local)
         };
-        let is_here = match exchange.answered_by() {
+        let is_here = match answered_by {
             AnsweredBy::ThisDatacenter => true,
             AnsweredBy::Primary => false,
             AnsweredBy::Tokens | AnsweredBy::Secret(_) => is_copied,
@@ -157,11 +156,10 @@ impl Backend {
             }
             AnsweredBy::LocalToken | AnsweredBy::Logins => true,
         };
-        drop(view);
         if is_here {
             return Ok(None);
         }
-        self.in_primary()?.execute_far(&primary.name, exchange).await.map(Some)
+        self.in_primary().map(|_| Some(&*primary.name))
     }
 
     /// Asks the primary for the tokens of a request that this server does not have.
@@ -180,7 +178,7 @@ impl Backend {
     /// None: this server's state decides.
     pub(crate) async fn permissions_at_primary(&self, secret: &str) -> Result<Option<Arc<Authorizer>>, Error> {
         match self.lacks_tokens() {
-            true => self.access.resolve_by_servers(self, secret).boxed().await.map(Some),
+            true => self.access.resolve_by_servers(self, secret).await.map(Some),
             false => Ok(None),
         }
     }

@@ -16,7 +16,6 @@ use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use shared_api::coordinate::Coordinate;
 use shared_events::MemberState;
 use shared_time::Moment;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
@@ -26,11 +25,10 @@ use crate::acl::credentials::Credentials;
 use crate::consul::{self, Caller};
 use crate::routing::exchange::Exchange;
 use crate::routing::failure::{classify_remote_error, classify_rpc_error};
-use crate::routing::rate_limit::{RateLimit, TokenBucket};
-use crate::routing::route::AttemptError;
+use crate::routing::route::Origin;
 use crate::routing::server_rotation::{Rotation, ServerEntry};
-use crate::wire::{self, Envelope, Request, Response, TOKEN_FORMAT, compatibility};
-use crate::{Error, Options};
+use crate::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
+use crate::{AttemptError, Error, Options, RateLimit, RequestKind, TokenBucket};
 
 /// Time for the network, added to the time for which a server may hold a request.
 const NETWORK_TIME_MAX: Duration = Duration::from_secs(3);
@@ -166,7 +164,7 @@ impl ServerPool {
 
     /// Whether the next request goes to one of HashiCorp's servers.
     pub(crate) fn asks_consul(&self) -> bool {
-        self.first_of_consul().is_some()
+        self.lock().order.first().is_some_and(|server| !server.is_quorate)
     }
 
     pub(crate) fn address_of(&self, id: &str) -> Option<SocketAddr> {
@@ -185,40 +183,27 @@ impl ServerPool {
 
     /// Sends the request to the first server of the rotation that understands it, and moves that to the end if it does
     /// not answer.
-    pub(crate) async fn send_to_any<E: Exchange>(
+    pub(crate) async fn send_to_any(
         &self,
-        exchange: &E,
+        exchange: &mut dyn Exchange,
         credentials: Option<Credentials>,
         options: &Options,
-    ) -> Result<E::Output, AttemptError> {
-        let format_min = exchange.request(1).format();
+    ) -> Result<(), AttemptError> {
+        let format_min = exchange.request(1).map_or(1, |request| request.format());
         let server = self.lock().first_for(format_min).cloned();
         let server = server.ok_or(AttemptError::NotApplied(Error::NoServers))?;
-        let request = &*exchange.request(server.format);
         self.count_request().map_err(AttemptError::Permanent)?;
-        let sending = async {
-            match server.is_quorate {
-                true => {
-                    let response = self.send(server.address, false, request, credentials, options).await?;
-                    E::output(response).map_err(AttemptError::Permanent)
-                }
-                false => {
-                    let _permit = self.permit(request)?;
-                    let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
-                    let server = self.consul_server(server.address, token, response_time(request, options));
-                    exchange.execute_on_consul(&server, options).boxed().await
-                }
+        let kind = exchange.kind();
+        let request = if server.is_quorate { exchange.request(server.format) } else { None };
+        let sending = self.send(server.address, Origin::Client, request, exchange, credentials, options);
+        let responds = || {
+            if server.is_quorate {
+                self.responds(server.address).boxed()
+            } else {
+                consul::responds(&self.0.connections, server.address, PROBE_TIMEOUT).boxed()
             }
         };
-        let responds = || {
-            Box::pin(async {
-                match server.is_quorate {
-                    true => self.responds(server.address, options).await,
-                    false => consul::responds(&self.0.connections, server.address, PROBE_TIMEOUT).await,
-                }
-            })
-        };
-        let response = response_unless_lost(sending, self.removed(&server), responds, request).await;
+        let response = response_unless_lost(sending, self.removed(&server), responds, kind).await;
         if let Err(failure @ (AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_))) = &response {
             metrics::counter!("consul.client.rpc.failed").increment(1);
             tracing::error!(
@@ -231,74 +216,54 @@ impl ServerPool {
         response
     }
 
-    /// Sends the request to the server at `address`. Without `credentials` it needs no permissions.
+    /// Sends the exchange to the server at `address`: as this `request`, or without one by Consul's RPC. Without
+    /// `credentials` it needs no permissions.
     pub(crate) async fn send(
         &self,
         address: SocketAddr,
-        from_server: bool,
-        request: &Request,
+        origin: Origin,
+        request: Option<Request>,
+        exchange: &mut dyn Exchange,
         credentials: Option<Credentials>,
         options: &Options,
-    ) -> Result<Response, AttemptError> {
-        let needs_token = credentials.as_ref().is_some_and(|credentials| credentials.is_required);
-        let format = self.check_format(address, request, needs_token)?;
-        if let Some((wait, response)) = compatibility::empty_response(request).filter(|_| format < request.format()) {
-            tokio::time::sleep(wait).await;
-            return Ok(response);
-        }
-        let sent = request.clone();
-        let sent = match credentials.filter(|_| format >= TOKEN_FORMAT) {
-            Some(Credentials { secret, execution, .. }) => sent.with_token(&secret, execution, format),
-            None => sent,
+    ) -> Result<(), AttemptError> {
+        let connections = &self.0.connections;
+        let within = response_time_max(exchange, options);
+        let blocking_permit = exchange.wait().map(|_| self.blocking_permit()).transpose()?;
+        let Some(request) = request else {
+            let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
+            let caller = Caller { datacenter: &self.0.datacenter, token };
+            return exchange
+                .execute_by_consul_rpc(&consul::Server { connections, address, caller, within }, options)
+                .await;
         };
-        let payload = Envelope { from_server, request: sent }.encode();
-        let (connections, within) = (&self.0.connections, response_time(request, options));
-        let response = if let Some(_permit) = self.permit(request)? {
+        let needs_token = credentials.as_ref().is_some_and(|credentials| credentials.is_required);
+        let format = self.check_format(address, &request, needs_token)?;
+        if format < request.format()
+            && let Some((wait, response)) = compatibility::empty_response(&request)
+        {
+            tokio::time::sleep(wait).await;
+            return exchange.accept(response).map_err(AttemptError::Permanent);
+        }
+        let request = match credentials.filter(|_| format >= TOKEN_FORMAT) {
+            Some(Credentials { secret, execution, .. }) => request.with_token(&secret, execution, format),
+            None => request,
+        };
+        let payload = Envelope { from_server: origin == Origin::Server, request }.encode();
+        let response = if blocking_permit.is_some() {
             connections.call_long(address, Service::Backend, payload, within).await
         } else {
             connections.call(address, Priority::Bulk, Service::Backend, payload, within).await
         };
-        let bytes = response.map_err(classify_rpc_error)?;
-        match Response::decode(&bytes) {
-            Ok(Response::Failed { hops, error, cause }) => {
-                Err(classify_remote_error(wire::remote_error(hops, error, &cause)))
-            }
-            Ok(response) => Ok(response),
-            Err(garbage) => {
-                Err(AttemptError::MaybeApplied(Error::Unreachable(format!("answer of {address}: {garbage}"))))
-            }
-        }
+        let undecodable =
+            |error| AttemptError::MaybeApplied(Error::Unreachable(format!("answer of {address}: {error}")));
+        let response = Response::decode(&response.map_err(classify_rpc_error)?).map_err(undecodable)?;
+        let response = response.into_result(format).map_err(classify_remote_error)?;
+        exchange.accept(response).map_err(AttemptError::Permanent)
     }
 
-    fn consul_server<'a>(&'a self, address: SocketAddr, token: &'a str, within: Duration) -> consul::Server<'a> {
-        let caller = Caller { datacenter: &self.0.datacenter, token };
-        consul::Server { connections: &self.0.connections, address, caller, within }
-    }
-
-    /// The address of the server that the next request goes to, if it is one of HashiCorp's.
-    fn first_of_consul(&self) -> Option<SocketAddr> {
-        self.lock().order.first().filter(|server| !server.is_quorate).map(|server| server.address)
-    }
-
-    /// Tells the coordinate of a node to the server that requests go to, if it is one of HashiCorp's.
-    pub(crate) async fn send_coordinate(
-        &self,
-        node: &str,
-        coordinate: &Coordinate,
-        token: &str,
-        options: &Options,
-    ) -> Result<(), AttemptError> {
-        let Some(server) = self.first_of_consul() else { return Ok(()) };
-        let within = options.rpc_hold_timeout + NETWORK_TIME_MAX;
-        self.consul_server(server, token, within).update_coordinate(node, coordinate).await
-    }
-
-    /// The permit that a blocking query needs. None for other requests.
-    fn permit(&self, request: &Request) -> Result<Option<SemaphorePermit<'_>>, AttemptError> {
-        if request.blocking_wait().is_none() {
-            return Ok(None);
-        }
-        self.0.blocking_queries.try_acquire().map(Some).map_err(|_| {
+    fn blocking_permit(&self) -> Result<SemaphorePermit<'_>, AttemptError> {
+        self.0.blocking_queries.try_acquire().map_err(|_| {
             metrics::counter!("quorate.backend.forwarded_over_limit").increment(1);
             AttemptError::Permanent(Error::TooManyWaiting(agent_rpc::LONG_CALLS_MAX))
         })
@@ -323,10 +288,10 @@ impl ServerPool {
 
     /// Whether the server at `address` sends any response, be it an error. A request that waits for its answer
     /// fails by itself only when its connection ends.
-    pub(crate) async fn responds(&self, address: SocketAddr, options: &Options) -> bool {
-        timeout(PROBE_TIMEOUT, self.send(address, true, &Request::RaftPeers { stale: true }, None, options))
-            .await
-            .is_ok()
+    pub(crate) async fn responds(&self, address: SocketAddr) -> bool {
+        let payload = Envelope { from_server: true, request: Request::RaftPeers { stale: true } }.encode();
+        let calling = self.0.connections.call(address, Priority::Bulk, Service::Backend, payload, NETWORK_TIME_MAX);
+        timeout(PROBE_TIMEOUT, calling).await.is_ok()
     }
 
     fn update(&self, members: &[MemberState]) {
@@ -374,7 +339,7 @@ pub(crate) async fn response_unless_lost<T, R: Future<Output = bool>>(
     response: impl Future<Output = Result<T, AttemptError>>,
     lost: impl Future<Output = ()>,
     responds: impl FnOnce() -> R,
-    request: &Request,
+    kind: RequestKind,
 ) -> Result<T, AttemptError> {
     let mut response = std::pin::pin!(response);
     tokio::select! {
@@ -383,7 +348,7 @@ pub(crate) async fn response_unless_lost<T, R: Future<Output = bool>>(
         () = lost => {}
     }
     let server_lost = || Error::Unreachable("the server was lost while it was asked".to_owned());
-    if !request.is_write() {
+    if kind != RequestKind::Write {
         return Err(AttemptError::NotApplied(server_lost()));
     }
     let given_up = async {
@@ -403,19 +368,17 @@ fn rebalance_after() -> Duration {
     REBALANCE_EVERY + REBALANCE_STAGGER.mul_f64(SmallRng::from_os_rng().random())
 }
 
-/// The deadline of a request to another server, from now.
-fn response_time(request: &Request, options: &Options) -> Duration {
-    // The server encodes its whole state before the first chunk.
-    let is_slow = request.is_write() || matches!(request, Request::OpenSnapshot { .. } | Request::ReadSnapshot { .. });
-    response_time_max(request.blocking_wait().map(|wait| options.wait(wait)), is_slow, options)
+/// The time limit of a quick request to another server, which may wait for a leader.
+pub(crate) fn hold_time_max(options: &Options) -> Duration {
+    options.rpc_hold_timeout + NETWORK_TIME_MAX
 }
 
-/// `wait` is that of a blocking query.
-pub(crate) fn response_time_max(wait: Option<Duration>, is_slow: bool, options: &Options) -> Duration {
-    let hold = options.rpc_hold_timeout + NETWORK_TIME_MAX;
-    match wait {
+/// The time limit of any request to another server.
+pub(crate) fn response_time_max(exchange: &mut dyn Exchange, options: &Options) -> Duration {
+    let hold = hold_time_max(options);
+    match exchange.wait().map(|wait| options.wait(*wait)) {
         Some(wait) => hold + wait + wait / crate::JITTER_FRACTION,
-        None if is_slow => hold + WRITE_TIME_MAX,
+        None if exchange.is_slow() => hold + WRITE_TIME_MAX,
         None => hold,
     }
 }
@@ -430,35 +393,34 @@ mod tests {
 
     /// A server that is lost at once, answers after `after_ms` and may respond to probes, on a paused clock.
     #[track_caller]
-    fn check_lost(request: &Request, responds: bool, after_ms: u64, expected: &str) {
+    fn check_lost(kind: RequestKind, responds: bool, after_ms: u64, expected: &str) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         let answer = async {
             tokio::time::sleep(Duration::from_millis(after_ms)).await;
-            Ok(Response::Operated("done".to_owned()))
+            Ok(Response::Text("done".to_owned()))
         };
         let probe = move || async move {
             tokio::time::sleep(PROBE_TIMEOUT).await;
             responds
         };
         let lost = std::future::ready(());
-        let response = runtime.unwrap().block_on(response_unless_lost(answer, lost, probe, request));
+        let response = runtime.unwrap().block_on(response_unless_lost(answer, lost, probe, kind));
         let outcome = match response {
             Ok(_) => "answered",
             Err(AttemptError::NotApplied(_)) => "not applied",
             Err(AttemptError::MaybeApplied(_)) => "maybe applied",
             Err(AttemptError::Permanent(_)) => "permanent",
         };
-        assert_eq!(outcome, expected, "{request:?}, {responds}, {after_ms} ms");
+        assert_eq!(outcome, expected, "{kind:?}, {responds}, {after_ms} ms");
     }
 
     #[test]
     fn a_write_waits_for_a_lost_leader_only_while_that_may_answer() {
-        let write = Request::RemovePeer(crate::PeerSelector::Id("a".to_owned()));
-        check_lost(&write, true, 900, "answered");
-        check_lost(&write, true, 2_000, "maybe applied");
-        check_lost(&write, false, 100, "answered");
-        check_lost(&write, false, 900, "maybe applied");
-        check_lost(&Request::Health, true, 1, "not applied");
+        check_lost(RequestKind::Write, true, 900, "answered");
+        check_lost(RequestKind::Write, true, 2_000, "maybe applied");
+        check_lost(RequestKind::Write, false, 100, "answered");
+        check_lost(RequestKind::Write, false, 900, "maybe applied");
+        check_lost(RequestKind::Read(crate::Consistency::Default), true, 1, "not applied");
     }
 
     #[tokio::test]

@@ -106,7 +106,7 @@ pub(crate) mod tests {
 
     use shared_events::{MemberStatus, Pool};
 
-    use crate::*;
+    use super::*;
 
     pub(crate) fn member(name: &str, role: &str, status: MemberStatus) -> MemberState {
         let tags = [

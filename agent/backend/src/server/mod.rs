@@ -2,90 +2,67 @@
 //!
 //! Only the leader executes writes and reads that are not stale; `route` makes sure of that.
 
-pub(crate) mod bootstrap;
+mod bootstrap;
+mod handlers;
 pub(crate) mod latencies;
+mod raft;
+mod read;
 pub(crate) mod request_limits;
 pub(crate) mod session_ttl;
 pub(crate) mod token_expiry;
 pub(crate) mod watches;
+mod write;
 
-use std::fmt::Display;
-use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use agent_raft::{ChangeError, Operation, Raft, WriteError};
+use agent_raft::{OnApplied, Raft};
 use agent_runtime::clock;
-use agent_store::command::{AclCommand, Command, KvCommand, Outcome, SessionCommand};
-use agent_store::{Store, TooLarge, Topic};
+use agent_store::{Store, TooLarge};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
+use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
-use shared_acl::{Authorizer, ReadFilter};
 use shared_api::operator::OperatorHealth;
-use shared_events::{RaftPeer, RaftState, Role};
-use shared_go::duration;
-use shared_time::{Moment, WallTime};
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use shared_events::{RaftState, Role};
+use shared_time::Moment;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::acl::identity::{Grant, Permissions};
-use crate::acl::permission::Permission;
-use crate::authority::Signing;
-use crate::authorization::{self, Decision};
-use crate::calls::Read;
-use crate::incoming::MethodError;
-use crate::logins::Logins;
-use crate::replication::Report;
-use crate::reply_cache::ReplyCache;
-use crate::routing::exchange::Reading;
 use crate::routing::federation::Federation;
-use crate::routing::route::{AttemptError, LocalRole};
+use crate::routing::route::LocalRole;
+use crate::server::handlers::Handlers;
 use crate::server::latencies::Latencies;
-use crate::server::request_limits::{Limiter, Throttled};
-use crate::server::token_expiry::date_tokens;
-use crate::server::watches::WAITING_MAX;
-use crate::session_timers::SessionTimers;
-use crate::snapshot_export::Exports;
-use crate::wire::{Request, Response, compatibility};
-use crate::{
-    Consistency, Error, JITTER_FRACTION, LazyAnswer, Options, Peer, PeerSelector, RaftPeers, Reply, SharedWatch,
-    Status, Watches, writes,
-};
+use crate::server::request_limits::Limiter;
+use crate::{AttemptError, Consistency, Error, Options, Status, Watches};
 
-/// Consul gives an append 30 seconds. Later its outcome is unknown here.
-const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
+pub use self::handlers::{Handler, Invocation, LoginValidator};
+
 /// Writes of clients that one server has in progress. Thousands at once would keep Raft from its heartbeats.
 const WRITES_MAX: usize = 256;
 
-#[derive(Clone)]
-pub(crate) struct LocalServer {
+pub struct LocalServer {
     raft: Raft,
     state: watch::Receiver<RaftState>,
     watches: Watches,
     servers: crate::ServerPool,
     options: Options,
     /// The last term that this server led in and in which it applied everything acknowledged before.
-    caught_up_term: Arc<AtomicU64>,
-    rng: Arc<Mutex<SmallRng>>,
+    caught_up_term: AtomicU64,
+    rng: Mutex<SmallRng>,
     /// The latest health report, and the term in which this server led when it was made.
-    health: Arc<watch::Sender<Option<(u64, OperatorHealth)>>>,
+    health: watch::Sender<Option<(u64, OperatorHealth)>>,
     latencies: Latencies,
-    exports: Exports,
-    write_permits: Arc<Semaphore>,
+    write_permits: Semaphore,
     pub(crate) limiter: Limiter,
-    pub(crate) logins: Arc<Logins>,
-    pub(crate) replies: Arc<ReplyCache>,
-    pub(crate) signing: Arc<Signing>,
     pub(crate) federation: OnceLock<Arc<Federation>>,
-    pub(crate) replication: Arc<Mutex<Report>>,
-    /// Permits another first token. Not set in tests.
-    pub(crate) reset_file: OnceLock<PathBuf>,
+    handlers: Handlers,
+    login_validator: OnceLock<Box<dyn LoginValidator>>,
+    data_dir: OnceLock<PathBuf>,
 }
 
 fn millis(span: Duration) -> f64 {
@@ -96,173 +73,39 @@ impl LocalServer {
     pub(crate) fn new(raft: Raft, watches: Watches, servers: crate::ServerPool, options: Options) -> Self {
         let state = raft.state();
         let (health, _) = watch::channel(None);
-        Self {
+        let server = Self {
             raft,
             state,
             watches,
             servers,
             options,
-            caught_up_term: Arc::default(),
-            rng: Arc::new(Mutex::new(SmallRng::from_os_rng())),
-            health: Arc::new(health),
+            caught_up_term: AtomicU64::default(),
+            rng: Mutex::new(SmallRng::from_os_rng()),
+            health,
             latencies: Latencies::new(),
-            exports: Exports::default(),
-            write_permits: Arc::new(Semaphore::new(WRITES_MAX)),
+            write_permits: Semaphore::new(WRITES_MAX),
             limiter: Limiter::default(),
-            logins: Arc::default(),
-            replies: Arc::default(),
-            signing: Arc::default(),
             federation: OnceLock::new(),
-            replication: Arc::default(),
-            reset_file: OnceLock::new(),
-        }
-    }
-
-    /// Waits until a client's write may begin, and refuses it at `hold_until`.
-    pub(crate) async fn write_permit(&self, hold_until: Moment) -> Result<SemaphorePermit<'_>, Error> {
-        let turn = match self.write_permits.try_acquire() {
-            Ok(turn) => Some(turn),
-            Err(_) => timeout(hold_until.since(clock::now()), self.write_permits.acquire())
-                .boxed()
-                .await
-                .ok()
-                .and_then(Result::ok),
+            handlers: Handlers::default(),
+            login_validator: OnceLock::new(),
+            data_dir: OnceLock::new(),
         };
-        turn.ok_or_else(|| {
-            metrics::counter!("quorate.rpc.writes_refused").increment(1);
-            Throttled::Elsewhere.into()
-        })
+        raft::install(&server);
+        server
     }
 
-    /// Executes a write or the request of an operator, if its sender has the permission. `hold_until` is the deadline for
-    /// a leader.
-    pub(crate) async fn execute(
-        &self,
-        request: &Request,
-        hold_until: Moment,
-        permissions: Permissions<'_>,
-    ) -> Result<Response, AttemptError> {
-        if permissions.is_secondary() && authorization::is_bootstrap(request) {
-            tracing::warn!(
-                target: "agent.server.acl",
-                "ACL bootstrap refused: primary_datacenter names another datacenter, which has the first token"
-            );
-            // Consul: the text.
-            return Err(refused(MethodError::AclDisabled));
-        }
-        if permissions.is_secondary() && authorization::makes_global_logins(request, &self.store()) {
-            return Err(refused(
-                "Invalid Auth Method: TokenLocality 'global' can only be used in the primary datacenter",
-            ));
-        }
-        let permissions = if authorization::is_public(request) { Permissions::ALL } else { permissions };
-        let view = self.store();
-        let authorizer = permissions.authorizer(&view).map_err(AttemptError::Permanent)?;
-        match authorizer.as_ref().map_or(Decision::Allowed, |token| authorization::decide(request, &view, token)) {
-            Decision::Allowed => {}
-            Decision::Denied(denial) => return Err(AttemptError::Permanent(denial.into())),
-            Decision::Refused(reason) => return Err(refused(reason)),
-            Decision::Outcome(outcome) => return Ok(Response::Written { index: 0, outcome }),
-        }
-        let adapted = permissions.is_secondary().then(|| request.keeping_replicated_acls(&view)).flatten();
-        self.execute_allowed(adapted.as_deref().unwrap_or(request), hold_until, authorizer.as_deref()).await
+    /// None with `-dev`.
+    pub fn data_dir(&self) -> Option<&Path> {
+        self.data_dir.get().map(PathBuf::as_path)
     }
 
-    async fn execute_allowed(
-        &self,
-        request: &Request,
-        hold_until: Moment,
-        authorizer: Option<&Authorizer>,
-    ) -> Result<Response, AttemptError> {
-        match request {
-            Request::Read { .. } | Request::Call { .. } | Request::WithToken { .. } | Request::ExecuteQuery { .. } => {
-                Err(refused("the request is not a write"))
-            }
-            Request::Write(command) => {
-                let written = match command {
-                    Command::Acl(acl) => match &**acl {
-                        AclCommand::Bootstrap { accessor, secret, .. } => {
-                            self.bootstrap(*accessor, secret.clone()).boxed().await?
-                        }
-                        AclCommand::Login(login) => {
-                            self.until_consistent(Consistency::Default, hold_until).await?;
-                            self.write(self.complete(login).boxed().await?.into()).boxed().await?
-                        }
-                        _ => self.write(command.clone()).boxed().await?,
-                    },
-                    _ => self.write(command.clone()).boxed().await?,
-                };
-                Ok(match (written, authorizer) {
-                    (Response::Written { index, outcome }, Some(token)) => {
-                        Response::Written { index, outcome: writes::change(command).filter(outcome, token) }
-                    }
-                    (written, _) => written,
-                })
-            }
-            Request::RaftPeers { .. } => Ok(Response::RaftPeers(self.raft_peers())),
-            Request::Replication => Ok(Response::Replication(Box::new(self.replication.lock().status()))),
-            Request::Operate(operation) => self.operate(*operation).boxed().await,
-            Request::RemovePeer(peer) => self.remove_peer(peer).boxed().await,
-            Request::Health => self.health(hold_until).boxed().await,
-            Request::OpenSnapshot { stale } => {
-                let consistency = if *stale { Consistency::Stale } else { Consistency::Default };
-                self.open_snapshot(consistency, hold_until).boxed().await
-            }
-            Request::ReadSnapshot { id, number } => {
-                let chunk = self.exports.read(*id, *number).boxed().await;
-                chunk.map(Response::SnapshotChunk).map_err(refused)
-            }
-            Request::RenewSession(id) => self.renew_session(*id, hold_until).boxed().await,
-            Request::Login(login) => {
-                self.until_consistent(Consistency::Default, hold_until).await?;
-                self.login(login).boxed().await
-            }
-            Request::Ca(request) => {
-                self.until_consistent(Consistency::Default, hold_until).await?;
-                self.execute_ca(request, authorizer).boxed().await
-            }
-        }
+    pub fn raft(&self) -> &Raft {
+        &self.raft
     }
 
-    /// Executes a read, for as much of its reply as the sender may read.
-    pub(crate) async fn read<R: Read>(
-        &self,
-        reading: &Reading<'_, R>,
-        hold_until: Moment,
-        permissions: Permissions<'_>,
-    ) -> Result<Reply<LazyAnswer<R>>, AttemptError> {
-        let Reading { call, options, shared } = *reading;
-        let grant = |view: &Store| permissions.grant(view, call.permission()).map_err(AttemptError::Permanent);
-        if let Err(error) = call.check_size(&self.store()) {
-            // An unknown token learns nothing of the state.
-            grant(&self.store())?;
-            return Err(too_large(error));
-        }
-        if options.min_index > 0 {
-            // Refuses a blocking query before it waits.
-            grant(&self.store())?;
-        }
-        self.until_consistent(options.consistency, hold_until).await?;
-        let has_changed = || call.has_changed(&self.store(), options.min_index);
-        if options.min_index > 0 && !has_changed() {
-            self.until_changed(call.topic(), &has_changed, options.wait, shared).await?;
-        }
-        let view = self.store();
-        let ((known_leader, last_contact_ms), index) = (self.contact(), call.index(&view));
-        // Asked after the wait: a token may have lost its permissions meanwhile.
-        let (answer, is_filtered) = match grant(&view)? {
-            Grant::Whole => (LazyAnswer::Pending { view, call: call.clone() }, false),
-            Grant::Part { token, selection } => {
-                let filter = ReadFilter::new(&token);
-                let mut part = call.filter(&view, &filter).map_err(AttemptError::Permanent)?;
-                if let Some(selection) = selection {
-                    R::select(&mut part, &selection);
-                }
-                call.drop_expired(&mut part, clock::wall());
-                (LazyAnswer::Ready(part), filter.is_filtered())
-            }
-        };
-        Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered })
+    /// Has Raft call `observer` after each applied batch, before blocking queries wake.
+    pub fn observe(&self, observer: OnApplied) {
+        self.watches.observe(observer);
     }
 
     /// Returns once this server may answer with this consistency.
@@ -279,172 +122,16 @@ impl LocalServer {
         Ok(())
     }
 
-    /// Returns once the reply of a blocking query has changed, or its wait is over.
-    async fn until_changed(
-        &self,
-        topic: Topic,
-        has_changed: &(dyn Fn() -> bool + Sync),
-        wait: Duration,
-        shared: Option<&Arc<dyn SharedWatch>>,
-    ) -> Result<(), AttemptError> {
-        let watch = self.watches.watch(topic);
-        let watch = watch.ok_or(AttemptError::Permanent(Error::TooManyWaiting(WAITING_MAX)))?;
-        let change = async {
-            loop {
-                // Subscribed before the state is read, so that no change between the two is missed.
-                let changed = watch.changed();
-                let followed = shared.filter(|shared| Arc::clone(shared).follows_another());
-                if has_changed() {
-                    shared.into_iter().for_each(|shared| shared.on_change());
-                    return;
-                }
-                match followed {
-                    Some(shared) => poll_fn(|cx| shared.poll_released(cx)).await,
-                    None => changed.await,
-                }
-            }
-        };
-        // A blocking query whose wait is over returns the current answer.
-        let _ = timeout(self.wait(wait), change).await;
-        Ok(())
-    }
-
-    async fn open_snapshot(&self, consistency: Consistency, hold_until: Moment) -> Result<Response, AttemptError> {
-        self.until_consistent(consistency, hold_until).await?;
-        let state = self.state.borrow().clone();
-        let (id, index) = self.exports.open(self.raft.store(), &state).await.map_err(refused)?;
-        let (known_leader, last_contact_ms) = self.contact();
-        Ok(Response::SnapshotOpened { server: self.id(), id, index, known_leader, last_contact_ms })
-    }
-
-    pub(crate) fn exports(&self) -> &Exports {
-        &self.exports
-    }
-
-    pub(crate) fn datacenter(&self) -> &str {
+    pub fn datacenter(&self) -> &str {
         self.servers.datacenter()
     }
 
-    pub(crate) fn id(&self) -> Uuid {
+    pub fn id(&self) -> Uuid {
         self.raft.id()
     }
 
-    async fn operate(&self, operation: Operation) -> Result<Response, AttemptError> {
-        let done = self.raft.operate(operation, self.options.rpc_hold_timeout).await;
-        done.map(Response::Operated).map_err(|error| match error {
-            ChangeError::NotLeader => AttemptError::NotApplied(Error::NotLeader),
-            ChangeError::Busy | ChangeError::Refused(_) => AttemptError::Permanent(Error::Refused(error.to_string())),
-            ChangeError::Unknown(reason) => AttemptError::Permanent(Error::OutcomeUnknown(reason)),
-        })
-    }
-
-    async fn remove_peer(&self, peer: &PeerSelector) -> Result<Response, AttemptError> {
-        let (field, wanted) = match peer {
-            PeerSelector::Id(id) => ("id", id),
-            PeerSelector::Address(address) => ("address", address),
-        };
-        let matches = |peer: &&RaftPeer| if field == "id" { peer.id == *wanted } else { peer.address == *wanted };
-        let id = self.state.borrow().peers.iter().find(matches).and_then(|peer| peer.id.parse::<uuid::Uuid>().ok());
-        match id {
-            Some(id) => self.operate(Operation::Remove(id.as_u128())).await,
-            None => {
-                let text = format!("{field} {wanted:?} was not found in the Raft configuration");
-                Err(AttemptError::Permanent(Error::Refused(text)))
-            }
-        }
-    }
-
-    pub(crate) fn publish_health(&self, term: u64, health: OperatorHealth) {
-        let followers = health.servers.iter().filter(|server| !server.leader);
-        // Skips servers that do not answer: their `last_contact` is not a duration.
-        let contacts = followers.filter_map(|server| duration::parse(&server.last_contact).ok());
-        contacts.for_each(|contact| self.latencies.last_contact.record(millis(contact)));
-        self.health.send_replace(Some((term, health)));
-    }
-
-    /// The health report of the current term. Waits for the first one of a new leader.
-    async fn health(&self, hold_until: Moment) -> Result<Response, AttemptError> {
-        let term = self.state.borrow().term;
-        let mut reports = self.health.subscribe();
-        let current = reports.wait_for(|report| report.as_ref().is_some_and(|(of, _)| *of >= term));
-        let report = timeout(hold_until.since(clock::now()), current).await.ok().and_then(Result::ok);
-        let health = report.and_then(|report| report.as_ref().map(|(_, health)| health.clone()));
-        health.map(Response::Health).ok_or(AttemptError::NotApplied(Error::NoLeader))
-    }
-
-    /// Returns the session, whose TTL starts again. Writes nothing to the log.
-    async fn renew_session(&self, id: Uuid, hold_until: Moment) -> Result<Response, AttemptError> {
-        if !self.is_caught_up(Consistency::Default) {
-            self.barrier(hold_until).await?;
-        }
-        // A deposed leader that does not know it yet must not promise anything: its successor counts from its election.
-        if !self.raft.has_lease() {
-            return Err(AttemptError::NotApplied(Error::NotLeader));
-        }
-        let session = self.store().session(id).filter(|session| self.watches.session_timers().renew(session));
-        Ok(Response::Session(session))
-    }
-
-    pub(crate) fn acl_changes(&self) -> watch::Receiver<()> {
+    pub fn acl_changes(&self) -> watch::Receiver<()> {
         self.watches.acl_changes()
-    }
-
-    pub(crate) fn session_timers(&self) -> &SessionTimers {
-        self.watches.session_timers()
-    }
-
-    /// Refuses a command that not every server of the cluster can read. Once such a command was applied, all can.
-    fn check_servers(&self, format: u32) -> Result<(), Error> {
-        if format <= self.store().format() {
-            return Ok(());
-        }
-        let peers = &self.state.borrow().peers;
-        compatibility::check_servers(format, &self.raft.id().to_string(), peers, |id| self.servers.format_of(id))
-    }
-
-    pub(crate) async fn write(&self, mut command: Command) -> Result<Response, AttemptError> {
-        date_tokens(&mut command, &self.store(), clock::wall());
-        if self.check_servers(command.format()).is_err() {
-            command.drop_optional_fields();
-            self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
-        }
-        let (start, latency) = (clock::now(), self.latencies.of(&command));
-        let key = match &command {
-            Command::Kv(KvCommand::Lock(fields)) => fields.key.clone(),
-            _ => String::new(),
-        };
-        if let Command::Session(SessionCommand::Create(session)) = &command
-            && let Some(reason) = session_ttl::fault(&session.ttl, self.options.session_ttl_min)
-        {
-            return Err(AttemptError::Permanent(Error::Refused(reason)));
-        }
-        self.store().check_command(&command).map_err(too_large)?;
-        match timeout(WRITE_TIME_MAX, self.raft.write(command)).await {
-            Ok(Ok((_, Outcome::Refused(reason)))) => Err(AttemptError::Permanent(Error::Refused(reason))),
-            Ok(Ok((index, outcome))) => {
-                latency.into_iter().for_each(|latency| latency.record(millis(clock::now().since(start))));
-                let outcome = match outcome {
-                    Outcome::LockDelayed { until } => {
-                        let expire_time = WallTime::from_micros(until);
-                        tracing::warn!(
-                            target: "agent.server.kvs", { key = %key, expire_time = %expire_time },
-                            "Rejecting lock of key due to lock-delay"
-                        );
-                        Outcome::Cas(false)
-                    }
-                    outcome => outcome,
-                };
-                Ok(Response::Written { index: self.raft.store().index_of_entry(index), outcome })
-            }
-            // Never appended, so a retry cannot apply it twice.
-            Ok(Err(WriteError::NotLeader)) => Err(AttemptError::NotApplied(Error::NotLeader)),
-            Ok(Err(WriteError::NoSpace(reason))) => Err(AttemptError::Permanent(Error::Refused(reason))),
-            Ok(Err(WriteError::Unknown(reason))) => Err(AttemptError::MaybeApplied(Error::OutcomeUnknown(reason))),
-            Err(_) => {
-                let reason = format!("no answer from Raft within {} s", WRITE_TIME_MAX.as_secs());
-                Err(AttemptError::MaybeApplied(Error::OutcomeUnknown(reason)))
-            }
-        }
     }
 
     pub(crate) fn role(&self) -> LocalRole {
@@ -487,36 +174,12 @@ impl LocalServer {
         Status { raft: Some(raft), leader, peers }
     }
 
-    fn raft_peers(&self) -> RaftPeers {
-        let Status { raft, leader, .. } = self.status();
-        let (peers, leader_id) = raft.map(|raft| (raft.peers, raft.leader_id)).unwrap_or_default();
-        let leader_id = leader_id.filter(|_| !leader.is_empty());
-        let peer = |peer: RaftPeer| Peer {
-            is_leader: leader_id.as_ref() == Some(&peer.id),
-            id: peer.id,
-            name: peer.node,
-            address: peer.address,
-            is_voter: peer.voter,
-        };
-        RaftPeers { peers: peers.into_iter().map(peer).collect(), leader }
-    }
-
-    pub(crate) fn revalidate(&self, call: &impl Read, index: u64, permissions: Permissions<'_>) -> Option<u64> {
-        let is_same = self.has_state() && call.index(&self.store()) == index;
-        (is_same && self.reads_whole(call.permission(), permissions)).then(|| self.contact().1)
-    }
-
-    /// Whether the token may read the whole answer, as the agent itself does.
-    pub(crate) fn reads_whole(&self, permission: Permission<'_>, permissions: Permissions<'_>) -> bool {
-        matches!(permissions.grant(&self.store(), permission), Ok(Grant::Whole))
-    }
-
-    pub(crate) fn store(&self) -> Arc<Store> {
+    pub fn store(&self) -> Arc<Store> {
         self.raft.store()
     }
 
     /// Whether a leader is known, and otherwise the milliseconds since the last contact with one.
-    fn contact(&self) -> (bool, u64) {
+    pub fn contact(&self) -> (bool, u64) {
         if knows_leader(&self.state.borrow()) {
             return (true, 0);
         }
@@ -556,22 +219,11 @@ impl LocalServer {
         let ready = timeout(hold_until.since(clock::now()), states.wait_for(has_joined_cluster)).await;
         ready.map_err(|_| Error::NoLeader)?.map(|_| ()).map_err(|_| Error::NoLeader)
     }
-
-    /// The wait of a blocking query with its jitter.
-    fn wait(&self, requested: Duration) -> Duration {
-        let wait = self.options.wait(requested);
-        let share: f64 = self.rng.lock().random();
-        wait + (wait / JITTER_FRACTION).mul_f64(share)
-    }
-}
-
-pub(crate) fn refused(reason: impl Display) -> AttemptError {
-    AttemptError::Permanent(Error::Refused(reason.to_string()))
 }
 
 fn too_large(error: TooLarge) -> AttemptError {
     metrics::counter!("quorate.backend.too_large").increment(1);
-    refused(error)
+    AttemptError::refused(error)
 }
 
 fn role(state: &RaftState) -> LocalRole {

@@ -1,12 +1,13 @@
 //! PURE: the limits on the reads and writes that a server takes from all clients together (`limits.request_limits`).
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use shared_time::Moment;
 
-use crate::routing::rate_limit::{RateLimit, TokenBucket};
+use crate::{RateLimit, Throttled, TokenBucket};
 
 /// Consul: after a pause, the requests of this many seconds may come at once.
 const BURST_SECONDS: f64 = 10.0;
@@ -18,24 +19,6 @@ pub struct RequestLimits {
     pub is_enforced: bool,
     pub read_rate: Option<f64>,
     pub write_rate: Option<f64>,
-}
-
-/// Clients compare these texts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Throttled {
-    #[error("rate limit exceeded, try again later or against a different server")]
-    Elsewhere,
-    #[error("rate limit exceeded for operation that can only be performed by the leader, try again later")]
-    Later,
-    /// `CSRMaxPerSecond` of the CA.
-    #[error("Rate limit reached, try again later")]
-    Signing,
-}
-
-impl Throttled {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        [Self::Elsewhere, Self::Later, Self::Signing].into_iter().find(|error| error.to_string() == text)
-    }
 }
 
 /// Clones share the limits.

@@ -5,6 +5,7 @@
 
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, HashMap};
+use std::fmt::Debug;
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -14,8 +15,6 @@ use agent_store::{Changes, Topic};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
-
-use crate::session_timers::SessionTimers;
 
 const SHARDS: usize = 64;
 
@@ -46,7 +45,7 @@ struct Registry {
     waiting: AtomicUsize,
     woken: AtomicU64,
     refused: AtomicU64,
-    sessions: SessionTimers,
+    observers: Mutex<Vec<OnApplied>>,
     acl_changes: watch::Sender<()>,
 }
 
@@ -79,7 +78,7 @@ impl Watches {
     pub fn on_applied(&self) -> OnApplied {
         let registry = Arc::clone(&self.0);
         Arc::new(move |store, changes| {
-            registry.sessions.on_applied(store, changes);
+            registry.observers.lock().iter().for_each(|observer| observer(store, changes));
             if changes.restores_dropped > 0 {
                 metrics::counter!("quorate.snapshot.restores_dropped").increment(changes.restores_dropped.into());
                 tracing::warn!(target: "agent.server.snapshot", "dropped an unfinished restore of a snapshot");
@@ -91,8 +90,8 @@ impl Watches {
         })
     }
 
-    pub(crate) fn session_timers(&self) -> &SessionTimers {
-        &self.0.sessions
+    pub(crate) fn observe(&self, observer: OnApplied) {
+        self.0.observers.lock().push(observer);
     }
 
     /// Signals changes of ACLs, and restores. A receiver does not count as a blocking query.
@@ -171,7 +170,7 @@ impl Default for Registry {
             waiting: AtomicUsize::new(0),
             woken: AtomicU64::new(0),
             refused: AtomicU64::new(0),
-            sessions: SessionTimers::default(),
+            observers: Mutex::default(),
             acl_changes: watch::Sender::default(),
         }
     }

@@ -12,8 +12,7 @@ use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
 
 use crate::calls::Read;
-use crate::query_execution::ExecutedQuery;
-use crate::snapshot::OpenedSnapshot;
+use crate::operations::snapshot::OpenedSnapshot;
 use crate::wire::{Response, released};
 use crate::writes::acl::{AlreadyBootstrapped, Bootstrapped};
 use crate::{Error, RaftPeers, Reply};
@@ -57,14 +56,16 @@ expected!(Response {
     RaftPeers { Response::RaftPeers(peers) => Ok(peers) }
     IssuedCert { Response::Issued(issued) => Ok(*issued) }
     shared_api::acl::Replication { Response::Replication(status) => Ok(*status) }
-    String { Response::Operated(name) => Ok(name) }
+    String { Response::Text(text) => Ok(text) }
     OperatorHealth { Response::Health(health) => Ok(health) }
     Option<Arc<Session>> { Response::Session(session) => Ok(session) }
     Option<Bytes> { Response::SnapshotChunk(chunk) => Ok(chunk) }
-    Option<ExecutedQuery> { Response::Executed(executed) => Ok(executed.map(|executed| *executed)) }
+    () { Response::Text(_) | Response::Written { .. } => Ok(()) }
+    AclTokenRow { Response::Written { outcome, .. } => Self::take(outcome) }
     Reply<OpenedSnapshot> {
         Response::SnapshotOpened { server, id, index, known_leader, last_contact_ms } => {
-            Ok(Reply { index, answer: OpenedSnapshot { server, id }, known_leader, last_contact_ms, is_filtered: false })
+            let answer = OpenedSnapshot { server, id, close: None };
+            Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered: false })
         }
     }
 });
@@ -93,6 +94,6 @@ expected!(AclOutcome {
     }
 });
 
-fn mismatch() -> Error {
+pub(crate) fn mismatch() -> Error {
     Error::Unreachable("the server answered another request than was sent".to_owned())
 }

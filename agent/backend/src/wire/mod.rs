@@ -3,30 +3,30 @@
 //! The names of variants and fields are the format. `agent_legacy` translates by them for earlier versions.
 
 pub(crate) mod compatibility;
+mod dispatch;
 pub(crate) mod expected;
 pub(crate) mod released;
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_rpc::payload;
-use agent_store::command::{Command, Outcome, Secret};
+use agent_store::command::{EncodedCommand, Outcome, Secret};
 use agent_store::query::Session;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shared_acl::Denial;
 use shared_api::acl::Replication;
-use shared_api::ca::IssuedCert;
+use shared_api::ca::{Configuration, IssuedCert};
 use shared_api::login::Login;
 use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
 
 use crate::acl::credentials::Execution;
-use crate::authority::CaRequest;
-use crate::query_execution::{ExecutedQuery, QueryExecution};
-use crate::routing::route::RequestKind;
+use crate::error::HOPS_MAX;
 use crate::wire::released::{Answer, Query};
-use crate::{Consistency, Error, Operation, PeerSelector, RaftPeers, ReadOptions, Reply, Throttled};
+use crate::{Consistency, Error, PeerSelector, RaftPeers, ReadOptions, Reply, Throttled};
 
 /// Servers that read this format of the state also read [`Request::WithToken`].
 pub(crate) const TOKEN_FORMAT: u32 = 3;
@@ -34,8 +34,8 @@ pub(crate) const TOKEN_FORMAT: u32 = 3;
 /// Servers that read this format of the state also read [`Request::Call`].
 pub(crate) const CALL_FORMAT: u32 = 4;
 
-/// Levels of [`Error::Remote`] that are sent. A request passes two agents at most.
-const HOPS_MAX: u8 = 3;
+/// Servers that read this format of the state send `throttled` in [`Response::Failed`].
+const THROTTLED_FORMAT: u32 = 5;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Envelope {
@@ -52,13 +52,13 @@ pub(crate) enum Request {
         min_index: u64,
         wait_ms: u64,
     },
-    Write(Command),
+    Write(EncodedCommand),
     /// The leader and the members of the Raft configuration, as the leader knows them. Stale: as any server does.
     RaftPeers {
         stale: bool,
     },
     /// A change of the Raft configuration, or a transfer of the leadership.
-    Operate(Operation),
+    Operate(agent_raft::Operation),
     /// Removes the server from the Raft configuration.
     RemovePeer(PeerSelector),
     /// Autopilot's health report, which the leader makes.
@@ -84,11 +84,6 @@ pub(crate) enum Request {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         query_name: Option<String>,
     },
-    /// To HashiCorp's servers only.
-    ExecuteQuery {
-        query: Box<QueryExecution>,
-        consistency: Consistency,
-    },
     /// Any read of the table of calls, answered with `Reply`. Servers of earlier formats get `Read` instead.
     Call {
         method: String,
@@ -103,6 +98,14 @@ pub(crate) enum Request {
     Ca(CaRequest),
     /// The state of the replication from the primary datacenter.
     Replication,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum CaRequest {
+    Create,
+    Configure(Box<Configuration>),
+    Sign(String),
+    SignIntermediate(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -124,8 +127,13 @@ pub(crate) enum Response {
         /// The cause of a denial.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         cause: String,
+        /// Beside its text in `error`, which earlier releases read.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        throttled: Option<Throttled>,
     },
-    Operated(String),
+    /// Any reply that is one text.
+    #[serde(rename = "Operated")]
+    Text(String),
     Health(OperatorHealth),
     /// None when the session does not exist.
     Session(Option<Arc<Session>>),
@@ -139,8 +147,6 @@ pub(crate) enum Response {
     },
     /// None at the end.
     SnapshotChunk(Option<Bytes>),
-    /// None when the prepared query does not exist.
-    Executed(Option<Box<ExecutedQuery>>),
     Reply {
         index: u64,
         /// The reply of the call, encoded like a message.
@@ -175,6 +181,16 @@ impl Envelope {
 }
 
 impl Response {
+    /// Separates the error of a server that reads this format of the state.
+    pub(crate) fn into_result(self, format: u32) -> Result<Self, Error> {
+        let Self::Failed { hops, error, cause, throttled } = self else { return Ok(self) };
+        let throttled = match &error {
+            WireError::Refused(text) if format < THROTTLED_FORMAT => Throttled::parse(text),
+            _ => throttled,
+        };
+        Err(throttled.map_or_else(|| remote_error(hops, error, &cause), |it| Error::from(it).passed(hops)))
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, payload::DecodeError> {
         payload::decode(bytes)
     }
@@ -189,48 +205,7 @@ impl Request {
             Self::RenewSession(_) | Self::OpenSnapshot { .. } | Self::ReadSnapshot { .. } => 2,
             Self::WithToken { .. } => TOKEN_FORMAT,
             Self::Call { .. } | Self::Login(_) | Self::Ca(_) | Self::Replication => CALL_FORMAT,
-            Self::RaftPeers { .. }
-            | Self::Operate(_)
-            | Self::RemovePeer(_)
-            | Self::Health
-            | Self::ExecuteQuery { .. } => 1,
-        }
-    }
-
-    pub(crate) fn kind(&self) -> RequestKind {
-        match self {
-            Self::Read { consistency, .. }
-            | Self::Call { consistency, .. }
-            | Self::ExecuteQuery { consistency, .. } => RequestKind::Read(*consistency),
-            // The last one is never executed: its token is taken off first.
-            Self::Write(_)
-            | Self::Operate(_)
-            | Self::RemovePeer(_)
-            | Self::Login(_)
-            | Self::Ca(_)
-            | Self::WithToken { .. } => RequestKind::Write,
-            Self::RaftPeers { stale: true } | Self::OpenSnapshot { stale: true } | Self::ReadSnapshot { .. } => {
-                RequestKind::Read(Consistency::Stale)
-            }
-            Self::RaftPeers { stale: false }
-            | Self::OpenSnapshot { stale: false }
-            | Self::Health
-            | Self::Replication
-            | Self::RenewSession(_) => RequestKind::Read(Consistency::Default),
-        }
-    }
-
-    pub(crate) fn is_write(&self) -> bool {
-        self.kind() == RequestKind::Write
-    }
-
-    /// The wait that a blocking query asks for. None for other requests.
-    pub(crate) fn blocking_wait(&self) -> Option<Duration> {
-        match self {
-            Self::Read { min_index: 1.., wait_ms, .. } | Self::Call { min_index: 1.., wait_ms, .. } => {
-                Some(Duration::from_millis(*wait_ms))
-            }
-            _ => None,
+            Self::RaftPeers { .. } | Self::Operate(_) | Self::RemovePeer(_) | Self::Health => 1,
         }
     }
 
@@ -296,6 +271,7 @@ impl From<Error> for Response {
             hops = hops.saturating_add(1);
             error = *inner;
         }
+        let throttled = if let Error::Throttled(throttled) = error { Some(throttled) } else { None };
         let cause = if let Error::PermissionDenied(denial) = &error { denial.cause() } else { "" }.to_owned();
         let error = match error {
             Error::NoLeader => WireError::NoLeader,
@@ -310,33 +286,34 @@ impl From<Error> for Response {
             // The loop above unwrapped every `Remote`. Only clients have a limit, and they answer no requests.
             Error::Unreachable(_) | Error::RateExceeded | Error::Remote(_) => WireError::Unreachable(error.to_string()),
         };
-        Self::Failed { hops: hops.min(HOPS_MAX), error, cause }
+        Self::Failed { hops: hops.min(HOPS_MAX), error, cause, throttled }
     }
 }
 
 /// The error of another agent, wrapped once for each agent that it passed.
-pub(crate) fn remote_error(hops: u8, error: WireError, cause: &str) -> Error {
+fn remote_error(hops: u8, error: WireError, cause: &str) -> Error {
     let error = match error {
         WireError::NoLeader => Error::NoLeader,
         WireError::NoServers => Error::NoServers,
         WireError::NotLeader => Error::NotLeader,
         WireError::OutcomeUnknown(text) => Error::OutcomeUnknown(text),
-        WireError::Refused(text) => Throttled::parse(&text).map_or(Error::Refused(text), Error::Throttled),
+        WireError::Refused(text) => Error::Refused(text),
         WireError::TooManyWaiting(limit) => Error::TooManyWaiting(usize::try_from(limit).unwrap_or(usize::MAX)),
         WireError::Unreachable(text) => Error::Unreachable(text),
         WireError::PermissionDenied => Denial::with_cause(cause).into(),
         WireError::AclNotFound => Error::AclNotFound,
     };
-    (0..=hops.min(HOPS_MAX)).fold(error, |error, _| Error::Remote(Box::new(error)))
+    error.passed(hops)
 }
 
 #[cfg(test)]
 mod tests {
     use agent_legacy::rpc::{downgrade_request, downgrade_response, upgrade_request, upgrade_response};
+    use agent_raft::Operation;
     use agent_rpc::payload::{decode, encode};
     use agent_store::command::{
-        AutopilotFields, CheckFields, CheckStatus, KvCommand, NodeFields, ServiceFields, SessionFields, TxnRead,
-        TxnResult,
+        AutopilotFields, CheckFields, CheckStatus, Command, KvCommand, NodeFields, ServiceFields, SessionFields,
+        TxnRead, TxnResult,
     };
     use agent_store::query::{AutopilotEntry, Check, InstanceHealth, KvEntry, Node, NodeHealth, NodeServices, Service};
     use shared_api::operator::ServerHealth;
@@ -418,7 +395,7 @@ mod tests {
         check_request(read(Query::KvKeys { prefix: text("k"), separator: text("/") }), "0101000b016b012f02ac0205");
         let meta = [(text("a"), text("b"))].into();
         check_request(read(Query::OnNodes { meta, of: Box::new(Query::Nodes) }), "0101000d01016101620002ac0205");
-        check_request(Request::Write(full), "0101010200016b010102");
+        check_request(Request::Write(full.into()), "0101010200016b010102");
         check_request(Request::RaftPeers { stale: true }, "01010201");
         check_request(Request::Operate(Operation::Remove(300)), "01010300ac02");
         check_request(Request::Operate(Operation::Transfer(None)), "0101030100");
@@ -492,7 +469,7 @@ mod tests {
             &Response::RaftPeers(RaftPeers { leader: text("a"), peers: vec![peer] }),
             "01020161010169016e01610100",
         );
-        let failed = |error| Response::Failed { hops: 1, error, cause: String::new() };
+        let failed = |error| Response::Failed { hops: 1, error, cause: String::new(), throttled: None };
         check_response(&failed(WireError::NoLeader), "01030100");
         check_response(&failed(WireError::NoServers), "01030101");
         check_response(&failed(WireError::NotLeader), "01030102");
@@ -568,7 +545,7 @@ mod tests {
         assert!(!format!("{request:?}").contains("s3"), "{request:?}");
         check_request(request.clone(), "01010a0273330005");
         assert_eq!(request.split_token(), (Request::Health, "s3".into(), None));
-        let failed = |error| Response::Failed { hops: 0, error, cause: String::new() };
+        let failed = |error| Response::Failed { hops: 0, error, cause: String::new(), throttled: None };
         check_response(&failed(WireError::PermissionDenied), "01030007");
         check_response(&failed(WireError::AclNotFound), "01030008");
         let (_, earlier) = exchange(Request::Health, &failed(WireError::AclNotFound));
@@ -586,9 +563,21 @@ mod tests {
     }
 
     #[test]
+    fn a_rate_limit_is_read_from_the_text_of_earlier_releases_only() {
+        let is_throttled = |error: Error, format| {
+            let response = Response::decode(&encode(&Response::from(error))).expect("decodes");
+            response.into_result(format).expect_err("failed").is_throttled_by_one()
+        };
+        let text = || Error::Refused(Throttled::Elsewhere.to_string());
+        assert!(is_throttled(Throttled::Elsewhere.into(), THROTTLED_FORMAT));
+        assert!(!is_throttled(text(), THROTTLED_FORMAT));
+        assert!(is_throttled(text(), CALL_FORMAT));
+    }
+
+    #[test]
     fn a_remote_error_names_each_agent_that_it_passed() {
         let sent = |error: Error| match Response::from(error) {
-            Response::Failed { hops, error, cause } => remote_error(hops, error, &cause),
+            Response::Failed { hops, error, cause, .. } => remote_error(hops, error, &cause),
             other => panic!("not a failure: {other:?}"),
         };
         let once = sent(Error::NoLeader);

@@ -15,8 +15,8 @@ use uuid::Uuid;
 
 use super::{Change, Write};
 use crate::Error;
-use crate::authorization::Decision;
 use crate::consul::{Caller, MethodCall, ReplyError, unsupported};
+use crate::writes::Decision;
 
 pub const BOOTSTRAP: &str = "ACL.BootstrapTokens";
 pub const SET_TOKEN: &str = "ACL.TokenSet";

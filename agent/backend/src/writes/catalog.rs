@@ -10,8 +10,8 @@ use shared_api::health::HealthCheck;
 
 use super::Change;
 use crate::Error;
-use crate::authorization::Decision;
 use crate::consul::{Caller, MethodCall, ReplyError};
+use crate::writes::Decision;
 
 pub const REGISTER: &str = "Catalog.Register";
 pub const DEREGISTER: &str = "Catalog.Deregister";

@@ -9,8 +9,8 @@ use shared_api::kv::KvPair;
 
 use super::{Change, Write};
 use crate::Error;
-use crate::authorization::Decision;
 use crate::consul::{Caller, MethodCall, ReplyError};
+use crate::writes::Decision;
 
 pub const APPLY: &str = "KVS.Apply";
 

@@ -11,8 +11,8 @@ use shared_api::login::{AuthMethod, BindingRule};
 use super::acl::AclSet;
 use super::{Change, Write};
 use crate::Error;
-use crate::authorization::Decision;
 use crate::consul::{Caller, MethodCall, ReplyError, unsupported};
+use crate::writes::Decision;
 
 pub const SET_METHOD: &str = "ACL.AuthMethodSet";
 pub const DELETE_METHOD: &str = "ACL.AuthMethodDelete";

@@ -1,4 +1,4 @@
-//! PURE: the table of writes. A write becomes a [`Command`], the enum of the log. Each kind of command has the
+//! The table of writes. A write becomes a [`Command`], the enum of the log. Each kind of command has the
 //! permission that it needs, and its method on HashiCorp's servers with the decoding of their reply.
 //!
 //! Each file has one family. To add a kind of command, implement `Change` for it and name it in `change`; implement
@@ -12,23 +12,51 @@ pub mod operator;
 pub mod prepared_query;
 pub mod session;
 pub mod txn;
+mod writing;
+
+use std::fmt::Debug;
 
 use agent_rpc::msgpack::decode;
 use agent_store::Store;
 use agent_store::command::{Command, Outcome};
-use shared_acl::Authorizer;
+use shared_acl::{Authorizer, Denial};
 use uuid::Uuid;
 
-use crate::Error;
-use crate::authorization::Decision;
 use crate::consul::{Caller, MethodCall, ReplyError};
-use crate::wire::expected::Expected;
+use crate::{Error, Expected};
 
 /// A write with the type of its reply, for [`Backend::apply`](crate::Backend::apply).
 pub trait Write {
     type Reply: Expected<Outcome>;
 
     fn into_command(self) -> Command;
+}
+
+/// The index of a command in the log, and its outcome.
+pub type Written = (u64, Outcome);
+
+/// Whether a command may be executed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    Allowed,
+    Denied(Denial),
+    /// The permissions depend on something that does not exist.
+    Refused(String),
+    /// Nothing is written, and this is the outcome.
+    Outcome(Outcome),
+}
+
+impl Decision {
+    /// For the commands that only the leader proposes, for itself.
+    pub(crate) fn internal() -> Self {
+        Self::Denied(Denial::default())
+    }
+}
+
+impl From<Result<(), Denial>> for Decision {
+    fn from(decision: Result<(), Denial>) -> Self {
+        decision.map_or_else(Self::Denied, |()| Self::Allowed)
+    }
 }
 
 /// The parts of a kind of command.

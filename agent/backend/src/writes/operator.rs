@@ -9,8 +9,8 @@ use shared_api::operator::AutopilotConfiguration;
 
 use super::{Change, Write};
 use crate::Error;
-use crate::authorization::Decision;
 use crate::consul::{Caller, MethodCall, ReplyError, unsupported};
+use crate::writes::Decision;
 
 pub const SET_AUTOPILOT: &str = "Operator.AutopilotSetConfiguration";
 

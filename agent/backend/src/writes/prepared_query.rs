@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::{Change, Write, created};
 use crate::Error;
-use crate::authorization::Decision;
 use crate::consul::{Caller, MethodCall, ReplyError};
+use crate::writes::Decision;
 
 pub const APPLY: &str = "PreparedQuery.Apply";
 

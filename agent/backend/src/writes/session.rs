@@ -10,8 +10,8 @@ use uuid::Uuid;
 use super::catalog::writes_on_node;
 use super::{Change, Write, created};
 use crate::Error;
-use crate::authorization::Decision;
 use crate::consul::{Caller, MethodCall, ReplyError, unsupported};
+use crate::writes::Decision;
 
 pub const APPLY: &str = "Session.Apply";
 

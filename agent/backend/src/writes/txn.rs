@@ -7,9 +7,9 @@ use shared_acl::{Access, Authorizer, Denial, ReadFilter, Resource};
 use super::catalog::{may_put_node, may_put_service, may_replace_check, name_of_service, writes_on_node};
 use super::{Change, Write};
 use crate::Error;
-use crate::authorization::Decision;
 use crate::calls::txn::{denied_operations, may_read, readable_results};
 use crate::consul::{Caller, MethodCall, ReplyError, transaction};
+use crate::writes::Decision;
 
 pub const APPLY: &str = "Txn.Apply";
 

@@ -34,14 +34,22 @@ struct Fixture {
 }
 
 fn copy(context: &Context) -> Context {
-    let Context { backend, lan, datacenter, no_mesh, certificates } = context;
+    let Context { backend, lan, datacenter, replies, no_mesh, certificates } = context;
     Context {
         backend: backend.clone(),
         lan: lan.clone(),
         datacenter: datacenter.clone(),
+        replies: replies.clone(),
         no_mesh: *no_mesh,
         certificates: certificates.clone(),
     }
+}
+
+fn install_handlers(backend: &Backend) {
+    let local = backend.local_server().expect("a server");
+    agent_login::install(local);
+    agent_snapshots::install(local);
+    agent_sessions::SessionTimers::default().install(local);
 }
 
 impl Fixture {
@@ -68,9 +76,11 @@ impl Fixture {
             backend: server.backend.clone(),
             lan,
             datacenter: "dc1".to_owned(),
+            replies: Default::default(),
             no_mesh: Default::default(),
             certificates: Default::default(),
         };
+        install_handlers(&context.backend);
         Self { server, context }
     }
 
@@ -89,6 +99,7 @@ impl Fixture {
             Options::default(),
             AccessControl::new(Some(settings), tokens, "one", "dc1", &server.tasks),
         );
+        install_handlers(&self.context.backend);
     }
 
     /// Denies by default. The token `root` may do everything.

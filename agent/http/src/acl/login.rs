@@ -132,11 +132,11 @@ pub(crate) async fn login(mut request: ApiRequest) -> Result<Response, ErrorResp
     let body = request.take_json(LOGIN_BYTES_MAX).await?;
     let failed = |reason: &dyn std::fmt::Display| Error::BadRequest(format!("Failed to decode request body: {reason}"));
     let login: Login = parse(&body, &LOGIN).map_err(|it| failed(&it))?.deserialize().map_err(|it| failed(&it))?;
-    response::json(&request, &Token::from(&request.backend.login(login).await?))
+    response::json(&request, &Token::from(&agent_login::login(&request.backend, login).await?))
 }
 
 /// `/v1/acl/logout`
 pub(crate) async fn logout(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    request.backend.logout().await?;
+    agent_login::logout(&request.backend).await?;
     response::json(&request, &true)
 }

@@ -14,5 +14,5 @@ pub(crate) async fn legacy(_: ApiRequest) -> Result<Response, ErrorResponse> {
 /// `/v1/acl/replication`. Needs no token.
 pub(crate) async fn replication(request: ApiRequest) -> Result<Response, ErrorResponse> {
     request.check_consistency()?;
-    response::json(&request, &request.backend.replication().await?)
+    response::json(&request, &agent_acl_replication::status(&request.backend).await?)
 }

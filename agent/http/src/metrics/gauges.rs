@@ -37,7 +37,7 @@ pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
         gauges.push((Series::named("quorate.raft.term"), raft.term as f64));
         gauges.push((Series::named("consul.server.isLeader"), f64::from(u8::from(raft.role == Role::Leader))));
         gauges.push((Series::named("consul.raft.peers"), raft.peers.len() as f64));
-        let sessions = context.backend.session_timers().map_or(0, |timers| timers.count());
+        let sessions = context.session_timers.count();
         gauges.push((Series::named("consul.session_ttl.active"), sessions as f64));
     }
     for (name, status) in [

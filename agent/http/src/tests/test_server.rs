@@ -205,8 +205,13 @@ impl TestServer {
             ServerPool::empty(&tasks),
             agent_backend::Options::default(),
             access(&tasks),
-        )
-        .with_authority(agent_tls::authority::initial_configuration("consul", Default::default()), "consul");
+        );
+        let server = backend.local_server().expect("a server");
+        let session_timers = agent_sessions::SessionTimers::default();
+        session_timers.install(server);
+        agent_login::install(server);
+        agent_snapshots::install(server);
+        agent_ca::install(server, agent_tls::authority::initial_configuration("consul", Default::default()), "consul");
         backend.write(own_registration().into()).await.expect("registered");
         let wan = pool("one.dc1", Pool::Wan, mpsc::channel(1).0, &tasks).await;
         let backend = backend.with_federation(wan.clone());
@@ -256,8 +261,12 @@ impl TestServer {
             block_endpoints: vec!["/v1/agent/reload".to_owned()],
             allow_write_from: Vec::new(),
             use_cache: true,
+            cache: Default::default(),
+            replies: Arc::default(),
+            leaf_certificates: Default::default(),
+            session_timers,
             discovery_max_stale: Duration::ZERO,
-            no_mesh: agent_backend::incoming::NoMesh::Enabled,
+            no_mesh: agent_ca::NoMesh::Enabled,
             routes: crate::Routes::new(None),
         };
         Self { context: Arc::new(context), watches, tasks }

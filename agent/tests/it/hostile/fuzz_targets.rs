@@ -99,6 +99,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
             backend,
             lan,
             datacenter: "dc1".to_owned(),
+            replies: Default::default(),
             no_mesh: Default::default(),
             certificates: Default::default(),
         },

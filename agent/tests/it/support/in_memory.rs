@@ -25,5 +25,9 @@ pub(crate) async fn server(tasks: &Tasks) -> Backend {
     let (notices, _) = mpsc::channel(16);
     let raft = Raft::open(options, tasks, notices, watches.on_applied()).await.expect("raft");
     let access = AccessControl::off(tasks);
-    Backend::server(raft, watches, ServerPool::empty(tasks), Options::default(), access)
+    let backend = Backend::server(raft, watches, ServerPool::empty(tasks), Options::default(), access);
+    let local = backend.local_server().expect("a server");
+    agent_login::install(local);
+    agent_sessions::SessionTimers::default().install(local);
+    backend
 }

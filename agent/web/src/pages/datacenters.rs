@@ -64,7 +64,7 @@ async fn ask(backend: Backend, service: &str) -> Datacenter {
             found.instances = Some((reply.answer.iter().filter(is_passing).count(), reply.answer.len()));
         }
         if backend.has_access_control()
-            && let Ok(it) = backend.replication().await
+            && let Ok(it) = agent_acl_replication::status(&backend).await
         {
             let lag = lag(&backend, &it).await;
             found.acls = Some(Acls::new(it.is_stalled(), it.source_datacenter, it.last_error_message, lag));

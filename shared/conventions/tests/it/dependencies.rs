@@ -12,6 +12,7 @@ const PURE: &[&str] = &[
     "agent-codec",
     "agent-filter",
     "agent-legacy",
+    "agent-query-rules",
     "agent-store",
     "agent-swim",
     "console-ui",

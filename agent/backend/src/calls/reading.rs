@@ -1,0 +1,163 @@
+//! A call on its way through the loop of `routing`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::payload;
+use bytes::Bytes;
+use shared_time::Moment;
+
+use crate::acl::identity::Permissions;
+use crate::acl::permission::Permission;
+use crate::calls::{Call, Read};
+use crate::consul::Server;
+use crate::routing::exchange::{Attempting, Exchange};
+use crate::routing::route::Origin;
+use crate::routing::secondary::AnsweredBy;
+use crate::server::LocalServer;
+use crate::wire::{CALL_FORMAT, Request, Response, expected, released};
+use crate::{Backend, Error, LazyAnswer, Options, ReadOptions, Reply, RequestKind, SharedWatch};
+
+impl Backend {
+    /// Reads the state, with the token and in the datacenter of this backend.
+    pub async fn call<C: Call>(&self, call: C, options: ReadOptions) -> Result<Reply<C::Reply>, Error> {
+        self.call_for(Origin::Client, call, options).await
+    }
+
+    /// Like [`Self::call`], but leaves it to the caller whether the call runs. A blocking query may share its watch
+    /// with identical ones.
+    pub async fn call_lazy<C: Call>(
+        &self,
+        call: &C,
+        options: ReadOptions,
+        shared: Option<&Arc<dyn SharedWatch>>,
+    ) -> Result<Reply<LazyAnswer<C>>, Error> {
+        C::execute(self, Origin::Client, Reading::new(call, options, shared)).await
+    }
+
+    /// Revalidates an answer that was read with `index`. When a stale read would return the same one, returns
+    /// its `last_contact_ms`. None when the answer changed, when the token may read only a part of it, or when only a
+    /// read can tell.
+    pub fn revalidate(&self, call: &impl Read, index: u64) -> Option<u64> {
+        self.local.as_ref().filter(|_| !self.is_remote())?.revalidate(call, index, self.permissions())
+    }
+
+    /// Whether the token may read the whole answer to a call, as far as this server knows. False on a client.
+    pub fn reads_whole(&self, call: &impl Read) -> bool {
+        !self.is_remote()
+            && self.local.as_ref().is_some_and(|server| server.reads_whole(call.permission(), self.permissions()))
+    }
+
+    pub(crate) async fn call_for<C: Call>(
+        &self,
+        origin: Origin,
+        call: C,
+        options: ReadOptions,
+    ) -> Result<Reply<C::Reply>, Error> {
+        Ok(C::execute(self, origin, Reading::new(&call, options, None)).await?.map(LazyAnswer::evaluate))
+    }
+
+    /// Executes the call of another agent.
+    pub(crate) async fn serve<C: Call>(
+        self,
+        origin: Origin,
+        arguments: Bytes,
+        options: ReadOptions,
+    ) -> Result<Response, Error> {
+        let invalid = |error| Error::Refused(format!("decode the arguments of {}: {error}", C::METHOD));
+        let call: C = payload::decode_untrusted(&arguments).map_err(invalid)?;
+        drop(arguments);
+        let Reply { index, answer, known_leader, last_contact_ms, is_filtered } =
+            self.call_for(origin, call, options).await?;
+        Ok(Response::Reply { index, answer: payload::encode(&answer), known_leader, last_contact_ms, is_filtered })
+    }
+}
+
+/// A call with the options of its caller.
+pub struct Reading<'a, C: Read> {
+    call: &'a C,
+    options: ReadOptions,
+    shared: Option<&'a Arc<dyn SharedWatch>>,
+    reply: Option<Reply<LazyAnswer<C>>>,
+}
+
+impl<'a, C: Call> Reading<'a, C> {
+    pub(crate) fn new(call: &'a C, options: ReadOptions, shared: Option<&'a Arc<dyn SharedWatch>>) -> Self {
+        Self { call, options, shared, reply: None }
+    }
+
+    pub(super) async fn run(mut self, backend: &Backend, origin: Origin) -> Result<Reply<LazyAnswer<C>>, Error> {
+        backend.execute(origin, &mut self).await?;
+        let mut reply = self.into_reply();
+        if let LazyAnswer::Ready(answer) = &mut reply.answer
+            && backend.translates(backend.datacenter())
+        {
+            C::translate(answer);
+        }
+        Ok(reply)
+    }
+
+    pub(crate) fn into_reply(self) -> Reply<LazyAnswer<C>> {
+        self.reply.expect("an attempt has succeeded")
+    }
+}
+
+impl<C: Call> Exchange for Reading<'_, C> {
+    fn kind(&self) -> RequestKind {
+        RequestKind::Read(self.options.consistency)
+    }
+
+    fn is_limited(&self) -> bool {
+        !matches!(self.call.permission(), Permission::Public | Permission::Operator)
+    }
+
+    fn is_public(&self) -> bool {
+        self.call.permission() == Permission::Public
+    }
+
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        self.call.answered_by()
+    }
+
+    fn wait(&mut self) -> Option<&mut Duration> {
+        (self.options.min_index > 0).then_some(&mut self.options.wait)
+    }
+
+    fn is_unchanged(&self) -> bool {
+        self.reply.as_ref().is_some_and(|reply| reply.index == self.options.min_index)
+    }
+
+    fn execute_here<'a>(
+        &'a mut self,
+        server: &'a LocalServer,
+        hold_until: Moment,
+        permissions: Permissions<'a>,
+    ) -> Attempting<'a> {
+        Box::pin(async move {
+            self.reply = Some(server.read(self.call, self.options, self.shared, hold_until, permissions).await?);
+            Ok(())
+        })
+    }
+
+    fn request(&self, format: u32) -> Option<Request> {
+        let query = if format < CALL_FORMAT { released::query(self.call) } else { None };
+        Some(match query {
+            Some(query) => Request::read(query, self.options),
+            None => Request::call(C::METHOD, payload::encode(self.call), self.options),
+        })
+    }
+
+    fn accept(&mut self, response: Response) -> Result<(), Error> {
+        self.reply = Some(expected::reply::<C>(response)?.map(LazyAnswer::Ready));
+        Ok(())
+    }
+
+    fn execute_by_consul_rpc<'a>(&'a mut self, server: &'a Server<'_>, limits: &'a Options) -> Attempting<'a> {
+        // The server's own default may be another one.
+        let options = ReadOptions { wait: limits.wait(self.options.wait), ..self.options };
+        Box::pin(async move {
+            self.reply = Some(self.call.ask_consul(server, options).await?.map(LazyAnswer::Ready));
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! The errors of requests. Their texts are Consul's, which clients compare.
+
+use std::fmt::Debug;
+
+use serde::{Deserialize, Serialize};
+use shared_acl::Denial;
+
+/// Levels of [`Error::Remote`] that are sent. A request passes two agents at most.
+pub(crate) const HOPS_MAX: u8 = 3;
+
+pub const ACL_DISABLED: &str = "ACL support disabled";
+pub const QUERY_NOT_FOUND: &str = "Query not found";
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Error {
+    /// Nothing changed. Safe to retry.
+    #[error("No cluster leader")]
+    NoLeader,
+    /// Nothing changed. Safe to retry.
+    #[error("No known Consul servers")]
+    NoServers,
+    /// The request names an unknown datacenter. Nothing changed.
+    #[error("No path to datacenter")]
+    NoPath,
+    /// The request was sent to this server as the leader, which it is not. Nothing changed. Safe to retry.
+    #[error("not the leader")]
+    NotLeader,
+    /// The write may or may not have been applied.
+    #[error("the outcome of the write is unknown: {0}")]
+    OutcomeUnknown(String),
+    /// The state refused the write. Nothing changed.
+    #[error("{0}")]
+    Refused(String),
+    /// Too many blocking queries wait already.
+    #[error("too many blocking queries, the limit is {0}")]
+    TooManyWaiting(usize),
+    /// The token may not do this. Nothing changed.
+    #[error(transparent)]
+    PermissionDenied(#[from] Denial),
+    /// Nobody knows the token, or it has expired. Nothing changed.
+    #[error("ACL not found")]
+    AclNotFound,
+    /// This client has sent as many requests as it may (`limits.rpc_rate`). Nothing changed.
+    #[error("RPC rate limit exceeded")]
+    RateExceeded,
+    /// A server has taken as many requests as it may (`limits.request_limits`). Nothing changed.
+    #[error(transparent)]
+    Throttled(#[from] Throttled),
+    /// A server did not answer. Never the error of a write that it may have received.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The error of another agent. Consul: the text names each agent that the error passed.
+    #[error("rpc error making call: {0}")]
+    Remote(Box<Self>),
+}
+
+impl Error {
+    /// Whether a limit on requests was reached.
+    pub fn is_too_many_requests(&self) -> bool {
+        matches!(self.origin(), Self::TooManyWaiting(_) | Self::RateExceeded)
+    }
+
+    /// Whether the limit of one server was reached, so that another may take the request.
+    pub fn is_throttled_by_one(&self) -> bool {
+        matches!(self.origin(), Self::Throttled(Throttled::Elsewhere))
+    }
+
+    /// The error as it arrives after `hops` further agents have passed it on.
+    pub(crate) fn passed(self, hops: u8) -> Self {
+        (0..=hops.min(HOPS_MAX)).fold(self, |error, _| Self::Remote(Box::new(error)))
+    }
+
+    /// The original error of a chain of [`Error::Remote`].
+    pub fn origin(&self) -> &Self {
+        match self {
+            Self::Remote(inner) => inner.origin(),
+            other => other,
+        }
+    }
+}
+
+/// Clients compare these texts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Throttled {
+    #[error("rate limit exceeded, try again later or against a different server")]
+    Elsewhere,
+    #[error("rate limit exceeded for operation that can only be performed by the leader, try again later")]
+    Later,
+    /// `CSRMaxPerSecond` of the CA.
+    #[error("Rate limit reached, try again later")]
+    Signing,
+}
+
+impl Throttled {
+    /// For HashiCorp's servers and those of earlier releases, which send only the text.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        [Self::Elsewhere, Self::Later, Self::Signing].into_iter().find(|error| error.to_string() == text)
+    }
+}

@@ -1,0 +1,100 @@
+//! An operation on its way through the loop of `routing`.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use shared_time::Moment;
+use uuid::Uuid;
+
+use crate::acl::identity::Permissions;
+use crate::consul::Server;
+use crate::operations::Operation;
+use crate::routing::exchange::{Attempting, Exchange};
+use crate::routing::route::Origin;
+use crate::routing::secondary::AnsweredBy;
+use crate::server::LocalServer;
+use crate::wire::{Request, Response, expected};
+use crate::{Backend, Error, Options, RequestKind};
+
+impl Backend {
+    /// Has an operation executed, with the token and in the datacenter of this backend.
+    pub async fn perform<O: Operation>(&self, operation: O) -> Result<O::Reply, Error> {
+        self.perform_for(Origin::Client, operation).await
+    }
+
+    pub(crate) async fn perform_for<O: Operation>(&self, origin: Origin, operation: O) -> Result<O::Reply, Error> {
+        let mut performing = Performing { operation, reply: None };
+        self.execute_boxed(origin, &mut performing).await?;
+        Ok(performing.reply.expect("an attempt has succeeded"))
+    }
+
+    /// Keeps the loop out of the packages that perform operations.
+    fn execute_boxed<'a>(&'a self, origin: Origin, exchange: &'a mut dyn Exchange) -> BoxFuture<'a, Result<(), Error>> {
+        self.execute(origin, exchange).boxed()
+    }
+}
+
+struct Performing<O: Operation> {
+    operation: O,
+    reply: Option<O::Reply>,
+}
+
+impl<O: Operation> Exchange for Performing<O> {
+    fn kind(&self) -> RequestKind {
+        self.operation.kind()
+    }
+
+    fn is_limited(&self) -> bool {
+        false
+    }
+
+    fn is_public(&self) -> bool {
+        O::IS_PUBLIC
+    }
+
+    fn is_slow(&self) -> bool {
+        O::IS_SLOW || self.kind() == RequestKind::Write
+    }
+
+    fn answered_by(&self) -> AnsweredBy<'_> {
+        O::ANSWERED_BY
+    }
+
+    fn server(&self) -> Option<Uuid> {
+        self.operation.server()
+    }
+
+    fn wait(&mut self) -> Option<&mut Duration> {
+        self.operation.wait()
+    }
+
+    fn execute_here<'a>(
+        &'a mut self,
+        server: &'a LocalServer,
+        hold_until: Moment,
+        permissions: Permissions<'a>,
+    ) -> Attempting<'a> {
+        Box::pin(async move {
+            self.reply = Some(server.authorize_and_perform(&self.operation, hold_until, permissions).await?);
+            Ok(())
+        })
+    }
+
+    fn request(&self, _: u32) -> Option<Request> {
+        O::ENCODING.map(|encoding| (encoding.request)(&self.operation))
+    }
+
+    fn accept(&mut self, response: Response) -> Result<(), Error> {
+        let encoding = O::ENCODING.ok_or_else(expected::mismatch)?;
+        self.reply = Some((encoding.reply)(response)?);
+        Ok(())
+    }
+
+    fn execute_by_consul_rpc<'a>(&'a mut self, server: &'a Server<'_>, _: &'a Options) -> Attempting<'a> {
+        Box::pin(async move {
+            self.reply = Some(self.operation.ask_consul(server).await?);
+            Ok(())
+        })
+    }
+}

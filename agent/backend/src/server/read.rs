@@ -1,0 +1,111 @@
+//! Reads this server's store, and holds blocking queries.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::clock;
+use agent_store::{Store, Topic};
+use futures_util::FutureExt;
+use rand::Rng;
+use shared_acl::ReadFilter;
+use shared_time::Moment;
+use tokio::time::timeout;
+
+use super::too_large;
+use crate::acl::identity::{Grant, Permissions};
+use crate::acl::permission::Permission;
+use crate::calls::Read;
+use crate::server::LocalServer;
+use crate::{AttemptError, Error, JITTER_FRACTION, LazyAnswer, ReadOptions, Reply, SharedWatch, WAITING_MAX};
+
+impl LocalServer {
+    /// Executes a read, for as much of its reply as the sender may read.
+    pub(crate) async fn read<R: Read>(
+        &self,
+        call: &R,
+        options: ReadOptions,
+        shared: Option<&Arc<dyn SharedWatch>>,
+        hold_until: Moment,
+        permissions: Permissions<'_>,
+    ) -> Result<Reply<LazyAnswer<R>>, AttemptError> {
+        let grant = |view: &Store| permissions.grant(view, call.permission()).map_err(AttemptError::Permanent);
+        if let Err(error) = call.check_size(&self.store()) {
+            // An unknown token learns nothing of the state.
+            grant(&self.store())?;
+            return Err(too_large(error));
+        }
+        if options.min_index > 0 {
+            // Refuses a blocking query before it waits.
+            grant(&self.store())?;
+        }
+        self.until_consistent(options.consistency, hold_until).await?;
+        let has_changed = || call.has_changed(&self.store(), options.min_index);
+        if options.min_index > 0 && !has_changed() {
+            self.until_changed(call.topic(), &has_changed, options.wait, shared).boxed().await?;
+        }
+        let view = self.store();
+        let ((known_leader, last_contact_ms), index) = (self.contact(), call.index(&view));
+        // Asked after the wait: a token may have lost its permissions meanwhile.
+        let (answer, is_filtered) = match grant(&view)? {
+            Grant::Whole => (LazyAnswer::Pending { view, call: call.clone() }, false),
+            Grant::Part { token, selection } => {
+                let filter = ReadFilter::new(&token);
+                let mut part = call.filter(&view, &filter).map_err(AttemptError::Permanent)?;
+                if let Some(selection) = selection {
+                    R::select(&mut part, &selection);
+                }
+                call.drop_expired(&mut part, clock::wall());
+                (LazyAnswer::Ready(part), filter.is_filtered())
+            }
+        };
+        Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered })
+    }
+
+    /// Returns once the reply of a blocking query has changed, or its wait is over.
+    async fn until_changed(
+        &self,
+        topic: Topic,
+        has_changed: &(dyn Fn() -> bool + Sync),
+        wait: Duration,
+        shared: Option<&Arc<dyn SharedWatch>>,
+    ) -> Result<(), AttemptError> {
+        let watch = self.watches.watch(topic);
+        let watch = watch.ok_or(AttemptError::Permanent(Error::TooManyWaiting(WAITING_MAX)))?;
+        let change = async {
+            loop {
+                // Subscribed before the state is read, so that no change between the two is missed.
+                let changed = watch.changed();
+                let followed = shared.filter(|shared| Arc::clone(shared).follows_another());
+                if has_changed() {
+                    shared.into_iter().for_each(|shared| shared.on_change());
+                    return;
+                }
+                match followed {
+                    Some(shared) => poll_fn(|cx| shared.poll_released(cx)).await,
+                    None => changed.await,
+                }
+            }
+        };
+        // A blocking query whose wait is over returns the current answer.
+        let _ = timeout(self.wait(wait), change).await;
+        Ok(())
+    }
+
+    pub(crate) fn revalidate(&self, call: &impl Read, index: u64, permissions: Permissions<'_>) -> Option<u64> {
+        let is_same = self.has_state() && call.index(&self.store()) == index;
+        (is_same && self.reads_whole(call.permission(), permissions)).then(|| self.contact().1)
+    }
+
+    /// Whether the token may read the whole answer, as the agent itself does.
+    pub(crate) fn reads_whole(&self, permission: Permission<'_>, permissions: Permissions<'_>) -> bool {
+        matches!(permissions.grant(&self.store(), permission), Ok(Grant::Whole))
+    }
+
+    /// The wait of a blocking query with its jitter.
+    fn wait(&self, requested: Duration) -> Duration {
+        let wait = self.options.wait(requested);
+        let share: f64 = self.rng.lock().random();
+        wait + (wait / JITTER_FRACTION).mul_f64(share)
+    }
+}

@@ -1,0 +1,137 @@
+//! Authorizes commands on the leader, and writes them to the log.
+
+use std::time::Duration;
+
+use agent_raft::WriteError;
+use agent_runtime::clock;
+use agent_store::command::{AclCommand, Command, KvCommand, Outcome, SessionCommand};
+use futures_util::FutureExt;
+use shared_time::{Moment, WallTime};
+use tokio::sync::SemaphorePermit;
+use tokio::time::timeout;
+
+use super::{millis, session_ttl, too_large};
+use crate::acl::identity::Permissions;
+use crate::routing::secondary::keeping_replicated_acls;
+use crate::server::token_expiry::date_tokens;
+use crate::server::{Invocation, LocalServer};
+use crate::wire::compatibility;
+use crate::writes::{Decision, Written, change};
+use crate::{AttemptError, Error, Throttled};
+
+/// Consul gives an append 30 seconds. Later its outcome is unknown here.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
+
+impl LocalServer {
+    /// The log gets a copy of the command, never the sender's bytes: these may have fields that only later versions read.
+    pub(crate) async fn authorize_and_write(
+        &self,
+        command: &Command,
+        hold_until: Moment,
+        permissions: Permissions<'_>,
+    ) -> Result<Written, AttemptError> {
+        let is_secondary = permissions.is_secondary();
+        if let Command::Acl(acl) = command
+            && let AclCommand::Bootstrap { accessor, secret, .. } = &**acl
+        {
+            return self.bootstrap(*accessor, secret.clone(), is_secondary).boxed().await;
+        }
+        let view = self.store();
+        let token = permissions.authorizer(&view).map_err(AttemptError::Permanent)?;
+        match token.as_ref().map_or(Decision::Allowed, |token| change(command).authorize(&view, token)) {
+            Decision::Allowed => {}
+            Decision::Denied(denial) => return Err(AttemptError::Permanent(denial.into())),
+            Decision::Refused(reason) => return Err(AttemptError::refused(reason)),
+            Decision::Outcome(outcome) => return Ok((0, outcome)),
+        }
+        let adapted = if is_secondary { keeping_replicated_acls(command, &view) } else { None };
+        drop(view);
+        let mut proposed = adapted.unwrap_or_else(|| command.clone());
+        if let Command::Acl(acl) = &mut proposed
+            && let AclCommand::Login(login) = &mut **acl
+        {
+            let validator = self
+                .login_validator
+                .get()
+                .ok_or_else(|| AttemptError::refused("this server does not support logins"))?;
+            let invocation = Invocation { server: self, token: token.as_deref(), is_secondary, hold_until };
+            *login = validator.complete(login.clone(), invocation).await?;
+        }
+        let (index, outcome) = self.write(proposed).await?;
+        match token {
+            Some(token) => Ok((index, change(command).filter(outcome, &token))),
+            None => Ok((index, outcome)),
+        }
+    }
+
+    /// Writes a command that needs no authorization. Fails unless this server leads.
+    pub async fn write(&self, mut command: Command) -> Result<Written, AttemptError> {
+        date_tokens(&mut command, &self.store(), clock::wall());
+        if self.check_servers(command.format()).is_err() {
+            command.drop_optional_fields();
+            self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
+        }
+        let (start, latency) = (clock::now(), self.latencies.of(&command));
+        let key = match &command {
+            Command::Kv(KvCommand::Lock(fields)) => fields.key.clone(),
+            _ => String::new(),
+        };
+        if let Command::Session(SessionCommand::Create(session)) = &command
+            && let Some(reason) = session_ttl::fault(&session.ttl, self.options.session_ttl_min)
+        {
+            return Err(AttemptError::Permanent(Error::Refused(reason)));
+        }
+        self.store().check_command(&command).map_err(too_large)?;
+        match timeout(WRITE_TIME_MAX, self.raft.write(command)).await {
+            Ok(Ok((_, Outcome::Refused(reason)))) => Err(AttemptError::Permanent(Error::Refused(reason))),
+            Ok(Ok((index, outcome))) => {
+                latency.into_iter().for_each(|latency| latency.record(millis(clock::now().since(start))));
+                let outcome = match outcome {
+                    Outcome::LockDelayed { until } => {
+                        let expire_time = WallTime::from_micros(until);
+                        tracing::warn!(
+                            target: "agent.server.kvs", { key = %key, expire_time = %expire_time },
+                            "Rejecting lock of key due to lock-delay"
+                        );
+                        Outcome::Cas(false)
+                    }
+                    outcome => outcome,
+                };
+                Ok((self.raft.store().index_of_entry(index), outcome))
+            }
+            // Never appended, so a retry cannot apply it twice.
+            Ok(Err(WriteError::NotLeader)) => Err(AttemptError::NotApplied(Error::NotLeader)),
+            Ok(Err(WriteError::NoSpace(reason))) => Err(AttemptError::Permanent(Error::Refused(reason))),
+            Ok(Err(WriteError::Unknown(reason))) => Err(AttemptError::MaybeApplied(Error::OutcomeUnknown(reason))),
+            Err(_) => {
+                let reason = format!("no answer from Raft within {} s", WRITE_TIME_MAX.as_secs());
+                Err(AttemptError::MaybeApplied(Error::OutcomeUnknown(reason)))
+            }
+        }
+    }
+
+    /// Waits until a client's write may begin, and refuses it at `hold_until`.
+    pub(crate) async fn write_permit(&self, hold_until: Moment) -> Result<SemaphorePermit<'_>, Error> {
+        let permit = match self.write_permits.try_acquire() {
+            Ok(permit) => Some(permit),
+            Err(_) => timeout(hold_until.since(clock::now()), self.write_permits.acquire())
+                .boxed()
+                .await
+                .ok()
+                .and_then(Result::ok),
+        };
+        permit.ok_or_else(|| {
+            metrics::counter!("quorate.rpc.writes_refused").increment(1);
+            Throttled::Elsewhere.into()
+        })
+    }
+
+    /// Refuses a command that not every server of the cluster can read. Once such a command was applied, all can.
+    fn check_servers(&self, format: u32) -> Result<(), Error> {
+        if format <= self.store().format() {
+            return Ok(());
+        }
+        let peers = &self.state.borrow().peers;
+        compatibility::check_servers(format, &self.raft.id().to_string(), peers, |id| self.servers.format_of(id))
+    }
+}

@@ -1,0 +1,124 @@
+//! Serves the requests of other agents: finds the call, write or operation of each, and the response for its reply.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::{Refusal, RefusalCode, payload};
+use agent_store::command::{AclOutcome, Outcome};
+use agent_store::query::AclTokenRow;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::time::timeout;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use crate::acl::identity::Identity;
+use crate::operations::Operation;
+use crate::operations::acl::{LogIn, ReplicationStatus};
+use crate::operations::ca::{ConfigureCa, CreateCa, SignIntermediate, SignLeaf};
+use crate::operations::raft::{ListPeers, Reconfigure, RemovePeer, ServerHealth};
+use crate::operations::session::RenewSession;
+use crate::operations::snapshot::{OpenSnapshot, OpenedSnapshot, ReadSnapshot};
+use crate::routing::route::Origin;
+use crate::wire::{CaRequest, Envelope, Request, Response, released};
+use crate::writes::Written;
+use crate::{Backend, Consistency, Error, Reply, RequestKind, calls};
+
+/// The kind of a request, and its execution, which has not begun.
+type Dispatched = (RequestKind, BoxFuture<'static, Result<Response, Error>>);
+
+impl Backend {
+    /// Serves the requests of other agents.
+    pub fn handler(&self) -> agent_rpc::Handler {
+        let backend = self.clone();
+        Arc::new(move |call| backend.clone().respond(call.payload).boxed())
+    }
+
+    async fn respond(self, message: Bytes) -> Result<Bytes, Refusal> {
+        let Envelope { from_server, request } = payload::decode_untrusted(&message)?;
+        drop(message);
+        let (request, token, execution) = request.split_token();
+        let origin = if from_server { Origin::Server } else { Origin::Client };
+        let backend = Self { identity: Identity::sent(token.as_str(), execution), ..self.clone() };
+        let (kind, responding) = backend.dispatch(origin, request);
+        let stopping = || Refusal::new(RefusalCode::Stopping, "another server has to execute the write");
+        let _write = (kind == RequestKind::Write).then(|| self.begin_sent_write().ok_or_else(stopping)).transpose()?;
+        metrics::counter!("consul.rpc.request").increment(1);
+        Ok(payload::encode(&responding.await.unwrap_or_else(Response::from)))
+    }
+
+    pub(crate) fn dispatch(self, origin: Origin, request: Request) -> Dispatched {
+        let done = |()| written((0, Outcome::Done));
+        match request {
+            Request::Call { method, arguments, consistency, min_index, wait_ms } => {
+                let Some(row) = calls::find(&method) else {
+                    return refusal(format!("a server runs an earlier version without {method}: upgrade it"));
+                };
+                let options = super::options(consistency, min_index, wait_ms);
+                (RequestKind::Read(consistency), (row.serve)(self, origin, arguments, options))
+            }
+            Request::Read { query, consistency, min_index, wait_ms } => {
+                let options = super::options(consistency, min_index, wait_ms);
+                (RequestKind::Read(consistency), released::Reader { backend: self, origin, options }.answer(query))
+            }
+            Request::Write(command) => {
+                (RequestKind::Write, async move { self.write_for(origin, command).await.map(written) }.boxed())
+            }
+            Request::WithToken { .. } => refusal("the request has two tokens".to_owned()),
+            Request::RaftPeers { stale } => self.operation(origin, ListPeers { stale }, Response::RaftPeers),
+            Request::Operate(change) => self.operation(origin, Reconfigure(change), Response::Text),
+            Request::RemovePeer(peer) => self.operation(origin, RemovePeer(peer), |()| Response::Text(String::new())),
+            Request::Health => self.operation(origin, ServerHealth, Response::Health),
+            Request::RenewSession(id) => self.operation(origin, RenewSession(id), Response::Session),
+            Request::OpenSnapshot { stale } => self.operation(origin, OpenSnapshot { stale }, snapshot_opened),
+            Request::ReadSnapshot { id, number } => {
+                self.operation(origin, ReadSnapshot { server: None, id, number }, Response::SnapshotChunk)
+            }
+            Request::Login(login) => self.operation(origin, LogIn(*login), logged_in),
+            Request::Replication => self.operation(origin, ReplicationStatus, |it| Response::Replication(it.into())),
+            Request::Ca(CaRequest::Create) => self.operation(origin, CreateCa, done),
+            Request::Ca(CaRequest::Configure(config)) => self.operation(origin, ConfigureCa(*config), done),
+            Request::Ca(CaRequest::Sign(csr)) => {
+                self.operation(origin, SignLeaf(csr), |it| Response::Issued(it.into()))
+            }
+            Request::Ca(CaRequest::SignIntermediate(csr)) => {
+                self.operation(origin, SignIntermediate(csr), Response::Text)
+            }
+        }
+    }
+
+    fn operation<O: Operation>(self, origin: Origin, operation: O, respond: fn(O::Reply) -> Response) -> Dispatched {
+        (operation.kind(), async move { self.perform_for(origin, operation).await.map(respond) }.boxed())
+    }
+
+    /// Counts a write of another agent, until the result is dropped. None: this server stops, and another one has to
+    /// execute the write.
+    pub fn begin_sent_write(&self) -> Option<TaskTrackerToken> {
+        let running = self.sent_writes.token();
+        (!self.sent_writes.is_closed()).then_some(running)
+    }
+
+    /// Refuses the writes of other agents from now on, and waits for those in progress. Their senders could not repeat
+    /// them, because the outcome of a write without a response is unknown. False: some did not end within `limit`.
+    pub async fn end_sent_writes(&self, limit: Duration) -> bool {
+        self.sent_writes.close();
+        timeout(limit, self.sent_writes.wait()).await.is_ok()
+    }
+}
+
+fn refusal(reason: String) -> Dispatched {
+    (RequestKind::Read(Consistency::Stale), std::future::ready(Err(Error::Refused(reason))).boxed())
+}
+
+fn written((index, outcome): Written) -> Response {
+    Response::Written { index, outcome }
+}
+
+fn logged_in(token: AclTokenRow) -> Response {
+    written((token.token.create_index, Outcome::Acl(Box::new(AclOutcome::Token(token)))))
+}
+
+fn snapshot_opened(reply: Reply<OpenedSnapshot>) -> Response {
+    let Reply { index, answer, known_leader, last_contact_ms, .. } = reply;
+    Response::SnapshotOpened { server: answer.server, id: answer.id, index, known_leader, last_contact_ms }
+}

@@ -1,0 +1,124 @@
+//! The certificates of services, for `/v1/agent/connect/ca/leaf`. Their keys are made on this agent and stay in its
+//! memory.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::calls::ca::RootList;
+use agent_backend::operations::ca::SignLeaf;
+use agent_backend::{Backend, Error, ReadOptions, Reply};
+use agent_cache::{AgentCache, Cached};
+use agent_runtime::clock;
+use agent_tls::authority::{self, Subject};
+use lru::LruCache;
+use parking_lot::Mutex;
+use shared_acl::{Access, Resource};
+use shared_api::ca::{IssuedCert, Roots};
+use shared_time::WallTime;
+
+/// Beyond it, the least recently used one is dropped, and signed again when it is next asked for.
+const LEAVES_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not 0");
+/// The pause after a renewal has failed, in microseconds, and the most that is added at random.
+const RETRY_MICROS: i64 = 2_000_000;
+
+pub struct LeafCertificates {
+    /// By the name of the service.
+    slots: Mutex<LruCache<String, Slot>>,
+    roots: AgentCache,
+}
+
+/// Locked during a signature, so that many requests cause one.
+type Slot = Arc<tokio::sync::Mutex<Option<Leaf>>>;
+
+#[derive(Clone)]
+struct Leaf {
+    certificate: IssuedCert,
+    /// The root that was active when it was last signed, or that was tried.
+    root: String,
+    renew_at: WallTime,
+}
+
+impl Default for LeafCertificates {
+    fn default() -> Self {
+        // It allocates as it grows.
+        let mut slots = LruCache::unbounded();
+        slots.resize(LEAVES_MAX);
+        Self { slots: Mutex::new(slots), roots: AgentCache::default() }
+    }
+}
+
+impl LeafCertificates {
+    /// The roots, from one cache entry for all tokens.
+    pub async fn roots(&self, backend: &Backend, options: ReadOptions) -> Result<Cached<Roots>, Error> {
+        let anybody = backend.with_sent_token("");
+        let Cached { reply, age } = self.roots.call(&anybody, &RootList, options).await?;
+        match reply.try_map(|roots| roots.map(Roots::public).ok_or(())) {
+            Ok(reply) => Ok(Cached { reply, age }),
+            Err(()) => Ok(Cached { reply: crate::roots(&anybody, ReadOptions::default()).await?, age: None }),
+        }
+    }
+
+    /// The certificate of a service, with its key. A blocking query waits for the next one, which comes when this one
+    /// is old or the root has changed.
+    pub async fn leaf(
+        &self,
+        backend: &Backend,
+        service: &str,
+        options: ReadOptions,
+    ) -> Result<Cached<IssuedCert>, Error> {
+        let authorize =
+            async || Ok::<_, Error>(backend.authorizer().await?.require(Resource::Service, service, Access::Write)?);
+        authorize().await?;
+        let deadline = clock::now() + backend.options().wait(options.wait);
+        let slot = Arc::clone(self.slots.lock().get_or_insert(service.to_owned(), Slot::default));
+        let mut roots = self.roots(backend, ReadOptions::STALE).await?.reply;
+        let mut first_serial = None;
+        loop {
+            let (Leaf { certificate, renew_at, .. }, is_new) =
+                Self::current_leaf(backend, &slot, service, &roots.answer).await?;
+            let left = deadline.since(clock::now());
+            // Servers with an older state sign the next one with a lower index.
+            let is_replaced =
+                *first_serial.get_or_insert_with(|| certificate.serial_number.clone()) != certificate.serial_number;
+            if certificate.modify_index > options.min_index || is_replaced || left.is_zero() {
+                let reply = Reply { index: certificate.modify_index, ..Reply::without_index(certificate) };
+                return Ok(Cached { reply, age: (!is_new).then_some(Duration::ZERO) });
+            }
+            let until_renewal =
+                Duration::from_micros((renew_at.micros() - clock::wall().micros()).max(1_000).unsigned_abs());
+            let waiting = ReadOptions { min_index: roots.index, wait: left.min(until_renewal), ..ReadOptions::STALE };
+            roots = self.roots(backend, waiting).await?.reply;
+            authorize().await?;
+        }
+    }
+
+    /// Renews the certificate if it is due, and says whether it did. While that fails, a valid one is kept.
+    async fn current_leaf(backend: &Backend, slot: &Slot, service: &str, roots: &Roots) -> Result<(Leaf, bool), Error> {
+        let (mut slot, now) = (slot.lock().await, clock::wall());
+        if let Some(leaf) = slot.as_ref().filter(|leaf| leaf.root == roots.active_root_id && now < leaf.renew_at) {
+            return Ok((leaf.clone(), false));
+        }
+        let (trust_domain, datacenter) = (roots.trust_domain.clone(), backend.datacenter().to_owned());
+        let subject = Subject { trust_domain, datacenter, name: service.to_owned(), is_agent: false };
+        let (request, key) =
+            authority::request(&subject, &[], &[]).map_err(|error| Error::Refused(error.to_string()))?;
+        let is_valid = |leaf: &Leaf| leaf.certificate.valid_before.micros() > Some(now.micros());
+        let (certificate, renew_at, is_new) = match (
+            backend.perform(SignLeaf(request)).await,
+            slot.take().filter(is_valid),
+        ) {
+            (Ok(issued), _) => {
+                let renew_at = authority::renewal_time(&issued, now);
+                (IssuedCert { private_key_pem: key, ..issued }, renew_at, true)
+            }
+            (Err(error), Some(old)) => {
+                tracing::warn!(target: "agent.connect", service, %error, "failed to renew a certificate, trying again");
+                let pause = RETRY_MICROS + i64::from(uuid::Uuid::new_v4().as_fields().0) % RETRY_MICROS;
+                (old.certificate, WallTime::from_micros(clock::wall().micros() + pause), false)
+            }
+            (Err(error), None) => return Err(error),
+        };
+        Ok((slot.insert(Leaf { certificate, root: roots.active_root_id.clone(), renew_at }).clone(), is_new))
+    }
+}

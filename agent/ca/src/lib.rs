@@ -1,0 +1,66 @@
+//! The built-in CA, which is created when it is first needed. These functions work on any agent; `handler` runs on the
+//! leader.
+
+mod handler;
+mod leaf_certificates;
+
+use std::fmt::Debug;
+
+use agent_backend::calls::Call;
+use agent_backend::calls::ca::{ConfigurationRead, RootList};
+use agent_backend::operations::ca::{ConfigureCa, CreateCa};
+use agent_backend::{Backend, Error, ReadOptions, Reply};
+use agent_tls::authority;
+use futures_util::future::BoxFuture;
+use shared_api::ca::{Configuration, Roots};
+use shared_time::WallTime;
+
+pub use self::handler::install;
+pub use self::leaf_certificates::LeafCertificates;
+
+/// The refusal of a request for the service mesh, by the setting of `connect.enabled`.
+#[derive(Clone, Copy, Debug, Default, thiserror::Error)]
+pub enum NoMesh {
+    /// Clients look for Consul's words.
+    #[default]
+    #[error("Connect must be enabled in order to use this endpoint, and Quorate does not support the service mesh")]
+    Disabled,
+    #[error("Quorate does not support the service mesh: connect.enabled only switches its CA on")]
+    Enabled,
+}
+
+pub fn roots(backend: &Backend, options: ReadOptions) -> BoxFuture<'_, Result<Reply<Roots>, Error>> {
+    Box::pin(async move { Ok(read_or_create(backend, RootList, options).await?.map(Roots::public)) })
+}
+
+/// The end of the active root in this server's state. Creates no CA.
+pub fn root_expiry(backend: &Backend) -> Option<WallTime> {
+    let store = backend.local_server()?.store();
+    store.authority().1?.active_root()?.not_after.micros().map(WallTime::from_micros)
+}
+
+pub fn configuration(backend: &Backend, options: ReadOptions) -> BoxFuture<'_, Result<Configuration, Error>> {
+    Box::pin(async move { Ok(read_or_create(backend, ConfigurationRead, options).await?.answer) })
+}
+
+async fn read_or_create<T, C: Call<Reply = Option<T>>>(
+    backend: &Backend,
+    call: C,
+    options: ReadOptions,
+) -> Result<Reply<T>, Error> {
+    if let Ok(reply) = backend.call(call.clone(), options).await?.try_map(|found| found.ok_or(())) {
+        return Ok(reply);
+    }
+    backend.perform(CreateCa).await?;
+    let reply = backend.call(call, ReadOptions::default()).await?;
+    reply.try_map(|found| found.ok_or_else(|| Error::Refused("a snapshot was restored: repeat the request".to_owned())))
+}
+
+/// Changes the configuration, and rotates the root if it names another one.
+pub fn configure(backend: &Backend, config: Configuration) -> BoxFuture<'_, Result<(), Error>> {
+    Box::pin(async move {
+        // Also here: HashiCorp's servers would ignore an unknown option, and publish a key beside a certificate.
+        let config = authority::normalize(config).map_err(|error| Error::Refused(error.to_string()))?;
+        backend.perform(ConfigureCa(config)).await
+    })
+}

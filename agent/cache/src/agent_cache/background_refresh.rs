@@ -1,0 +1,118 @@
+//! Entries of the agent cache that a blocking query in the background keeps current.
+
+use std::time::Duration;
+
+use agent_backend::calls::Call;
+use agent_backend::{Backend, Error, RETRY_PAUSE, ReadOptions, Reply};
+use agent_runtime::clock;
+use shared_time::Moment;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::{AgentCache, Cached, Slot, count_fetch_error, count_read, local_authorizer};
+
+/// An entry that nobody has read for this long is dropped.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(3_600);
+/// The pause after a refresh has failed.
+const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The entry has a receiver of it. The refresh ends when no receiver is left.
+struct State<T> {
+    reply: Reply<T>,
+    /// Refreshes have failed since then.
+    failing_since: Option<Moment>,
+}
+
+impl AgentCache {
+    /// Reads from the agent cache, and adds the call to it. Consul: such a read is always stale.
+    pub async fn call<C: Call<Reply: Clone + Sync>>(
+        &self,
+        backend: &Backend,
+        call: &C,
+        options: ReadOptions,
+    ) -> Result<Cached<C::Reply>, Error> {
+        let slot = self.slot(backend, &(C::METHOD, call)).await?;
+        let found = slot.get();
+        let mut is_hit = found.is_some();
+        let mut states = match found {
+            Some(states) => states,
+            None => start_refresh(backend.with_sent_token(&backend.secret()), call.clone(), slot).await?,
+        };
+        let index = states.borrow().reply.index;
+        if index <= options.min_index {
+            is_hit = false;
+            // The index goes back when servers with an older state take over.
+            let changed = states.wait_for(|state| !(index..=options.min_index).contains(&state.reply.index));
+            let has_ended = timeout(backend.options().wait(options.wait), changed).await.is_ok_and(|it| it.is_err());
+            if has_ended {
+                return Ok(Cached { reply: backend.call(call.clone(), ReadOptions::STALE).await?, age: None });
+            }
+            // The token may have been deleted meanwhile.
+            local_authorizer(backend).await?;
+        }
+        count_read(is_hit);
+        let state = states.borrow();
+        let age = state.failing_since.map_or(Duration::ZERO, |since| clock::now().since(since));
+        Ok(Cached { reply: state.reply.clone(), age: is_hit.then_some(age) })
+    }
+}
+
+async fn start_refresh<C: Call<Reply: Sync>>(
+    backend: Backend,
+    call: C,
+    slot: Slot,
+) -> Result<watch::Receiver<State<C::Reply>>, Error> {
+    let reply = backend.call(call.clone(), ReadOptions::STALE).await?;
+    let (sender, states) = watch::channel(State { reply, failing_since: None });
+    slot.put(Box::new(states.clone()));
+    let tasks = backend.tasks().clone();
+    let end = tasks.token();
+    tasks.spawn("refresh the cache", async move {
+        tokio::select! {
+            () = refresh(&backend, call, &slot, &sender) => {}
+            () = sender.closed() => {}
+            () = end.cancelled() => {}
+        }
+    });
+    Ok(states)
+}
+
+/// Returns when the entry may no longer be served.
+async fn refresh<C: Call<Reply: Sync>>(
+    backend: &Backend,
+    call: C,
+    slot: &Slot,
+    states: &watch::Sender<State<C::Reply>>,
+) {
+    // Only its replies tell that a remote datacenter still accepts the token.
+    let token_ttl = backend.acl_settings().filter(|_| backend.is_remote()).map(|it| it.ttl.max(FAILURE_PAUSE));
+    let wait = token_ttl.unwrap_or_default();
+    // The next server may have another history, in which the same index stands for another reply. So a blocking
+    // query is not retried, and a read that does not block follows each failure.
+    let without_retries = backend.without_retries();
+    loop {
+        let was_current = states.borrow().failing_since.is_none();
+        let result = if was_current {
+            let min_index = states.borrow().reply.index;
+            without_retries.call(call.clone(), ReadOptions { min_index, wait, ..ReadOptions::STALE }).await
+        } else {
+            backend.call(call.clone(), ReadOptions::STALE).await
+        };
+        let pause = match result {
+            Ok(reply) => {
+                states.send_replace(State { reply, failing_since: None });
+                RETRY_PAUSE
+            }
+            Err(error) if !slot.survives(&error) => return slot.clear(),
+            Err(_) => {
+                count_fetch_error();
+                states.send_modify(|state| state.failing_since = state.failing_since.or(Some(clock::now())));
+                FAILURE_PAUSE
+            }
+        };
+        if slot.idle_time() > IDLE_TIME_MAX {
+            slot.clear();
+        }
+        sleep(pause).await;
+    }
+}

@@ -1,0 +1,134 @@
+//! The agent cache: replies that stay available while no server answers.
+//!
+//! An entry belongs to one request and one token. It counts while the token has the permissions with which it was read.
+//! A read that can block is kept current by `background_refresh`; others are repeated on demand, by `revalidation`.
+
+mod background_refresh;
+mod revalidation;
+
+use std::any::Any;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::{Backend, Error, Reply};
+use agent_runtime::clock;
+use lru::LruCache;
+use parking_lot::Mutex;
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+use shared_acl::{Authorizer, DownPolicy};
+use shared_time::Moment;
+
+pub use self::revalidation::CacheControl;
+
+/// Each may hold a blocking query on a server. Beyond it, the least recently used one is dropped.
+const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("not 0");
+
+/// A reply, and where it came from.
+pub struct Cached<T> {
+    pub reply: Reply<T>,
+    /// The time since the entry was known to be current. None: it was not in the cache.
+    pub age: Option<Duration>,
+}
+
+/// Clones share the entries.
+#[derive(Clone)]
+pub struct AgentCache(Arc<Mutex<LruCache<Key, Entry>>>);
+
+/// The digest of request, secret and datacenter.
+type Key = [u8; 32];
+
+struct Entry {
+    /// None: only the remote datacenter of the request knows the token.
+    authorizer: Option<Arc<Authorizer>>,
+    read_at: Moment,
+    value: Box<dyn Any + Send>,
+}
+
+impl Default for AgentCache {
+    fn default() -> Self {
+        // It allocates as it grows.
+        let mut entries = LruCache::unbounded();
+        entries.resize(ENTRIES_MAX);
+        Self(Arc::new(Mutex::new(entries)))
+    }
+}
+
+/// The place of one request in the cache, and the present permissions of its token.
+#[derive(Clone)]
+struct Slot {
+    cache: AgentCache,
+    key: Key,
+    authorizer: Option<Arc<Authorizer>>,
+    /// The token may read everything, such as by `acl.down_policy = "allow"`.
+    is_unrestricted: bool,
+    /// Only the replies of a remote datacenter confirm the token, and `acl.down_policy` is `deny`.
+    needs_servers: bool,
+}
+
+impl Slot {
+    fn get<T: Clone + 'static>(&self) -> Option<T> {
+        let mut entries = self.cache.0.lock();
+        let entry = entries.get_mut(&self.key)?;
+        let has_same_permissions =
+            entry.authorizer.as_ref().map(Arc::as_ptr) == self.authorizer.as_ref().map(Arc::as_ptr);
+        if !has_same_permissions && !self.is_unrestricted {
+            return None;
+        }
+        entry.read_at = clock::now();
+        entry.value.downcast_ref().cloned()
+    }
+
+    fn put(&self, value: Box<dyn Any + Send>) {
+        let entry = Entry { authorizer: self.authorizer.clone(), read_at: clock::now(), value };
+        let dropped = self.cache.0.lock().push(self.key, entry);
+        if dropped.is_some_and(|(key, _)| key != self.key) {
+            metrics::counter!("quorate.cache.evicted").increment(1);
+        }
+    }
+
+    fn clear(&self) {
+        self.cache.0.lock().pop(&self.key);
+    }
+
+    /// The time since the last read of the entry.
+    fn idle_time(&self) -> Duration {
+        self.cache.0.lock().peek(&self.key).map_or(Duration::ZERO, |entry| clock::now().since(entry.read_at))
+    }
+
+    /// Whether the entry may still be served after its request has failed with this error.
+    fn survives(&self, error: &Error) -> bool {
+        !self.needs_servers && !matches!(error.origin(), Error::AclNotFound | Error::PermissionDenied(_))
+    }
+}
+
+impl AgentCache {
+    async fn slot(&self, backend: &Backend, request: &(impl Serialize + Sync)) -> Result<Slot, Error> {
+        let authorizer = local_authorizer(backend).await?;
+        let down_policy = backend.acl_settings().map(|settings| settings.down_policy);
+        Ok(Slot {
+            cache: self.clone(),
+            key: Sha256::digest(agent_codec::encode(&(request, &*backend.secret(), backend.datacenter()))).into(),
+            is_unrestricted: authorizer.as_ref().is_some_and(|it| backend.is_unrestricted(it)),
+            needs_servers: backend.is_remote() && down_policy == Some(DownPolicy::Deny),
+            authorizer,
+        })
+    }
+}
+
+/// The permissions in this datacenter, so that a revocation counts also while a remote one is down.
+async fn local_authorizer(backend: &Backend) -> Result<Option<Arc<Authorizer>>, Error> {
+    if !backend.is_remote() {
+        return backend.authorizer().await.map(Some);
+    }
+    Ok(backend.in_own_datacenter().authorizer().await.ok())
+}
+
+fn count_read(is_hit: bool) {
+    metrics::counter!(if is_hit { "consul.cache.hit" } else { "consul.cache.miss_new" }).increment(1);
+}
+
+fn count_fetch_error() {
+    metrics::counter!("consul.cache.fetch_error").increment(1);
+}

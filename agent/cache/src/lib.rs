@@ -1,0 +1,10 @@
+//! Two caches in front of the backend. [`AgentCache`] answers while no server does; [`ReplyCache`] renders a reply once
+//! for all who ask the same.
+
+mod agent_cache;
+mod encoded_rows;
+mod reply_cache;
+
+pub use self::agent_cache::{AgentCache, CacheControl, Cached};
+pub use self::encoded_rows::{Encoded, SharedRow};
+pub use self::reply_cache::{Rendering, ReplyCache};

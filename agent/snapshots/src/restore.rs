@@ -1,0 +1,149 @@
+//! Restores a snapshot: verifies the whole archive, then writes its state to the log in pieces, which the servers put
+//! into effect together. Each step may be repeated, so a restore survives a change of the leader.
+
+use std::fmt::Debug;
+use std::fs::File;
+use std::io::{BufReader, Read, Seek};
+use std::time::Duration;
+
+use agent_archive::{Contents, StateError, Unused};
+use agent_backend::operations::snapshot::UploadSnapshot;
+use agent_backend::{Backend, Error, RETRY_PAUSE};
+use agent_runtime::clock;
+use agent_store::command::{Command, RestoreCommand};
+use agent_store::restore::downgrade_piece;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use uuid::Uuid;
+
+/// Protects the memory of the servers: a small archive can unpack to a huge state.
+const STATE_BYTES_MAX: u64 = 4 << 30;
+/// The format of the state that servers must read for the records of a restore.
+const PIECE_FORMAT: u32 = 4;
+/// How long a step of a restore is repeated while there is no leader or its outcome is unknown.
+const STEP_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Why a snapshot was not restored. Nothing changed, unless the outcome of the last step is unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Archive(#[from] shared_snapshot::Error),
+    #[error(transparent)]
+    Backend(#[from] Error),
+}
+
+/// Replaces the whole state by that of an archive. Returns the records that are kept and not used.
+pub fn restore(backend: &Backend, archive: File) -> BoxFuture<'_, Result<Unused, RestoreError>> {
+    Box::pin(async move {
+        if backend.asks_consul().await {
+            backend.perform(UploadSnapshot(archive)).await?;
+            return Ok(Unused::default());
+        }
+        // The first run only checks that the archive is intact and that all of its state can be restored.
+        let (archive, contents) = blocking(move || {
+            let contents = read(&archive, &Contents::default(), |_| Ok(()))?;
+            Ok((archive, contents))
+        })
+        .await?;
+        let id = Uuid::new_v4();
+        let is_tagged = backend.all_servers_read(PIECE_FORMAT);
+        let begin = match contents.access_control {
+            _ if is_tagged => RestoreCommand::BeginFormat { id, format: PIECE_FORMAT },
+            // Servers of format 2 restore an archive without access control.
+            0 => RestoreCommand::Begin { id },
+            _ => RestoreCommand::BeginFormat { id, format: 3 },
+        };
+        write_step(backend, begin).await?;
+        let restored = restore_pieces(backend, id, archive, contents.clone(), is_tagged).await;
+        if restored.is_err() {
+            // The servers drop the pieces anyway after some time.
+            let _ = backend.write(Command::Restore(RestoreCommand::Abort { id })).await;
+        }
+        let switched_off = if backend.has_access_control() { 0 } else { contents.access_control };
+        restored.map(|()| Unused { switched_off, ..contents.unused })
+    })
+}
+
+async fn restore_pieces(
+    backend: &Backend,
+    id: Uuid,
+    archive: File,
+    contents: Contents,
+    is_tagged: bool,
+) -> Result<(), RestoreError> {
+    let (sender, mut pieces) = mpsc::channel::<Bytes>(1);
+    let (handle, last_index) = (Handle::current(), contents.last_index);
+    let reading = blocking(move || {
+        read(&archive, &contents, |piece| handle.block_on(sender.send(piece)).map_err(|_| StateError::Cancelled))
+    });
+    let too_new = |error| Error::Refused(format!("upgrade all servers to restore this snapshot: {error}"));
+    let writing = async {
+        let (mut number, mut checksum) = (0, crc32fast::Hasher::new());
+        while let Some(records) = pieces.recv().await {
+            let records = if is_tagged { records } else { downgrade_piece(&records).map_err(too_new)? };
+            checksum.update(&records);
+            write_step(backend, RestoreCommand::Piece { id, number, records }).await?;
+            number += 1;
+        }
+        Ok::<_, RestoreError>((number, checksum.finalize()))
+    };
+    // If one of them fails, the other is not needed any more.
+    let (_, (pieces, checksum)) = tokio::try_join!(reading, writing)?;
+    write_step(backend, RestoreCommand::Commit { id, pieces, checksum, last_index }).await?;
+    Ok(())
+}
+
+/// Writes a step, and repeats it until its outcome is known.
+async fn write_step(backend: &Backend, step: RestoreCommand) -> Result<(), Error> {
+    let is_first = matches!(step, RestoreCommand::Begin { .. } | RestoreCommand::BeginFormat { .. });
+    let until = clock::now() + STEP_TIME_MAX;
+    loop {
+        let error = match backend.write(Command::Restore(step.clone())).await {
+            Ok(_) => return Ok(()),
+            Err(error) => error,
+        };
+        let may_succeed = match error.origin() {
+            Error::OutcomeUnknown(_) => true,
+            // Before anything was written, the client learns at once that there is no leader.
+            Error::NoLeader
+            | Error::NoServers
+            | Error::NotLeader
+            | Error::RateExceeded
+            | Error::Throttled(_)
+            | Error::Unreachable(_) => !is_first,
+            Error::Refused(_)
+            | Error::NoPath
+            | Error::TooManyWaiting(_)
+            | Error::PermissionDenied(_)
+            | Error::AclNotFound
+            | Error::Remote(_) => false,
+        };
+        if !may_succeed || clock::now() >= until {
+            return Err(error);
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+fn read(
+    mut archive: &File,
+    known: &Contents,
+    send: impl FnMut(Bytes) -> Result<(), StateError>,
+) -> Result<Contents, shared_snapshot::Error> {
+    archive.rewind().map_err(shared_snapshot::Error::Tar)?;
+    let convert = |input: &mut dyn Read| agent_archive::convert(input, known, send);
+    let (metadata, contents) = shared_snapshot::read(BufReader::new(archive), STATE_BYTES_MAX, convert)?;
+    metadata.check_restorable(contents.size)?;
+    Ok(contents)
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, shared_snapshot::Error> + Send + 'static,
+) -> Result<T, RestoreError> {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => Ok(result?),
+        Err(error) => Err(Error::Refused(format!("read the snapshot: {error}")).into()),
+    }
+}

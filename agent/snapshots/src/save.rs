@@ -1,0 +1,62 @@
+//! Reads the archive of one server's state.
+
+use agent_backend::operations::snapshot::{DownloadSnapshot, OpenSnapshot, OpenedSnapshot, ReadSnapshot};
+use agent_backend::{ArchiveStream, Backend, Consistency, Error, Reply};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+/// Starts to read the archive of the state.
+pub fn save(backend: &Backend, consistency: Consistency) -> BoxFuture<'_, Result<Reply<SnapshotReader>, Error>> {
+    Box::pin(async move {
+        let stale = consistency == Consistency::Stale;
+        if backend.asks_consul().await {
+            return Ok(backend.perform(DownloadSnapshot { stale }).await?.map(SnapshotReader::Consul));
+        }
+        let reply = backend.perform(OpenSnapshot { stale }).await?;
+        Ok(reply.map(|opened| SnapshotReader::Quorate(ChunkReader { backend: backend.clone(), opened, number: 0 })))
+    })
+}
+
+/// Reads the archive of a server's state.
+pub enum SnapshotReader {
+    Quorate(ChunkReader),
+    /// From one of HashiCorp's servers.
+    Consul(ArchiveStream),
+}
+
+impl SnapshotReader {
+    /// Returns the next chunk. None at the end.
+    pub fn next(&mut self) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
+        Box::pin(async move {
+            match self {
+                Self::Quorate(reader) => reader.next().await,
+                Self::Consul(stream) => stream.next().await,
+            }
+        })
+    }
+}
+
+/// Reads the archive of one of our servers, be it this one, in chunks that can be read again.
+pub struct ChunkReader {
+    backend: Backend,
+    opened: OpenedSnapshot,
+    /// The number of the next chunk.
+    number: u32,
+}
+
+impl ChunkReader {
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        let read = ReadSnapshot { server: Some(self.opened.server), id: self.opened.id, number: self.number };
+        let chunk = self.backend.perform(read).await?;
+        self.number += 1;
+        Ok(chunk)
+    }
+}
+
+impl Drop for ChunkReader {
+    fn drop(&mut self) {
+        if let Some(close) = self.opened.close.take() {
+            close();
+        }
+    }
+}
