@@ -69,8 +69,7 @@ async fn deregister(call: &Call) -> Result<Output, Output> {
     let mut done = String::new();
     for id in ids {
         let context = format!("Error registering service {id:?}");
-        let response =
-            call.scoped_to_datacenter(client.put(&format!("/v1/agent/service/deregister/{id}"))).send().await;
+        let response = client.put(&format!("/v1/agent/service/deregister/{id}")).send().await;
         response.map_err(|error| with_progress(&done, failure(&context)(error)))?;
         done += &format!("Deregistered service: {id}\n");
     }
@@ -94,8 +93,7 @@ async fn register(call: &Call) -> Result<Output, Output> {
     let mut done = String::new();
     for (name, body) in bodies {
         let context = format!("Error registering service {name:?}");
-        let response =
-            call.scoped_to_datacenter(client.put("/v1/agent/service/register")).json_body(&body).send().await;
+        let response = client.put("/v1/agent/service/register").json_body(&body).send().await;
         response.map_err(|error| with_progress(&done, failure(&context)(error)))?;
         done += &format!("Registered service: {name}\n");
     }

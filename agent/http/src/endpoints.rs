@@ -33,9 +33,9 @@ pub(super) enum Flag {
     AccessControl,
     /// The handler gets requests with any method, and rejects those that it does not know.
     AnyMethod,
-    /// The answer is right whichever datacenter `?dc=` names. Consul's commands send it with every request.
+    /// The answer is right whichever datacenter `?dc=` names.
     AnyDc,
-    /// Refuses another datacenter than the agent's, as the paths below `/v1/agent/` do without this flag.
+    /// Refuses another datacenter than the agent's.
     OwnDc,
     /// A server also serves its GET to other agents, which relay `/v1/node/NAME/…`. Only for reads without side effects.
     Relayed,
@@ -56,10 +56,11 @@ impl Endpoint {
         path.strip_prefix(self.path).is_some_and(|tail| tail.is_empty() || self.is_prefix())
     }
 
-    /// Whether its requests cannot be forwarded to another datacenter.
-    pub(super) fn is_local(&self) -> bool {
+    /// Whether `?dc=` is obeyed or refused. Consul's client library adds it to all requests, also to those whose path
+    /// names this agent.
+    pub(super) fn takes_datacenter(&self) -> bool {
         let is_of_agent = self.path.starts_with("/v1/agent/") && self.path != "/v1/agent/connect/ca/roots";
-        is_of_agent || self.has(Flag::OwnDc)
+        self.has(Flag::OwnDc) || !(is_of_agent || self.has(Flag::AnyDc))
     }
 
     pub(super) fn has(&self, flag: Flag) -> bool {
@@ -153,7 +154,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/agent/connect/ca/leaf/"               GET                 : ByRequest     => authority::leaf [RejectsNs],
     "/v1/agent/connect/ca/roots"               GET                 : Nothing       => authority::cached_roots,
     "/v1/agent/events"                         GET                 : AgentRead     => agent::events [Relayed],
-    "/v1/agent/force-leave/"                   PUT                 : OperatorWrite => agent::force_leave,
+    "/v1/agent/force-leave/"                   PUT                 : OperatorWrite => agent::force_leave [OwnDc],
     "/v1/agent/health/service/id/"             GET                 : ByRequest     => agent_health::by_id [RejectsNs],
     "/v1/agent/health/service/name/"           GET                 : ByRequest     => agent_health::by_name [RejectsNs],
     "/v1/agent/host"                           GET                 : OperatorRead  => host::host [Relayed],
@@ -165,7 +166,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/agent/metrics/stream"                 GET                 : AgentRead     => metrics::stream,
     "/v1/agent/monitor"                        GET                 : AgentRead     => monitor::monitor,
     "/v1/agent/reload"                         PUT                 : AgentWrite    => agent::reload,
-    "/v1/agent/self"                           GET                 : AgentRead     => agent::self_info [Relayed AnyDc],
+    "/v1/agent/self"                           GET                 : AgentRead     => agent::self_info [Relayed],
     "/v1/agent/service/deregister/"            PUT                 : ByRequest     => agent_register::deregister_service [RejectsNs],
     "/v1/agent/service/maintenance/"           PUT                 : ByRequest     => agent_register::service_maintenance [RejectsNs],
     "/v1/agent/service/register"               PUT                 : ByRequest     => agent_register::register_service [RejectsNs],
@@ -197,7 +198,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/coordinate/update"                    PUT                 : ByRequest     => coordinate::update,
     "/v1/discovery-chain/"                     GET POST            : Nothing       => unsupported::discovery_chain [OwnDc],
     "/v1/event/fire/"                          PUT                 : ByRequest     => user_event::fire,
-    "/v1/event/list"                           GET                 : ByRequest     => user_event::list [OwnDc],
+    "/v1/event/list"                           GET                 : ByRequest     => user_event::list [AnyDc],
     "/v1/exported-services"                    GET                 : ByRequest     => unsupported::peerings,
     "/v1/health/checks/"                       GET                 : ByRequest     => health::checks [FastPath RejectsNs],
     "/v1/health/connect/"                      GET                 : ByRequest     => health::connect [FastPath RejectsNs],
@@ -210,7 +211,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/operator/autopilot/configuration"     GET PUT             : ByRequest     => autopilot::configuration [Relayed],
     "/v1/operator/autopilot/health"            GET                 : ByRequest     => autopilot::health [Relayed],
     "/v1/operator/autopilot/state"             GET                 : ByRequest     => autopilot::state [Relayed],
-    "/v1/operator/keyring"                     GET POST PUT DELETE : ByRequest     => keyring::keyring [OwnDc],
+    "/v1/operator/keyring"                     GET POST PUT DELETE : ByRequest     => keyring::keyring [AnyDc],
     "/v1/operator/raft/configuration"          GET                 : ByRequest     => operator::raft_configuration [Relayed],
     "/v1/operator/raft/peer"                   DELETE              : ByRequest     => operator::raft_peer,
     "/v1/operator/raft/transfer-leader"        POST                : OperatorWrite => operator::transfer_leader,

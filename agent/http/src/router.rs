@@ -246,7 +246,7 @@ async fn serve_endpoint(
         None => context.backend.with_token(access::token(&params, &parts.headers)),
     };
     let backend = match params.datacenter() {
-        Some(datacenter) if !ENDPOINTS[at].has(Flag::AnyDc) => backend.in_datacenter(datacenter),
+        Some(datacenter) if ENDPOINTS[at].takes_datacenter() => backend.in_datacenter(datacenter),
         _ => backend,
     };
     let request = ApiRequest {
@@ -339,7 +339,7 @@ async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &Request
         && let Some(error) = unsupported_scope(endpoint, &request.params)
     {
         Err(error.into())
-    } else if method_index.is_some() && request.backend.is_remote() && endpoint.is_local() {
+    } else if method_index.is_some() && request.backend.is_remote() && endpoint.has(Flag::OwnDc) {
         Err(Error::NotForwarded { path: endpoint.path, datacenter: request.backend.datacenter().to_owned() }.into())
     } else if method_index.is_some() && !may_write(&request.context.allow_write_from, method, log.peer) {
         Err(Error::WriteRestricted.into())

@@ -201,8 +201,9 @@ fn each_command_obeys_or_refuses_another_datacenter() {
     std::fs::write(dir.path().join("object.json"), "{}").unwrap();
     command(dir.path(), &server.http(), "snapshot save own.snap");
     let mut wrong = Vec::new();
-    // A watch reports the error and tries again for ever.
-    for path in commands_for_servers(COMMANDS).into_iter().filter(|path| *path != "watch") {
+    // A watch reports the error and tries again for ever. Services are registered with the agent itself.
+    let exempt = ["watch", "services register", "services deregister"];
+    for path in commands_for_servers(COMMANDS).into_iter().filter(|path| !exempt.contains(path)) {
         let line =
             format!("{path} -http-addr {} -token {ROOT} -datacenter far {}", server.http(), least_arguments(path));
         let output = run(dir.path(), &line, &[]);
