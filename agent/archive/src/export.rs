@@ -13,7 +13,7 @@ use shared_api::catalog::{Node, Registration};
 use shared_api::login::{AuthMethod, BindingRule};
 
 use super::state_file::{Record, StateWriter, TableIndex, decode_record, kind};
-use super::{access_control, authority};
+use super::{access_control, ca};
 
 /// The tables whose indexes an archive has. After a restore, Consul's answers for them change.
 const TABLES: [&str; 7] = ["checks", "kvs", "nodes", "prepared-queries", "services", "sessions", "tombstones"];
@@ -128,7 +128,7 @@ impl Export {
         }
         let methods = self.auth_methods.iter().map(|method| Record::AuthMethod((**method).clone()));
         let rules = self.binding_rules.iter().map(|rule| Record::BindingRule((**rule).clone()));
-        let ca = self.authority.as_deref().into_iter().flat_map(authority::records);
+        let ca = self.authority.as_deref().into_iter().flat_map(ca::records);
         // The indexes come last, because reading other records changes them.
         for record in methods.chain(rules).chain(ca).chain(unused(false)).chain(unused(true)) {
             out.write(&record)?;

@@ -4,7 +4,7 @@
 //! Everything is read and written as a stream, so an archive takes little memory whatever its size.
 
 mod access_control;
-mod authority;
+mod ca;
 mod export;
 mod import;
 #[cfg(test)]
@@ -14,7 +14,7 @@ mod state_file;
 mod tests;
 
 pub use self::access_control::adoption;
-pub use self::authority::restored_authority;
+pub use self::ca::restored_authority;
 pub use self::export::Export;
 pub use self::import::{Contents, Unused, convert};
 pub use self::state_file::{Record, RecordError, StateError, StateReader, StateWriter};

@@ -9,7 +9,7 @@ use agent_backend::server::{Handler, Invocation, LocalServer};
 use agent_backend::{AttemptError, Consistency, Error, Throttled};
 use agent_runtime::clock;
 use agent_store::command::{CaCommand, Command};
-use agent_tls::authority::{self, Signer};
+use agent_tls::ca::{self, Signer};
 use parking_lot::Mutex;
 use shared_acl::{Access, Authorizer, Resource};
 use shared_api::ca::{Authority, Configuration, IssuedCert};
@@ -97,12 +97,12 @@ impl Ca {
                     ..config.unwrap_or(&self.initial).clone()
                 };
                 // An RSA key takes seconds.
-                let configure = move || authority::configure(old.as_ref(), config, now);
+                let configure = move || ca::configure(old.as_ref(), config, now);
                 tokio::task::spawn_blocking(configure).await.map_err(AttemptError::refused)?
             }
         };
         let authority = authority.map_err(AttemptError::refused)?;
-        let authority = authority::without_old_roots(&authority, now).unwrap_or(authority);
+        let authority = ca::without_old_roots(&authority, now).unwrap_or(authority);
         if stored.is_some_and(|stored| **stored == authority) {
             return Ok(());
         }
@@ -119,13 +119,13 @@ impl Ca {
     }
 
     async fn sign(&self, server: &LocalServer, text: &str, token: Option<&Authorizer>) -> Attempted<SignLeaf> {
-        let request = authority::Request::parse(text, &self.domain).map_err(AttemptError::refused)?;
+        let request = ca::Request::parse(text, &self.domain).map_err(AttemptError::refused)?;
         if let Some(token) = token {
             let resource = if request.subject.is_agent { Resource::Node } else { Resource::Service };
             let is_allowed = token.require(resource, &request.subject.name, Access::Write);
             is_allowed.map_err(|denial| AttemptError::Permanent(denial.into()))?;
         }
-        let is_due = |ca: &Arc<Authority>| authority::without_old_roots(ca, clock::wall()).is_some();
+        let is_due = |ca: &Arc<Authority>| ca::without_old_roots(ca, clock::wall()).is_some();
         if server.store().authority().1.is_none_or(is_due) {
             self.update(server, None).await?;
         }
@@ -139,7 +139,7 @@ impl Ca {
     fn with_signer<T>(
         &self,
         server: &LocalServer,
-        work: impl FnOnce(&Signer) -> Result<T, authority::Error>,
+        work: impl FnOnce(&Signer) -> Result<T, ca::Error>,
     ) -> Result<T, AttemptError> {
         let (store, mut slot) = (server.store(), self.signer.lock());
         let (index, Some(authority)) = store.authority() else { return Err(AttemptError::NotApplied(Error::NoLeader)) };

@@ -10,7 +10,7 @@ use agent_backend::operations::ca::SignLeaf;
 use agent_backend::{Backend, Error, ReadOptions, Reply};
 use agent_cache::{AgentCache, Cached};
 use agent_runtime::clock;
-use agent_tls::authority::{self, Subject};
+use agent_tls::ca::{self, Subject};
 use lru::LruCache;
 use parking_lot::Mutex;
 use shared_acl::{Access, Resource};
@@ -101,15 +101,14 @@ impl LeafCertificates {
         }
         let (trust_domain, datacenter) = (roots.trust_domain.clone(), backend.datacenter().to_owned());
         let subject = Subject { trust_domain, datacenter, name: service.to_owned(), is_agent: false };
-        let (request, key) =
-            authority::request(&subject, &[], &[]).map_err(|error| Error::Refused(error.to_string()))?;
+        let (request, key) = ca::request(&subject, &[], &[]).map_err(|error| Error::Refused(error.to_string()))?;
         let is_valid = |leaf: &Leaf| leaf.certificate.valid_before.micros() > Some(now.micros());
         let (certificate, renew_at, is_new) = match (
             backend.perform(SignLeaf(request)).await,
             slot.take().filter(is_valid),
         ) {
             (Ok(issued), _) => {
-                let renew_at = authority::renewal_time(&issued, now);
+                let renew_at = ca::renewal_time(&issued, now);
                 (IssuedCert { private_key_pem: key, ..issued }, renew_at, true)
             }
             (Err(error), Some(old)) => {

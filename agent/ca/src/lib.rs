@@ -10,7 +10,7 @@ use agent_backend::calls::Call;
 use agent_backend::calls::ca::{ConfigurationRead, RootList};
 use agent_backend::operations::ca::{ConfigureCa, CreateCa};
 use agent_backend::{Backend, Error, ReadOptions, Reply};
-use agent_tls::authority;
+use agent_tls::ca;
 use futures_util::future::BoxFuture;
 use shared_api::ca::{Configuration, Roots};
 use shared_time::WallTime;
@@ -60,7 +60,7 @@ async fn read_or_create<T, C: Call<Reply = Option<T>>>(
 pub fn configure(backend: &Backend, config: Configuration) -> BoxFuture<'_, Result<(), Error>> {
     Box::pin(async move {
         // Also here: HashiCorp's servers would ignore an unknown option, and publish a key beside a certificate.
-        let config = authority::normalize(config).map_err(|error| Error::Refused(error.to_string()))?;
+        let config = ca::normalize(config).map_err(|error| Error::Refused(error.to_string()))?;
         backend.perform(ConfigureCa(config)).await
     })
 }

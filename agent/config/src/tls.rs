@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use agent_tls::authority::{Error as CaError, check_dns_name, check_initial, initial_configuration, option_name};
+use agent_tls::ca::{Error as CaError, check_dns_name, check_initial, initial_configuration, option_name};
 use agent_tls::settings::{AutoEncrypt, Tls, TlsInterface};
 use shared_api::ca::{BUILT_IN, Configuration};
 

@@ -7,7 +7,7 @@
 //! Clients from Consul 1.10 on watch the health of services by gRPC on the same port: `grpc` and `subscription`.
 
 mod access_control;
-mod authority;
+mod ca;
 mod connection;
 mod grpc;
 mod incoming;

@@ -17,9 +17,7 @@ use agent_backend::{RequestKind, writes};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::{
-    Context, access_control, authority, legacy_policy, mesh_replication, methods, operator, reads, transaction,
-};
+use super::{Context, access_control, ca, legacy_policy, mesh_replication, methods, operator, reads, transaction};
 use crate::incoming::{Answered, Incoming, MethodError};
 
 type Handler = for<'a> fn(&'a Context, Incoming) -> BoxFuture<'a, Answered>;
@@ -113,12 +111,12 @@ static WRITES: &[(&str, Handler)] = methods![
     "ACL.TokenClone"                     => access_control::clone_token,
     writes::acl::DELETE_TOKEN            => access_control::delete_token,
     writes::acl::SET_TOKEN               => access_control::set_token,
-    agent_rpc::AUTO_ENCRYPT_SIGN         => authority::auto_encrypt,
+    agent_rpc::AUTO_ENCRYPT_SIGN         => ca::auto_encrypt,
     writes::catalog::DEREGISTER          => methods::deregister,
     writes::catalog::REGISTER            => methods::register,
-    "ConnectCA.ConfigurationSet"         => authority::configure,
-    "ConnectCA.Sign"                     => authority::sign,
-    "ConnectCA.SignIntermediate"         => authority::sign_intermediate,
+    "ConnectCA.ConfigurationSet"         => ca::configure,
+    "ConnectCA.Sign"                     => ca::sign,
+    "ConnectCA.SignIntermediate"         => ca::sign_intermediate,
     "Coordinate.Update"                  => methods::update_coordinate,
     "FederationState.Apply"              => mesh_replication::apply_federation_state,
     "Internal.EventFire"                 => methods::fire_event,

@@ -8,9 +8,9 @@ use super::access::Needs;
 use super::error::ErrorResponse;
 use super::request::ApiRequest;
 use super::{
-    acl, agent, agent_health, agent_register, agent_services, agent_token, authority, autopilot, catalog,
-    catalog_register, coordinate, health, host, keyring, kv, metrics, monitor, operator, prepared_query, session,
-    snapshot, status, txn, unsupported, user_event,
+    acl, agent, agent_health, agent_register, agent_services, agent_token, autopilot, ca, catalog, catalog_register,
+    coordinate, health, host, keyring, kv, metrics, monitor, operator, prepared_query, session, snapshot, status, txn,
+    unsupported, user_event,
 };
 
 pub(super) struct Endpoint {
@@ -151,8 +151,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/agent/check/warn/"                    PUT                 : ByRequest     => agent_register::warn [RejectsNs],
     "/v1/agent/checks"                         GET                 : ByRequest     => agent_services::checks [RejectsNs Relayed],
     "/v1/agent/connect/authorize"              POST                : Nothing       => unsupported::authorize,
-    "/v1/agent/connect/ca/leaf/"               GET                 : ByRequest     => authority::leaf [RejectsNs],
-    "/v1/agent/connect/ca/roots"               GET                 : Nothing       => authority::cached_roots,
+    "/v1/agent/connect/ca/leaf/"               GET                 : ByRequest     => ca::leaf [RejectsNs],
+    "/v1/agent/connect/ca/roots"               GET                 : Nothing       => ca::cached_roots,
     "/v1/agent/events"                         GET                 : AgentRead     => agent::events [Relayed],
     "/v1/agent/force-leave/"                   PUT                 : OperatorWrite => agent::force_leave [OwnDc],
     "/v1/agent/health/service/id/"             GET                 : ByRequest     => agent_health::by_id [RejectsNs],
@@ -186,8 +186,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/catalog/services"                     GET                 : ByRequest     => catalog::services [FastPath RejectsNs Relayed],
     "/v1/config"                               PUT                 : Nothing       => unsupported::config_put,
     "/v1/config/"                              GET DELETE          : ByRequest     => unsupported::config [RejectsNs],
-    "/v1/connect/ca/configuration"             GET PUT             : ByRequest     => authority::configuration,
-    "/v1/connect/ca/roots"                     GET                 : Nothing       => authority::roots,
+    "/v1/connect/ca/configuration"             GET PUT             : ByRequest     => ca::configuration,
+    "/v1/connect/ca/roots"                     GET                 : Nothing       => ca::roots,
     "/v1/connect/intentions"                   GET POST            : ByRequest     => unsupported::intentions,
     "/v1/connect/intentions/check"             GET                 : ByRequest     => unsupported::intentions_check,
     "/v1/connect/intentions/match"             GET                 : ByRequest     => unsupported::intentions_match,

@@ -13,7 +13,7 @@ use agent_gossip::Gossip;
 use agent_rpc::msgpack::{DecodeError, StructWriter, decode};
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{atomic_file, clock};
-use agent_tls::authority::{self, Subject};
+use agent_tls::ca::{self, Subject};
 use agent_tls::{Certificates, LoadError};
 use shared_api::ca::SignedResponse;
 use shared_events::consul_server::ConsulServer;
@@ -87,7 +87,7 @@ async fn trust_roots(backend: &Backend, certificates: &Certificates) {
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error(transparent)]
-    Request(#[from] authority::Error),
+    Request(#[from] ca::Error),
     #[error(transparent)]
     Call(#[from] agent_rpc::Error),
     #[error(transparent)]
@@ -197,7 +197,7 @@ impl Client {
     }
 
     async fn request(&self, address: SocketAddr, token: &str) -> Result<SignedResponse, Failure> {
-        let (request, key) = authority::request(&self.subject, &self.dns_names, &self.addresses)?;
+        let (request, key) = ca::request(&self.subject, &self.dns_names, &self.addresses)?;
         let arguments = StructWriter::default().field("Datacenter", &self.subject.datacenter).field("CSR", &request);
         let arguments = arguments.field("Token", token);
         let answer = self.pool.request_certificate(address, arguments.finish()).await?;
@@ -222,7 +222,7 @@ impl Client {
 
     /// Returns when the certificate is old, or no longer one of the active root.
     async fn until_due(&self, signed: &SignedResponse) {
-        let due = authority::renewal_time(&signed.issued_cert, clock::wall());
+        let due = ca::renewal_time(&signed.issued_cert, clock::wall());
         let left =
             |due: WallTime| Duration::from_micros(u64::try_from(due.micros() - clock::wall().micros()).unwrap_or(0));
         let (mut min_index, mut failures) = (0, 0);

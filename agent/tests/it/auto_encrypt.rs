@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use agent_tls::authority::{self, Subject};
+use agent_tls::ca::{self, Subject};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -48,7 +48,7 @@ fn rotate(server: &str) -> Value {
     let old = ask(server, "GET /v1/connect/ca/roots", "")["ActiveRootID"].take();
     let mut config = ask(server, "GET /v1/connect/ca/configuration", "");
     let anybody = Subject { trust_domain: "a".into(), datacenter: "a".into(), name: "a".into(), is_agent: false };
-    let (_, key) = authority::request(&anybody, &[], &[]).unwrap();
+    let (_, key) = ca::request(&anybody, &[], &[]).unwrap();
     config["Config"]["PrivateKey"] = key.0.into();
     ask(server, "PUT /v1/connect/ca/configuration", &config.to_string());
     let new = ask(server, "GET /v1/connect/ca/roots", "")["ActiveRootID"].take();

@@ -4,7 +4,7 @@
 //! A reload replaces the set. Callers take a configuration for each connection, so that open ones go on and new ones
 //! use the new certificates. `auto_encrypt` adds to the set: the certificate of a client, or the roots that signed it.
 
-pub mod authority;
+pub mod ca;
 mod ca_certificates;
 mod checks;
 mod configs;
@@ -32,7 +32,7 @@ use shared_go::os::OpenError;
 use shared_time::WallTime;
 use shared_x509::verifier::verify_name;
 
-use self::authority::Lifetime;
+use self::ca::Lifetime;
 use self::checks::CheckClients;
 use self::configs::Interface;
 pub use self::configs::{Outgoing, RpcClient};

@@ -211,7 +211,7 @@ impl TestServer {
         session_timers.install(server);
         agent_login::install(server);
         agent_snapshots::install(server);
-        agent_ca::install(server, agent_tls::authority::initial_configuration("consul", Default::default()), "consul");
+        agent_ca::install(server, agent_tls::ca::initial_configuration("consul", Default::default()), "consul");
         backend.write(own_registration().into()).await.expect("registered");
         let wan = pool("one.dc1", Pool::Wan, mpsc::channel(1).0, &tasks).await;
         let backend = backend.with_federation(wan.clone());

@@ -28,7 +28,7 @@ use agent_swim::packet::{PACKET_BYTES_MAX, unpack};
 use agent_swim::stream::{Scan, StreamMessage, decompress_message, push_pull};
 use agent_swim::timing::Timing;
 use agent_swim::{Config, Input, Operation, Output, Swim};
-use agent_tls::authority::{self, Signer};
+use agent_tls::ca::{self, Signer};
 use agent_tls::settings::{Tls, TlsInterface};
 use agent_tls::{Certificates, pki};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -203,14 +203,14 @@ pub(crate) fn bearer(bytes: &[u8]) {
 /// A request for a certificate, in DER.
 pub(crate) fn signing_request(bytes: &[u8]) {
     static SIGNER: LazyLock<Signer> = LazyLock::new(|| {
-        let config = authority::initial_configuration("consul", Default::default());
-        Signer::new(&authority::configure(None, config, WallTime::from_micros(0)).expect("a CA")).expect("its key")
+        let config = ca::initial_configuration("consul", Default::default());
+        Signer::new(&ca::configure(None, config, WallTime::from_micros(0)).expect("a CA")).expect("its key")
     });
     let pem = format!(
         "-----BEGIN CERTIFICATE REQUEST-----\n{}\n-----END CERTIFICATE REQUEST-----\n",
         BASE64_STANDARD.encode(bytes)
     );
-    if let Ok(request) = authority::Request::parse(&pem, "consul") {
+    if let Ok(request) = ca::Request::parse(&pem, "consul") {
         let _ = SIGNER.sign(&request, "dc1", WallTime::from_micros(0));
     }
 }

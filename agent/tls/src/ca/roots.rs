@@ -16,7 +16,7 @@ use shared_x509::identity::{self, IdentityError};
 use shared_x509::key::{self, KeyType};
 use uuid::Uuid;
 
-use super::leaves::{Signer, backdated};
+use super::leaf_certificates::{Signer, backdated};
 use super::settings::{Settings, Source, normalize};
 use super::{Error, hex};
 use crate::pki::{self, authority_key_identifier, draft, issue, key_identifier, key_pem, pem};

@@ -6,7 +6,7 @@ use agent_backend::ReadOptions;
 use agent_backend::operations::ca::{SignIntermediate, SignLeaf};
 use agent_rpc::msgpack::{StructWriter, encode};
 use agent_runtime::clock;
-use agent_tls::authority::Request;
+use agent_tls::ca::Request;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use shared_api::ca::Configuration;

@@ -2,7 +2,7 @@
 //!
 //! `roots` makes and rotates roots, `leaves` has requests and their certificates, `settings` reads the configuration.
 
-mod leaves;
+mod leaf_certificates;
 mod roots;
 mod settings;
 #[cfg(test)]
@@ -16,7 +16,7 @@ use shared_go::duration::format;
 use shared_time::WallTime;
 use shared_x509::identity::IdentityError;
 
-pub use self::leaves::{Lifetime, Request, Signer, Subject, check_dns_name, renewal_time, request};
+pub use self::leaf_certificates::{Lifetime, Request, Signer, Subject, check_dns_name, renewal_time, request};
 pub use self::roots::{check_initial, configure, without_old_roots};
 pub use self::settings::{Settings, initial_configuration, normalize, option_name};
 use crate::pki;
