@@ -1,4 +1,4 @@
-"""Three servers under thousands of simulated clients: see `agent/load`."""
+"""Three servers under thousands of simulated clients: see `agent/api/load`."""
 
 import contextlib
 import json

@@ -8,7 +8,7 @@ use crate::support::real_consul::{self, RealConsul, run};
 use crate::support::{Agent, Stream, eventually, own_address, scratch};
 
 /// Written by Consul 1.8.7, with keys, a lock, services of the mesh, prepared queries and access control.
-const GENUINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/archive/src/consul-1.8.7.snap");
+const GENUINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/state/archive/src/consul-1.8.7.snap");
 
 fn ours() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_agent"))

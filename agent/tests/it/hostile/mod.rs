@@ -5,9 +5,9 @@ mod fuzz_targets;
 use proptest::prelude::*;
 
 const CAPTURED: [&str; 3] = [
-    include_str!("../../../swim/src/golden/serf-0.9.4.txt"),
-    include_str!("../../../swim/src/golden/serf-0.9.4-user.txt"),
-    include_str!("../../../gossip/src/golden/serf-0.9.4-sealed.txt"),
+    include_str!("../../../cluster/swim/src/golden/serf-0.9.4.txt"),
+    include_str!("../../../cluster/swim/src/golden/serf-0.9.4-user.txt"),
+    include_str!("../../../cluster/gossip/src/golden/serf-0.9.4-sealed.txt"),
 ];
 
 fn captured() -> Vec<Vec<u8>> {

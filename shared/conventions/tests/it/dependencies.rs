@@ -26,6 +26,8 @@ const PURE: &[&str] = &[
     "shared-text",
     "shared-time",
 ];
+/// The folders of `agent`, the lowest first.
+const LAYERS: [&str; 5] = ["state", "cluster", "control", "node", "api"];
 const SIDE_EFFECTS: &[&str] = &["hyper", "metrics", "nix", "reqwest", "rustix", "socket2", "tokio", "tracing"];
 
 /// The names in a section, including those for single targets.
@@ -35,7 +37,16 @@ fn names(manifest: &Table, section: &str) -> Vec<String> {
     sections.filter_map(|table| table.as_table()).flat_map(Table::keys).cloned().collect()
 }
 
-/// Returns one message for each dependency that is unused, or that a pure package must not have.
+/// The name of the package in a folder, which leaves out the layer.
+fn package_in(folder: &str) -> String {
+    folder.split_terminator('/').filter(|part| Some(*part) != layer_of(folder)).collect::<Vec<_>>().join("-")
+}
+
+fn layer_of(folder: &str) -> Option<&str> {
+    folder.strip_prefix("agent/")?.split('/').next().filter(|name| LAYERS.contains(name))
+}
+
+/// Returns one message for each dependency that is unused, that is in a higher layer, or that a pure package must not have.
 fn breaches(files: &[(String, String)]) -> Vec<String> {
     let manifests = files.iter().filter(|(file, _)| !file.starts_with('.')).filter_map(|(file, text)| {
         Some((file.strip_suffix("Cargo.toml")?, text.parse::<Table>().expect("a manifest")))
@@ -56,7 +67,12 @@ fn breaches(files: &[(String, String)]) -> Vec<String> {
         let unused = all.iter().filter(|name| !is_used(name));
         found.extend(unused.map(|name| format!("{folder}Cargo.toml: no source file uses `{name}`")));
         used.extend(all);
-        if PURE.contains(&folder.trim_end_matches('/').replace('/', "-").as_str()) {
+        let height = |folder: &str| LAYERS.iter().position(|layer| Some(*layer) == layer_of(folder));
+        let higher = manifests.keys().filter(|other| height(folder).is_some() && height(other) > height(folder));
+        let upward =
+            higher.map(|other| package_in(other)).filter(|name| names(manifest, "dependencies").contains(name));
+        found.extend(upward.map(|name| format!("{folder}Cargo.toml: `{name}` is in a higher layer")));
+        if PURE.contains(&package_in(folder).as_str()) {
             let is_ours = |name: &str| ["agent-", "console-", "shared-"].iter().any(|prefix| name.starts_with(prefix));
             let is_impure = |name: &str| SIDE_EFFECTS.contains(&name) || (is_ours(name) && !PURE.contains(&name));
             let impure = names(manifest, "dependencies").into_iter().filter(|name| is_impure(name));
@@ -79,16 +95,30 @@ fn dependencies_are_used_and_keep_pure_packages_pure() {
 fn unused_and_impure_dependencies_are_found() {
     let files = [
         ("Cargo.toml", "[workspace.dependencies]\ntokio = \"1\"\nrand = \"0.9\"\nold = \"1\""),
-        ("agent/store/Cargo.toml", "[dependencies]\ntokio.workspace = true\n[dev-dependencies]\nrand.workspace = true"),
-        ("agent/store/src/lib.rs", "use tokio::net;"),
-        ("agent/dns/Cargo.toml", "[target.'cfg(unix)'.dependencies]\nnix.workspace = true"),
+        (
+            "agent/state/store/Cargo.toml",
+            "[dependencies]\ntokio.workspace = true\n[dev-dependencies]\nrand.workspace = true",
+        ),
+        ("agent/state/store/src/lib.rs", "use tokio::net;"),
+        ("agent/api/dns/Cargo.toml", "[target.'cfg(unix)'.dependencies]\nnix.workspace = true"),
         ("agent/src/lib.rs", "use rand::Rng;"),
     ];
     let expected = [
-        "agent/dns/Cargo.toml: no source file uses `nix`",
-        "agent/store/Cargo.toml: no source file uses `rand`",
-        "agent/store/Cargo.toml: a pure package depends on `tokio`",
+        "agent/api/dns/Cargo.toml: no source file uses `nix`",
+        "agent/state/store/Cargo.toml: no source file uses `rand`",
+        "agent/state/store/Cargo.toml: a pure package depends on `tokio`",
         "Cargo.toml: no member uses `old`",
     ];
     assert_eq!(breaches(&files.map(|(path, text)| (path.to_owned(), text.to_owned()))), expected);
+}
+
+#[test]
+fn a_dependency_on_a_higher_layer_is_found() {
+    let files = [
+        ("agent/api/dns/Cargo.toml", ""),
+        ("agent/cluster/raft/Cargo.toml", "[dependencies]\nagent-dns.workspace = true"),
+        ("agent/cluster/raft/src/lib.rs", "use agent_dns::Context;"),
+    ];
+    let found = breaches(&files.map(|(path, text)| (path.to_owned(), text.to_owned())));
+    assert_eq!(found, ["agent/cluster/raft/Cargo.toml: `agent-dns` is in a higher layer"]);
 }

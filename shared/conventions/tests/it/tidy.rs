@@ -102,9 +102,9 @@ fn each_check_finds_its_violation() {
     check("notes.txt", "", &["notes.txt: `notes.txt` does not belong at the top level"]);
     check("assets/lab/utils.sh", "", &["assets/lab/utils.sh: the name does not describe the contents"]);
     check(
-        "agent/store/src/kv_helper.rs",
+        "agent/state/store/src/kv_helper.rs",
         "//! Fine.",
-        &["agent/store/src/kv_helper.rs: the name does not describe the contents"],
+        &["agent/state/store/src/kv_helper.rs: the name does not describe the contents"],
     );
     check("README.md", concat!("see /wo", "rk/x"), &["README.md:1: a path of one machine"]);
     check("README.md", concat!("a\nand /ho", "me/me"), &["README.md:2: a path of one machine"]);
@@ -117,11 +117,15 @@ fn each_check_finds_its_violation() {
 
 #[test]
 fn each_check_of_code_finds_its_violation() {
-    let file = "agent/store/src/kv.rs";
+    let file = "agent/state/store/src/kv.rs";
     check(file, "//! Fine.\nfn f() {}", &[]);
-    check(file, "fn f() {}", &["agent/store/src/kv.rs:1: the header (`//!`) is missing"]);
-    check(file, &"//! x\n".repeat(11), &["agent/store/src/kv.rs:1: the header has 11 lines, 10 are enough"]);
-    check(file, "//! x\n    #[ignore]\nfn f() {}", &["agent/store/src/kv.rs:2: an ignored test without a reason"]);
+    check(file, "fn f() {}", &["agent/state/store/src/kv.rs:1: the header (`//!`) is missing"]);
+    check(file, &"//! x\n".repeat(11), &["agent/state/store/src/kv.rs:1: the header has 11 lines, 10 are enough"]);
+    check(
+        file,
+        "//! x\n    #[ignore]\nfn f() {}",
+        &["agent/state/store/src/kv.rs:2: an ignored test without a reason"],
+    );
     check(file, "//! x\n#[ignore = \"needs root\"]\nfn f() {}", &[]);
-    check(file, "//! x\npub use shared_acl::X;", &["agent/store/src/kv.rs:2: a re-export of another package"]);
+    check(file, "//! x\npub use shared_acl::X;", &["agent/state/store/src/kv.rs:2: a re-export of another package"]);
 }

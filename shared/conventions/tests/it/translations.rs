@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::project::texts;
 
 /// Folders whose texts are translated.
-const FOLDERS: &[&str] = &["agent/web/src/", "console/", "shared/"];
+const FOLDERS: &[&str] = &["agent/api/web/src/", "console/", "shared/"];
 
 fn table() -> BTreeMap<String, String> {
     toml::from_str(include_str!("../../../text/src/chinese.toml")).expect("a TOML table")

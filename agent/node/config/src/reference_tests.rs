@@ -11,7 +11,7 @@ use super::key::{Key, Kind, Support};
 use super::lookup;
 use super::table::KEYS;
 
-const PAGE: &str = include_str!("../../../assets/docs/configuration.md");
+const PAGE: &str = include_str!("../../../../assets/docs/configuration.md");
 
 fn type_name(kind: Kind) -> &'static str {
     match kind {
@@ -128,7 +128,7 @@ fn the_page_has_a_row_for_each_key_and_flag() {
     let surplus: Vec<_> = page.iter().filter(|row| !expected.iter().any(|known| known == *row)).copied().collect();
     assert!(
         missing.is_empty() && surplus.is_empty(),
-        "assets/docs/configuration.md differs from the tables in agent/config/src.\n\nAdd these rows to the page:\n{}\n\n\
+        "assets/docs/configuration.md differs from the tables in agent/node/config/src.\n\nAdd these rows to the page:\n{}\n\n\
          Remove these rows from the page, or add their keys to table.rs:\n{}\n",
         missing.join("\n"),
         surplus.join("\n"),
@@ -153,7 +153,7 @@ fn the_page_lists_the_keys_that_a_reload_applies() {
 
 #[test]
 fn keys_are_sorted_and_their_defaults_have_their_type() {
-    assert!(KEYS.is_sorted_by_key(|key| key.path), "sort the rows of agent/config/src/table.rs by path");
+    assert!(KEYS.is_sorted_by_key(|key| key.path), "sort the rows of agent/node/config/src/table.rs by path");
     for key in KEYS {
         for default in [key.default_value(false), key.default_value(true)].into_iter().filter(|text| !text.is_empty()) {
             let is_valid = match key.kind {

@@ -14,7 +14,7 @@ use super::*;
 
 const SECONDS: i64 = 1_800_000_000;
 const NOW: WallTime = WallTime::from_micros(SECONDS * 1_000_000);
-const RSA_KEY: &str = include_str!("../../../../shared/x509/tests/certificates/rsa-pkcs1.key");
+const RSA_KEY: &str = include_str!("../../../../../shared/x509/tests/certificates/rsa-pkcs1.key");
 
 fn config(options: Value) -> Configuration {
     initial_configuration("consul", serde_json::from_value(options).expect("a map"))

@@ -298,8 +298,8 @@ mod tests {
 
     #[test]
     fn a_ca_may_have_an_rsa_key() {
-        let certificate = include_bytes!("../../../shared/x509/tests/certificates/rsa.pem");
-        let key = include_bytes!("../../../shared/x509/tests/certificates/rsa-pkcs1.key");
+        let certificate = include_bytes!("../../../../shared/x509/tests/certificates/rsa.pem");
+        let key = include_bytes!("../../../../shared/x509/tests/certificates/rsa-pkcs1.key");
         let signed = sign(certificate, key, &request(Role::Client, "client.dc1.consul"), NOW).expect("signed");
         let ca = Pair { certificate: String::from_utf8_lossy(certificate).into_owned(), key: String::new() };
         assert!(verify(&ca, &signed, "client.dc1.consul"));

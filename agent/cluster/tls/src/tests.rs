@@ -92,12 +92,12 @@ fn editors_and_other_tools_may_have_written_the_files() {
     open(&interface).expect("loaded");
     for (key, certificate) in [
         (
-            include_str!("../../../shared/x509/tests/certificates/rsa-pkcs1.key"),
-            include_str!("../../../shared/x509/tests/certificates/rsa.pem"),
+            include_str!("../../../../shared/x509/tests/certificates/rsa-pkcs1.key"),
+            include_str!("../../../../shared/x509/tests/certificates/rsa.pem"),
         ),
         (
-            include_str!("../../../shared/x509/tests/certificates/rsa-pkcs8.key"),
-            include_str!("../../../shared/x509/tests/certificates/rsa.pem"),
+            include_str!("../../../../shared/x509/tests/certificates/rsa-pkcs8.key"),
+            include_str!("../../../../shared/x509/tests/certificates/rsa.pem"),
         ),
     ] {
         let cert_file = Some(files.write("cert", certificate.as_bytes()));

@@ -339,14 +339,14 @@ mod tests {
 
     #[test]
     fn client_certificate_may_have_version_1() {
-        let key = include_str!("../../../../shared/x509/tests/certificates/rsa-pkcs8.key");
+        let key = include_str!("../../../../../shared/x509/tests/certificates/rsa-pkcs8.key");
         let is_loaded = |certificate: &str| {
             let identity = Some(format!("{certificate}\n{key}").into_bytes());
             Tls { identity, is_insecure: true, ..Tls::default() }.config().is_ok()
         };
-        assert!(is_loaded(include_str!("../../../../shared/x509/tests/certificates/version-1.pem")));
+        assert!(is_loaded(include_str!("../../../../../shared/x509/tests/certificates/version-1.pem")));
         // The certificate of another key.
-        assert!(!is_loaded(include_str!("../../../../shared/x509/tests/certificates/authority.pem")));
+        assert!(!is_loaded(include_str!("../../../../../shared/x509/tests/certificates/authority.pem")));
     }
 
     #[test]

@@ -375,7 +375,7 @@ fn warnings_are_logged_by_both_loggers() {
 
 #[test]
 fn the_sample_files_are_valid() {
-    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../assets/config");
+    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../assets/config");
     let files: Vec<_> = std::fs::read_dir(root).expect("samples").map(|file| file.expect("a file").path()).collect();
     assert!(files.len() >= 4, "{files:?}");
     for file in files {

@@ -11,7 +11,7 @@ use shared_api::login::BindingRule;
 use super::testing::Issuer;
 use super::*;
 
-const CA: &str = include_str!("../../../shared/x509/tests/certificates/authority.pem");
+const CA: &str = include_str!("../../../../shared/x509/tests/certificates/authority.pem");
 /// A time in 2096.
 const FAR: u64 = 4_000_000_000;
 
@@ -244,7 +244,7 @@ async fn a_damaged_key_is_refused_when_its_method_is_written() {
     let issuer = Issuer::new("a");
     let mut cut = issuer.pem();
     cut.replace_range(80..84, "");
-    for key in [&cut, include_str!("../../../shared/x509/tests/certificates/rsa-1024.pem")] {
+    for key in [&cut, include_str!("../../../../shared/x509/tests/certificates/rsa-1024.pem")] {
         let stored = validator("jwt", &json!({"JWTValidationPubKeys": [issuer.pem(), key]})).expect("read");
         assert!(matches!(stored.check().await, Err(MethodError::UnusableKey(1))));
         assert_eq!(refusal(&stored, &issuer.sign(json!({}))).await, "");

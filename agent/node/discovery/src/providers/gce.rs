@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn service_account_signs_its_request_for_a_token() {
-        let pem = include_str!("../../../../shared/x509/tests/certificates/rsa-pkcs8.key");
+        let pem = include_str!("../../../../../shared/x509/tests/certificates/rsa-pkcs8.key");
         let key =
             json!({ "type": "service_account", "client_email": "a@b", "private_key": pem, "token_uri": "http://c/" });
         let request = token_request(&key, 1_000).expect("a complete key");

@@ -1,6 +1,6 @@
 //! All providers against a server on loopback that answers as their API references say.
 
-#[path = "../../../tests/it/support/cloud.rs"]
+#[path = "../../../../tests/it/support/cloud.rs"]
 mod cloud;
 
 use self::cloud::{CLOUDS, Cloud, Exchange, Mock};

@@ -149,7 +149,7 @@ mod tests {
         let lines = BufReader::new(server.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
         let address = lines.filter_map(|line| line.strip_prefix("ACCEPT ").map(str::to_owned)).next();
         let address = address.expect("an address");
-        let other = Path::new("../../shared/x509/tests/certificates/authority.pem");
+        let other = Path::new("../../../shared/x509/tests/certificates/authority.pem");
         let answers = [
             request(&address, None, "another").await,
             request(&address, Some(&certificate), "127.0.0.1").await,

@@ -35,7 +35,7 @@ use crate::writes::change;
 use crate::{Consistency, Error, QueryExecution, ReadOptions, Reply};
 
 /// The arguments of a genuine client, by method.
-const REQUESTS: &str = include_str!("../../../consul-rpc/src/golden/consul-1.8.7.txt");
+const REQUESTS: &str = include_str!("../../../../api/consul-rpc/src/golden/consul-1.8.7.txt");
 const ANSWERS: &str = include_str!("golden/answers-1.8.7.txt");
 
 const CALLER: Caller<'_> = Caller { datacenter: "dc1", token: "secret" };
